@@ -1,4 +1,4 @@
-"""Exponential backoff and jitter for retry delays (``backoff.py``)."""
+"""Tests for exponential backoff and jitter in retry delays (``backoff.py``)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The report of ``make bench-peers``: the choice of the baseline system, and number formatting."""
+"""Tests for the choice of baseline system and the number formatting in the ``make bench-peers`` report."""
 
 import pytest
 
@@ -11,7 +11,7 @@ RUNS = {"LeaderLease": [1.0, 2.0, 90.0], "etcd": [4.0], "ZooKeeper": [8.0]}
     ("unit", "redis", "expected"),
     [("ms", 0.1, ("etcd", 0.5)), ("MiB", 0.1, ("etcd", 0.5)), ("per s", 99, ("ZooKeeper", 0.25))],
 )
-def test_ratio_compares_with_best_quorum_based_system(unit: str, redis: float, expected: tuple[str, float]) -> None:
+def test_ratio_uses_best_quorum_based_system_as_baseline(unit: str, redis: float, expected: tuple[str, float]) -> None:
     """Redis has the best result in each case, but is excluded because it has no quorum."""
     row = compare("Work", unit, {**RUNS, "Redis": [redis]})
     assert (row.best_peer, row.ratio) == expected

@@ -1,6 +1,6 @@
-"""The package installs as the manual says, replaces the earlier releases, and runs outside the checkout.
+"""Tests that the package installs as documented, upgrades earlier versions, and runs outside the checkout.
 
-An installation from git takes the last commit, not the working tree.
+Installing from Git uses the latest commit, not the working tree.
 """
 
 import os
@@ -20,7 +20,7 @@ CLONE = f"git+{ROOT.as_uri()}"
 
 
 class Installation:
-    """An empty virtual environment, whose programs run in an empty folder."""
+    """A fresh virtual environment whose programs run in an empty working directory."""
 
     def __init__(self, home: Path) -> None:
         self._bin, self._elsewhere = home / "venv" / "bin", home / "elsewhere"
@@ -44,7 +44,7 @@ class Installation:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_demo_runs_after_pip_upgrade_from_earlier_release(release: Release, tmp_path: Path) -> None:
+def test_demo_runs_after_pip_upgrade_from_earlier_version(release: Release, tmp_path: Path) -> None:
     installation = Installation(tmp_path)
     installation.run("pip", "install", f"{CLONE}@{release.commit}")
     assert installation.version() == release.reported_version

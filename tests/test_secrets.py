@@ -37,7 +37,7 @@ URLS = [
 
 
 def everything_in(error: BaseException | None) -> str:
-    """Return all that a traceback or an error tracker can show of an error and its causes, suppressed or not."""
+    """Return all text that a traceback or error tracker could show for an error, including suppressed causes."""
     if error is None:
         return ""
     return f"{error} {error!r} {vars(error)} {everything_in(error.__cause__)} {everything_in(error.__context__)}"

@@ -1,4 +1,4 @@
-"""Project rules that the linters do not check."""
+"""Tests for project conventions that the linters do not enforce."""
 
 import subprocess
 import sys

@@ -1,6 +1,6 @@
-"""The version of this package. Its public name is ``leaderlease.__version__``.
+"""The package version, exported as ``leaderlease.__version__``.
 
-``make manifests`` copies it to the chart, the images and the manual.
+``make manifests`` copies the version to the Helm chart, the images and the documentation.
 """
 
 __version__ = "0.6.6"

@@ -105,7 +105,7 @@ def proxy(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Iterator[A
 
 @pytest.fixture
 def proxied(api: ApiServer, replicas: list[Replica], proxy: ApiProxy, tmp_path: Path) -> Replica:
-    """An active replica behind the proxy, with all watches open, and without a periodic resync."""
+    """An active operator replica behind the proxy, with its watches open and periodic resync disabled."""
     replica = start(api, replicas, tmp_path, "--resync", "86400", kubeconfig=proxy.kubeconfig)
     until("it is active", lambda: replica.is_active)
     until("its watches are open", lambda: sum(seen.is_watch for seen in proxy.seen) >= len(WATCHED))

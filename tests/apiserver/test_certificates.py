@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
 class Secrets:
-    """The Secrets of one namespace, and the command that keeps them up to date."""
+    """A helper that runs ``leaderlease certificates`` and inspects the resulting Secrets in one namespace."""
 
     def __init__(self, api: ApiServer, namespace: str) -> None:
         self._api = api
@@ -49,7 +49,7 @@ class Secrets:
         self._api.request("PATCH", f"{self._path}/{name}", body, content=MERGE)
 
     def let_overlap_pass(self) -> None:
-        """Backdate the start of the overlap period so that it has elapsed."""
+        """Backdate the CA rotation so that the period in which both CAs are trusted has elapsed."""
         self.annotate("ll-node-ca", "since", str(int(time.time()) - OVERLAP_S - 1))
 
 

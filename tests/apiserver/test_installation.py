@@ -42,7 +42,7 @@ class Site:
         api.apply(binding, f"{RBAC}/clusterrolebindings")
 
     def refuse(self, *resources: str) -> str:
-        """Permit everything except writes to these resources; return the uid of the ClusterRole."""
+        """Allow the operator everything except writing the given resources, and return the ClusterRole's UID."""
         allowed = ["leaderquorums/status", "pods", *(one for one in WRITTEN if one not in resources)]
         rules = [
             {"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list", "watch"]},
@@ -229,7 +229,7 @@ def test_unwritable_volume_is_reported_even_if_quorum_never_started(api: ApiServ
     assert "clusterUID" not in api.get(site.quorum)["spec"]
 
 
-def test_give_up_annotation_on_healthy_quorum_is_rejected_and_recorded(api: ApiServer, site: Site) -> None:
+def test_recovery_request_for_healthy_quorum_is_rejected_and_recorded(api: ApiServer, site: Site) -> None:
     site.start()
     cluster = until("it works", lambda: ((api.get(site.quorum) or {}).get("status") or {}).get("clusterUID"))
     site.patch(site.quorum, {"metadata": {"annotations": {"leaderlease.dev/give-up": cluster}}})
@@ -248,7 +248,7 @@ def test_give_up_annotation_on_healthy_quorum_is_rejected_and_recorded(api: ApiS
     until("the condition is gone", lambda: not find(api.get(site.quorum)["status"], "GiveUpRefused"))
 
 
-def test_quorum_record_update_with_stale_resource_version_is_rejected(api: ApiServer, namespace: str) -> None:
+def test_update_of_recovery_record_with_stale_resource_version_is_rejected(api: ApiServer, namespace: str) -> None:
     """Two operator replicas can write concurrently while the quorum has no majority."""
     names = {"origin": "11111111-2222-4333-8444-555555555555", "quorum": namespace, "nodes": f"{namespace}/node"}
     empty = plan_store(None, Record(), **names)

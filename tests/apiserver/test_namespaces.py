@@ -81,7 +81,7 @@ def reported(api: ApiServer) -> str:
 
 @contextlib.contextmanager
 def served(world: World, client: Client) -> Iterator[None]:
-    """Check that the operator reports a new lease's holder before the block, and its release afterwards."""
+    """Check that the operator reports a new lease as held before the block runs, and as released afterwards."""
     world.pod("billing-0", "10.0.0.10")
     world.apply(leaderService=SERVICE)
     until("declared", lambda: declared(world))

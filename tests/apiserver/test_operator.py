@@ -35,7 +35,9 @@ STRETCH_MAX_S = 90.0
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
 
-def test_kubernetes_objects_reflect_election_and_release(world: World, operator: Replica, quorum: LocalQuorum) -> None:
+def test_kubernetes_objects_are_updated_when_lease_is_acquired_and_released(
+    world: World, operator: Replica, quorum: LocalQuorum
+) -> None:
     """The test checks the LeaderLease status, the Kubernetes Lease, the EndpointSlice, role labels and Events."""
     uids = {name: world.pod(name, ip) for name, ip in (("billing-0", "10.0.0.10"), ("billing-1", "10.0.0.11"))}
     world.apply(leaderService=SERVICE, candidates={"podSelector": {"matchLabels": {"app": "billing"}}})
@@ -117,7 +119,7 @@ def test_deleted_lease_is_withdrawn_and_terms_keep_increasing_when_recreated(
 def test_operator_does_not_withdraw_manually_declared_leases(
     world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
-    """Neither declaration has a LeaderLease. Only the one whose source is "kubernetes" may be withdrawn."""
+    """Two leases are declared without a LeaderLease. Only the one whose source is "kubernetes" may be withdrawn."""
     mine, gone = f"{world.namespace}/mine", f"{world.namespace}/gone"
     client.declare(mine, duration="1s")
     client.declare(gone, duration="1s", source="kubernetes")

@@ -183,7 +183,7 @@ async def test_second_reconcile_of_quorum_status_writes_nothing(
 async def test_second_reconcile_of_operator_managed_quorum_writes_nothing(
     server: Server, namespace: str, is_owned: bool
 ) -> None:
-    """This covers both the LeaderQuorum that the chart renders and a minimal one."""
+    """The test covers both the LeaderQuorum that the chart renders and a minimal LeaderQuorum."""
     metadata: Json = {"name": namespace}
     spec: Json = {"endpoints": ["127.0.0.1:1"]}
     if is_owned:

@@ -11,7 +11,7 @@ from support.waiting import until
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
 
 
-def test_second_lease_with_same_service_name_reports_name_taken(
+def test_second_lease_with_same_service_name_reports_name_conflict(
     world: World, api: ApiServer, operator: Replica, client: Client
 ) -> None:
     """The first lease's objects are not modified. The second lease gets the Service once the first is deleted."""

@@ -36,11 +36,11 @@ def test_jobs_run_in_order_and_new_job_replaces_queued_job_with_same_key(hung: t
 
 
 @pytest.mark.parametrize(("repaid_at_s", "allowed_s"), [(-math.inf, 0.1), (10, 0.1), (11, 0.05), (12, 0), (99, 0)])
-def test_wait_budget_refills_within_two_seconds(repaid_at_s: float, allowed_s: float) -> None:
+def test_time_budget_for_waiting_on_worker_refills_within_two_seconds(repaid_at_s: float, allowed_s: float) -> None:
     assert allowance_s(repaid_at_s, 10) == pytest.approx(allowed_s)
 
 
-def test_wait_briefly_blocks_only_once_for_hung_worker_and_uses_up_time_budget(
+def test_caller_waits_only_once_for_hung_worker_and_exhausts_time_budget(
     hung: tuple[Worker, threading.Event], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (worker, _), waits = hung, []
@@ -56,7 +56,7 @@ def test_wait_briefly_blocks_only_once_for_hung_worker_and_uses_up_time_budget(
         assert allowance_s(Worker._repaid_at_s, module.time.monotonic()) == pytest.approx(0, abs=1e-4)
 
 
-async def test_catch_up_returns_false_on_timeout_and_true_when_worker_finishes(
+async def test_waiting_for_worker_returns_false_on_timeout_and_true_when_jobs_finish(
     hung: tuple[Worker, threading.Event],
 ) -> None:
     worker, go = hung

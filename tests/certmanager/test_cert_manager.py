@@ -95,7 +95,7 @@ def cert_manager(api: ApiServer, tmp_path: Path) -> Iterator[CertManager]:
 
 
 def secret(api: ApiServer, name: str, key: str) -> bytes:
-    """Return the decoded value of a key in one of the release's Secrets."""
+    """Return the decoded value of a key in one of the Helm release's Secrets."""
     return base64.b64decode(api.get(f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}")["data"][key])
 
 

@@ -34,7 +34,7 @@ def test_rendered_objects_pass_server_side_dry_run_without_warnings(helm: Helm, 
 def test_invalid_cert_manager_certificate_is_rejected(
     helm: Helm, api: ApiServer, changes: dict[str, Any], told: str
 ) -> None:
-    """This shows that the stand-in cert-manager CRD validates the chart's Certificates."""
+    """The rejection confirms that the stub cert-manager CRD really validates Certificate objects."""
     certificate = pick(helm.objects("cert-manager"), "Certificate", "-node")
     body = {**certificate, "spec": {**certificate["spec"], **changes}}
     path = f"/apis/cert-manager.io/v1/namespaces/{NAMESPACE}/certificates?dryRun=All&fieldValidation=Strict"
@@ -73,7 +73,7 @@ def test_pods_pass_restricted_pod_security_level(helm: Helm, api: ApiServer, tit
         _create(api, name, {**spec, "volumes": _with_data(spec)})
 
 
-def test_restricted_pod_security_level_rejects_nodes_with_fix_owner(helm: Helm, api: ApiServer) -> None:
+def test_restricted_pod_security_level_rejects_node_pods_when_fix_owner_is_enabled(helm: Helm, api: ApiServer) -> None:
     """The fixOwner init container runs as root, as documented.
 
     The rejection also confirms that the test namespace enforces the `restricted` Pod Security level.

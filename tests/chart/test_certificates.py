@@ -192,7 +192,7 @@ def replace_authority(site: Site, pod: InjectedPod) -> None:
 def test_certificate_with_wrong_name_or_usage_causes_logged_tls_error(
     helm: Helm, api: ApiServer, tmp_path: Path, leaf: str, changes: dict[str, Any], told: str
 ) -> None:
-    """This shows that the DNS names and key usages in the chart's Certificates are required."""
+    """The errors confirm that the DNS names and key usages in the chart's Certificates are required."""
     site = Site(helm, api, tmp_path)
     site.write(leaf, {**site.specs[leaf], **changes}, site.nodes, site.nodes)
     site.installation.sync()

@@ -73,7 +73,7 @@ def test_names_and_labels_fit_kubernetes_length_limits(helm: Helm, title: str) -
 
 @EVERY
 def test_every_object_has_instance_label_and_expected_namespace(helm: Helm, title: str) -> None:
-    """Users and tools select the objects of a release by the instance label."""
+    """Users and tools select a Helm release's objects by the instance label."""
     for one in helm.objects(title):
         labels = one["metadata"]["labels"]
         assert labels["app.kubernetes.io/instance"] == "leaderlease", one["metadata"]["name"]
@@ -190,7 +190,7 @@ def test_certificate_cronjob_uses_operator_resource_limits(helm: Helm) -> None:
     assert container["resources"]["limits"] == {"cpu": "1", "memory": "256Mi"}
 
 
-def test_certificate_job_has_no_ttl_when_keep_is_set(helm: Helm) -> None:
+def test_certificate_job_has_no_ttl_when_it_is_configured_to_be_kept(helm: Helm) -> None:
     """A GitOps tool would recreate the Job each time its TTL expired."""
     assert "ttlSecondsAfterFinished" in pick(helm.objects("job certificates"), "Job")["spec"]
     kept = read(helm.text({"tls": {"mode": "job", "job": {"keep": True}}}))

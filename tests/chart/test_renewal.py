@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
 
 
 class Site:
-    """A release with default certificates in its own namespace. Its pods are never started."""
+    """A Helm release with default certificates in its own namespace. Its pods are never started."""
 
     def __init__(self, helm: Helm, api: ApiServer, home: Path) -> None:
         self._helm, self._api, self._home = helm, api, home
@@ -43,7 +43,7 @@ class Site:
         kubectl(api, "create", "namespace", self.namespace)
 
     def upgrade(self, *options: str, chart: Path = CHART) -> None:
-        """Install the release, or upgrade it."""
+        """Install or upgrade the Helm release."""
         values = {"crds": {"enabled": False}, "quorum": {"name": self.namespace}}
         done = self._helm.run("upgrade", "--install", "leaderlease", str(chart), *self._where, *options, values=values)
         assert done.returncode == 0, done.stderr
@@ -56,7 +56,7 @@ class Site:
         return done.stderr if done.returncode else ""
 
     def run_job(self) -> str:
-        """Run the container of the CronJob with the permissions of its ServiceAccount, and return its log."""
+        """Run the CronJob's container with its ServiceAccount's permissions, and return the log."""
         job = self._api.get(f"/apis/batch/v1/namespaces/{self.namespace}/cronjobs/leaderlease-certificates")
         pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
         user = f"system:serviceaccount:{self.namespace}:{pod['serviceAccountName']}"
@@ -130,7 +130,7 @@ class Site:
 
 @pytest.fixture
 def site(helm: Helm, api: ApiServer, tmp_path: Path) -> Site:
-    """A namespace for one release."""
+    """A namespace for one Helm release."""
     return Site(helm, api, tmp_path)
 
 

@@ -45,7 +45,7 @@ def test_operator_has_permission_to_restart_nodes_and_write_their_configmaps(hel
 
 
 @pytest.mark.parametrize("operators", [0, 1])
-def test_await_permit_option_is_set_on_nodes_only_when_operator_is_deployed(helm: Helm, operators: int) -> None:
+def test_nodes_wait_for_permission_to_bootstrap_only_when_operator_is_deployed(helm: Helm, operators: int) -> None:
     nodes = pick(read(helm.text({"operator": {"replicas": operators}})), "StatefulSet")
     environ = nodes["spec"]["template"]["spec"]["containers"][0]["env"]
     assert ({"name": "LEADERLEASE_AWAIT_PERMIT", "value": "true"} in environ) == bool(operators)

@@ -29,7 +29,7 @@ class Release:
         self._api = api
 
     def upgrade(self) -> str:
-        """Install or upgrade the release, and return Helm's output."""
+        """Install or upgrade the Helm release, and return Helm's output."""
         return self._helm.upgrade(self._api, "leaderlease", NAMESPACE, VALUES)
 
     def certificates(self, secret: str, key: str) -> list[x509.Certificate]:
@@ -73,7 +73,7 @@ class Release:
         kubectl(self._api, "patch", "secret", "-n", NAMESPACE, secret, "--type=merge", "-p", patch)
 
     def let_overlap_pass(self, kind: str) -> None:
-        """Backdate the start of the overlap period so that it has elapsed."""
+        """Backdate the CA rotation so that the period in which both CAs are trusted has elapsed."""
         self.forge(kind, "since", str(int(time.time()) - OVERLAP_S - 1))
 
 
@@ -88,7 +88,7 @@ def is_signed(leaf: x509.Certificate, authority: x509.Certificate) -> bool:
 
 @pytest.fixture
 def release(helm: Helm, api: ApiServer) -> Release:
-    """A release in a namespace of its own."""
+    """A Helm release in its own namespace."""
     body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
     api.apply(body, "/api/v1/namespaces")
     found = Release(helm, api)

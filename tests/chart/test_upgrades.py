@@ -17,7 +17,7 @@ VALUES: dict[str, Any] = {"crds": {"enabled": False}, "quorum": {"name": NAME}, 
 
 @pytest.fixture(scope="module")
 def release(helm: Helm, api: ApiServer) -> None:
-    """A release, and the LeaderQuorum that its operator would apply."""
+    """A Helm release and the LeaderQuorum that its operator would apply."""
     helm.upgrade(api, NAME, NAMESPACE, VALUES)
     objects = read(kubectl(api, "get", "configmap", "-n", NAMESPACE, f"{NAME}-leaderlease-operator", "-o", "yaml"))
     quorum = yaml.safe_load(pick(objects, "ConfigMap")["data"]["quorum.yaml"])
@@ -40,7 +40,7 @@ def release(helm: Helm, api: ApiServer) -> None:
 def test_upgrade_that_changes_immutable_value_is_rejected(
     helm: Helm, api: ApiServer, changes: Any, told: tuple[str, ...]
 ) -> None:
-    """Applying such a change would make the upgrade fail halfway, or would withdraw the lease declarations."""
+    """Changing an immutable value would make the upgrade fail halfway, or would withdraw the lease declarations."""
     where = ("--namespace", NAMESPACE, "--kubeconfig", str(api.kubeconfig))
     found = helm.run("upgrade", NAME, str(CHART), *where, values={**VALUES, **changes})
     assert found.returncode != 0
@@ -53,7 +53,7 @@ def test_upgrade_accepts_same_volume_size_in_different_unit(helm: Helm, api: Api
 
 
 @pytest.mark.usefixtures("release")
-def test_second_release_requires_own_quorum_name_and_disabled_crds(helm: Helm, api: ApiServer) -> None:
+def test_second_helm_release_must_use_different_quorum_name_and_disable_crds(helm: Helm, api: ApiServer) -> None:
     """LeaderQuorums are cluster-scoped, and only one Helm release can own the CRDs."""
     kubectl(api, "create", "namespace", "second")
     where = ("--namespace", "second", "--kubeconfig", str(api.kubeconfig))

@@ -146,16 +146,16 @@ def test_next_era_can_be_derived_from_node_running_an_older_version() -> None:
 
 
 @pytest.mark.parametrize("nodes", [[SILENT], [SILENT, waiter("B", era=1)]], ids=["silent", "blank"])
-def test_next_era_fails_if_no_reachable_node_has_a_recorded_era(nodes: list[Seen]) -> None:
+def test_next_era_cannot_be_determined_if_no_reachable_node_has_a_recorded_era(nodes: list[Seen]) -> None:
     with raises(ConnectionFailed, "connection refused", "node inspect", str(1 << 40)):
         next_era(ORIGIN, nodes)
 
 
 @pytest.mark.parametrize("node", [voter("a", founded("abc"), works=False), waiter("a", mark=0)])
-def test_next_era_rejects_uuid_of_another_cluster(node: Seen) -> None:
+def test_computing_next_era_fails_for_uuid_of_another_cluster(node: Seen) -> None:
     with raises(ConfigError, OTHER, ORIGIN):
         next_era(OTHER, [node])
 
 
-def test_next_era_ignores_era_recorded_by_another_cluster() -> None:
+def test_era_recorded_by_another_cluster_is_ignored_when_computing_next_era() -> None:
     assert next_era(ORIGIN, [waiter("a", mark=0), waiter("x", origin=OTHER, mark=7)]) == 1

@@ -172,7 +172,7 @@ def test_lease_option_does_not_modify_selector_that_aliases_pod_labels(run_injec
     assert body["spec"]["template"]["metadata"]["labels"] == {"app": "a", "leaderlease.dev/inject": "carts"}
 
 
-def test_ca_annotation_does_not_include_following_comment(run_inject: Cli, tmp_path: Path) -> None:
+def test_injected_ca_annotation_does_not_include_yaml_comment_on_next_line(run_inject: Cli, tmp_path: Path) -> None:
     pem = trustme.CA().cert_pem.bytes().decode()
     (tmp_path / "ca.crt").write_text(pem)
     text = POD.replace("spec:\n", "          # far right\nspec:\n")

@@ -255,7 +255,7 @@ def test_transfer_to_the_holder_is_refused(ask: Cli) -> None:
 # --- release -------------------------------------------------------------------------------------------------
 
 
-def test_release_requires_nonce_or_revoke(ask: Cli) -> None:
+def test_release_command_requires_either_nonce_or_revoke_option(ask: Cli) -> None:
     """The error also suggests `leaderlease transfer` for a holder that is still running."""
     refused(ask("release", NAME), 2, ("--nonce", "--revoke --term N", f"leaderlease transfer {NAME}"))
 

@@ -52,7 +52,7 @@ def start_wrapper(hosts: Hosts, home: Path, members: list[Host], *options: str) 
 
 
 def start_candidate(hosts: Hosts, log: Path, members: list[Host]) -> Program:
-    """Start a candidate that logs when it believes it holds the lease."""
+    """Start a candidate that logs the periods in which it considers itself the lease holder."""
     candidate = Program(log.stem, log.with_suffix(".out"))
     hosts.programs.append(candidate)
     log.touch()
@@ -161,7 +161,7 @@ def test_remove_succeeds_when_client_can_only_reach_the_removed_node(hosts: Host
 
 
 @pytest.mark.nightly
-def test_watchdog_releases_lease_when_run_is_killed_after_quorum_moves_to_new_host(
+def test_watchdog_releases_lease_of_killed_run_command_after_quorum_moves_to_new_host(
     hosts: Hosts, tmp_path: Path
 ) -> None:
     members = hosts.found("a")

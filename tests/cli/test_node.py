@@ -102,7 +102,9 @@ def test_disk_timeout_is_read_from_every_source_and_range_checked(
         refused(cli(*_node(tmp_path, "--disk-timeout", value)), 2, "--disk-timeout")
 
 
-def test_negative_flag_disables_option_enabled_in_file(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
+def test_negated_flag_disables_option_enabled_in_config_file(
+    cli: Cli, configs: list[NodeConfig], tmp_path: Path
+) -> None:
     file = tmp_path / "node.toml"
     file.write_text('name = "a"\ndata = "/d"\npeers = ["a=127.0.0.1:1"]\nauto_declare = true\n')
     assert cli("node", "--config", file, "--no-auto-declare").code == 0
@@ -114,7 +116,7 @@ def test_negative_flag_disables_option_enabled_in_file(cli: Cli, configs: list[N
 def test_peers_are_parsed_identically_for_every_separator_and_source(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, between: str, place: str
 ) -> None:
-    """If the list were parsed as one peer, each node would form its own quorum and grant the same terms."""
+    """If the peer list were parsed as one entry, each node would form its own quorum and grant the same terms."""
     peers = between.join(("a=127.0.0.1:1", "b=127.0.0.1:2", "c=127.0.0.1:3"))
     arguments = ["node", "--name", "a", "--data", str(tmp_path)]
     if place == "flag":

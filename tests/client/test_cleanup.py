@@ -1,4 +1,4 @@
-"""Invalid arguments and unexpected node responses do not prevent a release. A watch does not delay renewals."""
+"""Invalid arguments and unexpected responses do not prevent releasing a lease. Watches do not delay renewals."""
 
 import asyncio
 from typing import Any
@@ -20,7 +20,7 @@ NAME = "shop/billing"
     ids=["object", "long", "surrogate", "timeout"],
 )
 @pytest.mark.parametrize("is_own", [True, False])
-async def test_release_logs_and_ignores_invalid_option(
+async def test_invalid_option_is_logged_and_ignored_when_releasing_lease(
     quorum: FakeQuorum, caplog: pytest.LogCaptureFixture, invalid: dict[str, Any], is_own: bool
 ) -> None:
     node = await quorum.node()
@@ -58,7 +58,7 @@ async def test_rejected_release_returns_false_and_invalidates_lease_locally(quor
         assert (await lease.release(), lease.remaining()) == (False, 0)
 
 
-async def test_client_validates_step_down_term_when_node_version_lacks_the_check(quorum: FakeQuorum) -> None:
+async def test_client_checks_term_of_step_down_request_if_node_is_too_old_to_check_it(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     node.hello = replace(node.hello, level=wire.STEP_DOWN_TERM_LEVEL - 1)
     async with leaderlease.connect(node.endpoint) as client:

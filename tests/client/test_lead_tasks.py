@@ -82,7 +82,10 @@ async def test_lead_entered_in_helper_task_cancels_the_calling_task_on_loss(quor
 
 
 async def test_lease_is_lost_immediately_if_lead_has_no_task_to_cancel(quorum: FakeQuorum) -> None:
-    """An async fixture enters and exits the block in different tasks. The lease is not released until the exit."""
+    """An async fixture enters and exits the ``lead`` block in different tasks.
+
+    The lease is reported as lost immediately, but is not released until the block exits.
+    """
     node = await quorum.node()
 
     async def fixture(client: leaderlease.Client) -> AsyncIterator[leaderlease.Lease]:

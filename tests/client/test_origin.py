@@ -44,7 +44,7 @@ print("child" if not child else "parent", "left its blocks", flush=True)
 
 @pytest.fixture
 def quorum_in_thread() -> Iterator[str]:
-    """Yield the endpoint of a node that runs in a loop of its own."""
+    """Yield the endpoint of a node that runs in its own thread and event loop."""
     loop, made = asyncio.new_event_loop(), FakeQuorum()
     thread = threading.Thread(target=loop.run_forever)
     thread.start()

@@ -112,7 +112,7 @@ async def test_external_cancellation_propagates_and_releases_the_lease(quorum: F
         assert quorum.lease(NAME).holder is None
 
 
-async def test_exception_in_lead_body_propagates_after_release(quorum: FakeQuorum) -> None:
+async def test_exception_in_lead_block_propagates_after_lease_is_released(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         with pytest.raises(ZeroDivisionError):
@@ -121,7 +121,7 @@ async def test_exception_in_lead_body_propagates_after_release(quorum: FakeQuoru
         assert quorum.lease(NAME).holder is None
 
 
-async def test_step_down_cancels_lead_body_and_releases_to_successor(quorum: FakeQuorum) -> None:
+async def test_step_down_request_cancels_lead_block_and_hands_lease_to_successor(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client, leaderlease.connect(node.endpoint) as other:
 
@@ -187,7 +187,7 @@ async def test_candidate_requeues_at_another_node_with_same_nonce_after_goaway(q
         assert (await task).term == 2
 
 
-async def test_unanswered_release_is_retried_at_another_node(quorum: FakeQuorum) -> None:
+async def test_unanswered_release_request_is_retried_at_another_node(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
         lease = await client.acquire(NAME, "alice")
@@ -212,7 +212,7 @@ async def test_release_without_majority_raises_only_for_permanent_lock(quorum: F
             await lock.release()
 
 
-async def test_connection_loss_retries_reads_but_not_commands(quorum: FakeQuorum) -> None:
+async def test_client_retries_reads_but_not_commands_after_connection_loss(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     for kind in (wire.GetRequest, wire.RevokeRequest):

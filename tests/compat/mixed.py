@@ -16,7 +16,7 @@ PROGRAMS = {V0_1_0: CLIENTS / "since_0_1_0.py", V0_1_1: CLIENTS / "since_0_1_1.p
 
 
 def programs_for(release: Release) -> list[Path]:
-    """Return the programs that work with a release."""
+    """Return the client programs that are compatible with the given released version."""
     return [program for since, program in PROGRAMS.items() if RELEASES.index(since) <= RELEASES.index(release)]
 
 

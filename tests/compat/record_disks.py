@@ -69,7 +69,7 @@ class History:
                     self.terms[name] = lease.term
 
     def hold(self, name: str, identity: str, *, duration: str) -> None:
-        """Acquire a lease in a process that is killed, and so does not release it."""
+        """Acquire a lease in a subprocess, and kill the subprocess so that the lease is never released."""
         holder = self.shell.hold(name, "--identity", identity, "--duration", duration)
         info = self.shell.json("get", name)
         holder.kill()

@@ -50,7 +50,7 @@ ROUTES = [
 
 
 class Pair(NamedTuple):
-    """Two sidecars: web-0 leads the leases web and more, and web-1 waits for web."""
+    """Two sidecars. ``web-0`` holds the leases ``web`` and ``more``, and ``web-1`` is a standby for ``web``."""
 
     leader: Sidecar
     standby_port: int
@@ -87,7 +87,10 @@ def started_pair(quorum: LocalQuorum, folder: Path, namespace: str) -> Iterator[
 
 @pytest.fixture(scope="module")
 def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    """A new quorum: the frozen paths name the lease http/web, which the tests of the nodes use as well."""
+    """A separate quorum for this module.
+
+    The recorded URL paths refer to the lease ``http/web``, which the node HTTP tests also use.
+    """
     with LocalQuorum(tmp_path_factory.mktemp("quorum")) as started:
         yield started
 
@@ -128,7 +131,7 @@ class Events:
                 event = {}
 
     def next_of(self, kind: str) -> dict[str, str]:
-        """Return the next event of a kind."""
+        """Return the next event of the given kind."""
         return next(event for event in self if event.get("event") == kind)
 
 

@@ -72,7 +72,7 @@ def settings(pod: Any) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def pods(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    """Annotations -> the pod with its sidecar. One pod has no annotations."""
+    """Map each tested set of annotations, including the empty set, to the pod that ``inject`` produces."""
     asked = ("", *ANNOTATIONS)
     shell = Shell(tmp_path_factory.mktemp("inject"))
     ran = shell.run("inject", "--endpoints", "nodes:7400", stdin="\n---\n".join(map(manifest, asked)))

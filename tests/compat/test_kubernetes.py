@@ -65,7 +65,10 @@ def test_alerts_and_recording_rules_keep_their_names() -> None:
 
 @pytest.mark.parametrize("part", ["Node", "Sidecar", "Operator"])
 def test_documented_metrics_keep_their_names_types_and_labels(part: str) -> None:
-    """This covers metrics that no compat test scrapes. Tests in observability/ check the page against the code."""
+    """The test covers metrics that no other compatibility test scrapes, by reading them from the documentation.
+
+    The tests in observability/ check that the documentation matches the code.
+    """
     sections = re.split(r"^## (\w+)$", (ROOT / "docs" / "metrics.md").read_text(), flags=re.MULTILINE)
     rows = re.findall(r"^\| `(\w+)` \| (\w+) \|(.*?)\|", sections[sections.index(part) + 1], flags=re.MULTILINE)
     found = {name: {"type": kind, "labels": re.findall(r"\w+", labels)} for name, kind, labels in rows}

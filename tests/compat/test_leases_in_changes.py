@@ -20,7 +20,10 @@ ROUNDING_S = 0.1
 
 
 def _abandon(quorum: MixedQuorum, name: str) -> tuple[int, float, float]:
-    """Acquire a declared lease and leave without a release. Return its term, and the times before and after."""
+    """Acquire a declared lease and disconnect without releasing it.
+
+    Return the term, and the monotonic times before connecting and after disconnecting.
+    """
     before_s = time.monotonic()
     with blocking.connect(quorum.endpoints[:3]) as client:
         term = client.acquire(name, "alice", timeout=PATIENCE_S).term
@@ -34,9 +37,9 @@ def _timed(change: Callable[[], object]) -> float:
 
 
 def test_adding_member_and_compacting_preserve_lease_state_and_expiry(tmp_path: Path) -> None:
-    """The learner copies the data before the change.
+    """The joining node copies the lease data before the membership change.
 
-    The upper bound includes the measured duration of each change, so it also holds on a slow machine.
+    The upper bound on the expiry time includes the measured duration of each change, to allow for slow machines.
     """
     with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints[:3]) as client:
         client.declare("jobs/dead", duration=DURATION_S, lock_delay=LOCK_DELAY_S)

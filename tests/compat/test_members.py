@@ -35,7 +35,7 @@ def locked(quorum: MixedQuorum) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def unchanged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedQuorum]:
-    """A quorum with a learner, for the tests that change nothing."""
+    """A quorum with one non-voting learner, shared by the tests that do not modify it."""
     with MixedQuorum(tmp_path_factory.mktemp("unchanged")) as quorum, locked(quorum):
         quorum.join(quorum.spare)
         yield quorum
@@ -49,7 +49,7 @@ def quorum(tmp_path: Path) -> Iterator[MixedQuorum]:
 
 
 def check_command(quorum: MixedQuorum, line: str, *, epoch: int, members: int) -> None:
-    """Run ``leaderlease quorum``, and check its keys and the membership that it reports."""
+    """Run a ``leaderlease quorum`` command, and check the JSON keys and the membership in its output."""
     words = line.split()
     found = Shell(quorum.data, quorum.endpoints[:2]).json("quorum", *words)
     PROMISES.check_shape(f"cli.quorum {words[0]}", found)
@@ -58,7 +58,7 @@ def check_command(quorum: MixedQuorum, line: str, *, epoch: int, members: int) -
 
 
 def post(quorum: MixedQuorum, body: Any, status: int, **headers: str) -> Any:
-    """Send ``POST /v1/members``, check its status and keys, and return its answer."""
+    """Send ``POST /v1/members``, check the response's status code and JSON keys, and return the response."""
     headers = {"Content_Type": "application/json", **headers}
     reply = ask(quorum.nodes[0].http_port, "POST", "/v1/members", json.dumps(body), **headers)
     PROMISES.check_reply("http.node POST", "/v1/members", reply, status)

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.compat
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalNode]:
-    """The only survivor of three nodes. It has a record of the lease alone/kept."""
+    """The only running node of a three-node quorum. It has a record of the lease ``alone/kept``."""
     with LocalQuorum(tmp_path_factory.mktemp("alone")) as quorum:
         last, *others = quorum.nodes
         with blocking.connect(last.endpoint) as client:

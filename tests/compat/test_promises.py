@@ -1,4 +1,4 @@
-"""The comparison with frozen data fails for incompatible changes, and only for those."""
+"""The compatibility checks reject incompatible changes to recorded interfaces and accept compatible changes."""
 
 import json
 import shutil
@@ -16,7 +16,10 @@ pytestmark = pytest.mark.compat
 
 
 def freeze(folder: Path, area: str, content: Any, *, may_go: str = "") -> Promises:
-    """Return the promises of two releases with the same data, for version 0.2.0. Only the first has a may_go.txt."""
+    """Record the same data for two released versions, and return a ``Promises`` that checks version 0.2.0.
+
+    The exemptions in ``may_go`` apply only to the first version.
+    """
     for release in (V0_1_0, V0_1_1):
         (folder / release.name).mkdir()
         (folder / release.name / f"{area}.json").write_text(json.dumps(content))
@@ -24,7 +27,7 @@ def freeze(folder: Path, area: str, content: Any, *, may_go: str = "") -> Promis
     return Promises([V0_1_0, V0_1_1], folder, version="0.2.0")
 
 
-def test_every_release_has_frozen_data_and_every_folder_has_a_release() -> None:
+def test_released_versions_and_directories_of_recorded_data_match_one_to_one() -> None:
     assert {path.parent.name for path in FROZEN.glob("*/disk.json")} == {release.name for release in RELEASES}
 
 
@@ -38,12 +41,12 @@ def test_shape_check_allows_new_keys_but_reports_removed_keys_and_changed_types(
 
 
 def test_check_fails_for_key_that_no_release_has_recorded(tmp_path: Path) -> None:
-    """Otherwise a test with a misspelt key would compare nothing."""
+    """If unknown keys were accepted, a test with a misspelled key would pass without comparing anything."""
     with pytest.raises(AssertionError, match="no release has frozen"):
         freeze(tmp_path, "shapes", {}).check_shape("get", {})
 
 
-def test_compatibility_exemption_applies_only_to_its_own_release(tmp_path: Path) -> None:
+def test_compatibility_exemption_applies_only_to_the_version_that_lists_it(tmp_path: Path) -> None:
     promises = freeze(tmp_path, "values", {"defaults": {"size": 1}}, may_go="# Wrong.\nsize  # too small\n")
     with pytest.raises(AssertionError, match=r"^size: is 2 now, not 1 \[0\.1\.1\]$"):
         promises.check("values", "defaults", {"size": 2}, changed(""))

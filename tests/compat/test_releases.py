@@ -23,7 +23,7 @@ ABSENT = Release("9.9.9", commit="9" * 40, reported_version="9.9.9")
 
 
 def output(code: Code, command: list[str]) -> str:
-    """Run a command in the folder where the current package is easiest to import by mistake."""
+    """Run a command in the current package's parent directory, where an accidental import is most likely."""
     return subprocess.check_output(command, env=code.environment(), cwd=CURRENT.package.parent, text=True)
 
 

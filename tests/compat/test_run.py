@@ -1,4 +1,4 @@
-"""``leaderlease run`` gives its command the variables and the status file that each release gave it."""
+"""``leaderlease run`` gives its command the same environment variables and status file as in earlier versions."""
 
 import json
 from typing import Any
@@ -16,7 +16,7 @@ SHOW = 'env | grep ^LEASE_; until [ -s "$LEASE_STATUS_FILE" ]; do sleep 0.02; do
 
 
 def seen_by_the_command(shell: Shell, lease: str, duration: str) -> tuple[dict[str, str], Any]:
-    """Return the variables of the command, and the content of its status file."""
+    """Return the environment variables and status file contents that a command sees under ``leaderlease run``."""
     status_file = shell.home / "status.json"
     flags = ("--lease", lease, "--identity", "alice", "--duration", duration, "-q", "--status-file", status_file)
     ran = shell.run("run", *flags, "--", "sh", "-c", SHOW)
@@ -42,7 +42,7 @@ def test_command_receives_no_deadline_for_permanent_lock(shell: Shell) -> None:
     PROMISES.check_shape("files.run status", status)
 
 
-def test_hold_at_least_keeps_the_lease_after_the_command_has_exited(shell: Shell) -> None:
+def test_lease_is_held_for_minimum_hold_time_even_after_command_exits(shell: Shell) -> None:
     pid_file = shell.home / "pid"
     holder = shell.campaign("run/kept", "--hold-at-least", "1h", command=("sh", "-c", "echo $$ > new; mv new pid"))
     until("the command has exited", lambda: pid_file.exists() and not is_alive(int(pid_file.read_text())))

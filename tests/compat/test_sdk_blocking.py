@@ -1,4 +1,4 @@
-"""Every call of the blocking SDK that a release offered works, with every argument."""
+"""The blocking SDK still supports every method and argument of earlier versions."""
 
 import contextlib
 import secrets
@@ -99,7 +99,7 @@ def test_status_and_set_keys_calls_succeed(client: blocking.Client) -> None:
     client.close()
 
 
-def test_elect_campaigns_again_after_a_step_down(client: blocking.Client) -> None:
+def test_elect_campaigns_again_after_stepping_down(client: blocking.Client) -> None:
     calls: list[Any] = []
     has_leader = threading.Event()
 

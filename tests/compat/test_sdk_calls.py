@@ -1,4 +1,4 @@
-"""Every call of the asyncio SDK that a release offered works, with every argument."""
+"""The asyncio SDK still supports every method and argument of earlier versions."""
 
 import asyncio
 import math
@@ -61,7 +61,7 @@ async def test_connect_without_arguments_reads_endpoints_from_environment(
         await client.close()
 
 
-async def test_connect_accepts_lists_and_durations_as_text(endpoints: str) -> None:
+async def test_connect_accepts_endpoint_list_and_durations_as_strings(endpoints: str) -> None:
     async with leaderlease.connect(endpoints.replace(",", "; "), wait="5s", timeout="PT30S") as client:
         assert await client.get("sdk/nobody") is None
 
@@ -92,7 +92,7 @@ async def test_lead_yields_lease_with_all_attributes_of_earlier_releases(client:
             await other.acquire("sdk/lead", "bob", timeout=0.2)
 
 
-async def test_step_down_cancels_the_body_of_lead_and_releases_the_lease(client: Client, other: Client) -> None:
+async def test_step_down_request_cancels_lead_block_and_releases_the_lease(client: Client, other: Client) -> None:
     with pytest.raises(leaderlease.LeaseLost):  # noqa: PT012  (the block itself raises)
         async with asyncio.timeout(PATIENCE_S), client.lead("sdk/step-down", "alice") as lease:
             await other.step_down("sdk/step-down", successor="bob")
@@ -114,7 +114,7 @@ async def test_try_acquire_returns_a_lease_or_a_denial(client: Client, other: Cl
     PROMISES.check_shape("sdk.Denied", fields(denied))
 
 
-async def test_release_to_a_successor_gives_it_the_next_term(client: Client, other: Client) -> None:
+async def test_named_successor_gets_next_term_when_lease_is_released(client: Client, other: Client) -> None:
     lease = await client.acquire("sdk/next", "alice")
     waiting = asyncio.create_task(other.acquire("sdk/next", "bob", timeout=PATIENCE_S))
     await until_candidate(client, "sdk/next", "bob")
@@ -258,7 +258,9 @@ async def test_generation_conflict_raises_same_errors_as_in_earlier_releases(cli
     assert await client.withdraw("sdk/after", after=first) > first
 
 
-async def test_step_down_sets_ending_event_and_release_by_nonce_returns_term(client: Client) -> None:
+async def test_step_down_request_sets_ending_event_and_releasing_lease_by_nonce_returns_its_term(
+    client: Client,
+) -> None:
     lease = await client.acquire("sdk/ending", "alice")
     assert not lease.ending.is_set()
     await client.step_down("sdk/ending")

@@ -1,4 +1,4 @@
-"""The SDK keeps the public names, arguments and defaults of each release."""
+"""The SDK preserves the public names, arguments and defaults of every released version."""
 
 import inspect
 import re
@@ -19,7 +19,7 @@ MODULES = {"leaderlease": leaderlease, "leaderlease.blocking": blocking}
 
 
 def public_names() -> list[str]:
-    """Return the names of all releases, plus the current classes and functions while recording."""
+    """Return the public names of all released versions. While recording, add the current classes and functions."""
     names = {name for name in PROMISES.known("sdk") if not name.endswith(".Client.quorum")}
     if PROMISES.is_recording:
         for prefix, module in MODULES.items():
@@ -55,7 +55,7 @@ def test_blocking_client_takes_the_arguments_of_the_async_client() -> None:
 @pytest.mark.parametrize(
     ("method", "implied"), [("change", []), ("add", ["add"]), ("remove", ["remove"]), ("replace", ["add", "remove"])]
 )
-def test_membership_method_takes_the_arguments_of_change_that_it_does_not_imply(
+def test_membership_shortcut_methods_accept_same_options_as_change_method(
     module: ModuleType, method: str, implied: list[str]
 ) -> None:
     expected = inspect.signature(leaderlease.connect().quorum.change).parameters.keys() - implied

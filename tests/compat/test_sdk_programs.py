@@ -26,7 +26,10 @@ PROGRAMS = [
 
 @pytest.fixture(scope="module")
 def quorums(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[Release], LocalQuorum]]:
-    """A new quorum for each release: the programs print terms, and two releases may use one lease name."""
+    """Provide a separate quorum for each released version.
+
+    The example programs print their terms, so two versions that use the same lease name cannot share a quorum.
+    """
     with contextlib.ExitStack() as stack:
         yield functools.cache(lambda release: stack.enter_context(LocalQuorum(tmp_path_factory.mktemp(release.name))))
 

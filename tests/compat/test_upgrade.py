@@ -1,4 +1,4 @@
-"""The nodes of each release are upgraded one by one, while its ``run`` and its sidecar hold leases."""
+"""Rolling upgrades from each released version while its ``leaderlease run`` and its sidecar hold leases."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,7 +18,7 @@ LOCK = ("--namespace", "mixed", "--lease", "lock", "--duration", "never")
 
 
 class Upgrade:
-    """Three nodes of a release, and two holders of that release."""
+    """Three nodes and two lease holders that initially run the same released version."""
 
     def __init__(self, release: Release, quorum: MixedQuorum, shell: Shell) -> None:
         self.release = release
@@ -39,20 +39,23 @@ class Upgrade:
         assert versions(self.quorum) == expected
 
     def check_clients(self, *, sdk: Code, at: LocalNode) -> None:
-        """Run each client program. It must get a greater term than in its last run."""
+        """Run each client program, and assert that it gets a higher term than in its previous run."""
         for program in programs_for(self.release):
             term = run_client(self.shell, program, sdk=sdk, at=at)["term"]
             assert term > self._terms.get(program, 0)
             self._terms[program] = term
 
     def check_holders(self) -> None:
-        """Both holders must still be in their first terms."""
+        """Assert that both holders still hold their leases with their original terms."""
         self.holder.until_renewed()
         self.shell.json("verify", "mixed/kept", "1")
         assert self.sidecar.document()["token"] == 1
 
     def try_change(self, line: str, *, by: Code, at: LocalNode) -> bool:
-        """Run ``leaderlease quorum``. Return False if it refuses because a member is too old, as docs/cli.md allows."""
+        """Run a ``leaderlease quorum`` command, and return whether it succeeded.
+
+        The only tolerated failure is that a member's version is too old for the change (see docs/cli.md).
+        """
         ran = self.shell.run("quorum", *line.split(), "--endpoints", at.endpoint, code=by)
         is_too_old = ran.code == 77 and "version" in ran.err
         assert ran.code == 0 or is_too_old, ran.err

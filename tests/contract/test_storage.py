@@ -108,7 +108,7 @@ def test_new_disk_is_empty_and_has_a_member_id(bench: Bench) -> None:
 
 
 def test_reopening_increments_incarnation_and_keeps_member_id(bench: Bench) -> None:
-    """Each boot also gets a new nonce and keeps a bounded history of earlier nonces (R3, H12, H24)."""
+    """Each startup also generates a new nonce. A limited number of earlier nonces is stored (R3, H12, H24)."""
     storage = bench.open()
     identities = [storage.identity]
     for _ in range(BOOT_HISTORY_MAX + 2):
@@ -166,7 +166,7 @@ def test_record_is_unchanged_after_reopening(bench: Bench, sample: Record) -> No
 
 
 def test_last_write_to_a_register_wins(bench: Bench) -> None:
-    """This holds both within a batch and across batches."""
+    """The last write wins whether the writes are in the same batch or in different batches."""
     storage = bench.open()
     for counter in range(1, 6):
         storage.append(record("l/a", counter), lambda: None)
@@ -210,8 +210,8 @@ def test_configuration_of_another_cluster_is_rejected(bench: Bench) -> None:
         storage.configure(configuration(OTHER_CLUSTER), lambda: None)
 
 
-def test_latest_boot_of_each_peer_survives_restart(bench: Bench) -> None:
-    """A peer's boot record becomes visible only once it is durable (H24)."""
+def test_latest_restart_counter_of_each_peer_is_persisted(bench: Bench) -> None:
+    """``peers()`` returns a peer's new restart counter only after it has been written to disk (H24)."""
     storage = bench.open()
     done: list[int] = []
     storage.remember_peer(MEMBERS[1], Boot(3, "x"), lambda: done.append(1))
@@ -243,7 +243,7 @@ def test_failed_batch_is_never_acknowledged(bench: Bench) -> None:
 
 
 def test_nothing_is_written_after_a_failure(bench: Bench) -> None:
-    """The next boot finds the acknowledged records, but none appended after the failure (storage rule 2)."""
+    """After a restart, the acknowledged records exist, but those appended after the failure do not (storage rule 2)."""
     storage = bench.open()
     done: list[int] = []
     storage.append(record("l/before", 1), lambda: done.append(1))
@@ -276,8 +276,8 @@ def test_disk_in_use_cannot_be_opened_until_closed(bench: Bench) -> None:
     assert _reopen(bench, storage).identity.boot.incarnation == 2
 
 
-def test_oldest_pending_age_is_zero_when_no_write_is_pending(bench: Bench) -> None:
-    """Covers H26. Also checks that each fsync duration is reported only once."""
+def test_age_of_oldest_pending_write_is_zero_when_storage_is_idle(bench: Bench) -> None:
+    """The test covers H26, and also checks that each fsync duration is reported only once."""
     storage = bench.open()
     assert storage.oldest_pending_ms() == 0.0
     done: list[int] = []
@@ -289,8 +289,8 @@ def test_oldest_pending_age_is_zero_when_no_write_is_pending(bench: Bench) -> No
     assert storage.fsync_seconds() == []
 
 
-def test_drops_and_appends_are_applied_in_order(bench: Bench) -> None:
-    """Records can be dropped separately or with a configuration. Unknown keys are ignored (K9)."""
+def test_record_deletions_and_appends_are_applied_in_order(bench: Bench) -> None:
+    """Records can be deleted on their own or together with a configuration change. Unknown keys are ignored (K9)."""
     storage = bench.open()
     keys = [f"l/{number}" for number in range(1_500)]
     for key in keys:

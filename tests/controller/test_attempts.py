@@ -1,4 +1,4 @@
-"""When a write is tried again, and when it counts as failed."""
+"""Tests for retrying the operator's API writes and for deciding when a write has failed."""
 
 from leaderlease.controller import attempts
 from leaderlease.controller.actions import Apply, Evict, Label, PatchStatus, Post
@@ -8,7 +8,7 @@ from support.observations import pod
 
 
 def mirror(holder: str, version: str = "1") -> Apply:
-    """Return a write of the mirror Lease."""
+    """Return an action that writes the mirror Lease."""
     return Apply(LEASE, {"metadata": {"name": "billing", "resourceVersion": version}, "spec": {"holder": holder}})
 
 
@@ -38,7 +38,7 @@ def test_only_changed_content_bypasses_the_retry_delay() -> None:
 
 
 def test_repeatedly_reverted_write_counts_as_failed() -> None:
-    """A leader change does not clear the failure. Only a write that is not reverted does."""
+    """The failure persists across a leader change, and is cleared only by a write that is not reverted."""
     known, reasons = None, []
     for holder in "aaaab":
         known = after_success(known, mirror(holder), 0.0)

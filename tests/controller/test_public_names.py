@@ -18,7 +18,7 @@ def is_private(name: object) -> bool:
 
 
 def private_names(text: str) -> Iterator[str]:
-    """Yield each use of another object's private name, and of the names of tasks."""
+    """Yield each private name that the source text uses from another object or module, and each use of ``get_name``."""
     for node in ast.walk(ast.parse(text)):
         match node:
             case ast.Attribute(value=ast.Name(id="self" | "cls")):

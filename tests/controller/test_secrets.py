@@ -26,7 +26,7 @@ BASIC = base64.b64encode(f"me:{SECRET}".encode()).decode()
 
 @contextlib.asynccontextmanager
 async def answering(answer: bytes, heads: list[bytes]) -> AsyncIterator[int]:
-    """Run a server that records each request and gives one answer; yield its port."""
+    """Run a server that records each request and sends a fixed response. Yield its port."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         heads.append(await reader.readuntil(b"\r\n\r\n"))

@@ -92,7 +92,10 @@ async def test_concurrent_slow_writes_are_limited_per_kind_and_namespace(monkeyp
 
 
 async def test_failed_required_write_stops_subsequent_writes() -> None:
-    """A failed Event does not stop later writes. A failure is cleared by a round that no longer requests the write."""
+    """A failure to post an Event does not block later writes.
+
+    A write's failure is cleared once a reconciliation no longer requests that write.
+    """
     server = Server()
     server.errors = {"event": ApiError(403, "policy"), "a": ApiError(403, "quota")}
     with pytest.raises(WriteFailed, match="quota"):

@@ -25,7 +25,7 @@ Start = Callable[..., tuple[Sidecar, Program]]
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
-    """Return a function that starts a sidecar of the lease ``billing``, and a program beside it."""
+    """Return a function that starts a sidecar for the lease ``billing`` together with an example program."""
     programs: list[Program] = []
     with LocalQuorum(tmp_path / "quorum", 1) as nodes:
         sidecars = Sidecars(tmp_path, nodes.endpoints)
@@ -46,7 +46,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 
 
 def end_term(how: str, sidecar: Sidecar, program: Program) -> None:
-    """Trigger a release, with SIGTERM or with a step-down request."""
+    """Make the leader release its lease, by sending either SIGTERM or a step-down request."""
     if how == "SIGTERM":
         program.signal(signal.SIGTERM)
     else:
@@ -54,7 +54,7 @@ def end_term(how: str, sidecar: Sidecar, program: Program) -> None:
 
 
 @pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
-def test_billing_example_releases_lease_on_step_down_or_sigterm(start: Start, how: str) -> None:
+def test_billing_example_releases_lease_on_step_down_request_or_sigterm(start: Start, how: str) -> None:
     """The test also checks that the example listens on its probe port."""
     objects = yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text())
     code = next(body["data"]["app.py"] for body in objects if body["kind"] == "ConfigMap")
@@ -68,7 +68,7 @@ def test_billing_example_releases_lease_on_step_down_or_sigterm(start: Start, ho
 
 
 @pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
-def test_server_example_drains_requests_before_release_and_forwards_new_ones(
+def test_server_example_drains_requests_before_releasing_lease_and_forwards_new_requests(
     start: Start, tmp_path: Path, how: str
 ) -> None:
     """The first request blocks until the test writes to a pipe. The second server stands in for the Service."""

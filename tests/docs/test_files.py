@@ -28,7 +28,7 @@ def _in_turn(statement: str) -> list[tuple[str, bool]]:
 
 
 def _constant(program: str, pattern: str) -> str:
-    """Return the one string of a Python program that matches."""
+    """Return the only string constant in a Python program that matches ``pattern``."""
     strings = [node.value for node in ast.walk(ast.parse(program)) if isinstance(node, ast.Constant)]
     (found,) = [text for text in strings if isinstance(text, str) and re.match(pattern, text)]
     return found

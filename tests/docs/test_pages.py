@@ -40,7 +40,7 @@ def named(page: Path) -> str:
 
 
 def fences(page: Path) -> Iterator[tuple[str, str]]:
-    """Yield language and text of each fenced block."""
+    """Yield the language and the text of each fenced code block on a page."""
     yield from FENCE.findall(page.read_text())
 
 
@@ -52,7 +52,7 @@ def slugs(page: Path) -> set[str]:
 
 
 def commands(page: Path) -> Iterator[str]:
-    """Yield the arguments of each ``leaderlease`` that a page shows, in blocks and in running text."""
+    """Yield the arguments of each ``leaderlease`` command on a page, whether in a code block or inline."""
     text = page.read_text()
     for language, block in fences(page):
         if language in ("sh", "console", "bash"):
@@ -88,7 +88,7 @@ def wrong(arguments: str) -> str:
 
 
 def example_ids() -> list[tuple[str, int, str]]:
-    """Return page, number and text of every Python block."""
+    """Return the page, index and source text of every Python code block."""
     return [
         (named(page), number, text)
         for page in PAGES

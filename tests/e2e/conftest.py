@@ -137,7 +137,7 @@ def space(request: pytest.FixtureRequest, installed: None, spaces: list[str]) ->
 
 @pytest.fixture
 def stops_api_server(space: str) -> Iterator[None]:
-    """Let the cluster recover from the outage before the next scenario begins."""
+    """At teardown, wait for the cluster to recover from the API server outage that the scenario caused."""
     yield
     wait_recovered()
 
@@ -191,7 +191,7 @@ def deploy(
 
 @pytest.fixture
 def leader_stays(deploy: kube.Deploy) -> Iterator[None]:
-    """Run an application with sidecars, whose leader must keep its term without a break."""
+    """Run an application with sidecars, and check that its leader holds the lease without interruption."""
     app = deploy(3.0)
     leader, began = app.leader(), boottime_ms()
     yield

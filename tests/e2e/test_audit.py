@@ -45,7 +45,7 @@ SECOND_VALUES: dict[str, Any] = {
 
 @dataclass(frozen=True)
 class Audit:
-    """The ServiceAccounts, permissions and API requests of both releases."""
+    """The ServiceAccounts, permissions and API requests of both Helm releases."""
 
     accounts: set[str]
     rights: set[Right]
@@ -61,7 +61,7 @@ def log(images: None) -> None:
 
 @pytest.fixture(scope="module")
 def audit(log: None, installed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Audit]:
-    """Exercise every operator feature, install a second release, and yield the recorded API requests."""
+    """Exercise every operator feature, install a second Helm release, and yield the recorded API requests."""
     stamp = int(time.time()) % 100_000
     began = audit_log.now()
     with kube.namespace(f"e2e-audit-{stamp}") as space:
@@ -145,7 +145,7 @@ def roles(app: App) -> dict[str, str]:
 
 
 def hand_over(app: App, pod: str, successor: str) -> None:
-    """Have the sidecar of the leader transfer the lease, as its application would."""
+    """Ask the leader's sidecar to transfer the lease, as the application would."""
     script = (
         "import sys, urllib.request as r; "
         "q = r.Request(f'http://127.0.0.1:4040/v1/leases/{sys.argv[1]}/transfer', sys.argv[2].encode(), "
@@ -179,7 +179,10 @@ def writer() -> str:
 
 
 def leave_record() -> None:
-    """Store the record of an earlier release of the second quorum, so that the operator checks its host."""
+    """Store a recovery record that simulates an earlier installation of the second quorum.
+
+    The record makes the operator check the host on which the earlier member ran.
+    """
     record = Record(founded=0, members=(Member("node-0", "disk", kube.nodes()[0]),))
     empty = plan_store(None, record, origin=str(uuid.uuid4()), quorum=SECOND, nodes="earlier/node")
     assert isinstance(empty, Apply)
@@ -189,7 +192,7 @@ def leave_record() -> None:
 
 
 def install_second(space: str) -> None:
-    """Install the second release, run an election, and trigger the certificate and host checks."""
+    """Install a second Helm release, run an election, and trigger the certificate job and the host checks."""
     leave_record()
     node = {"nodeSelector": {"kubernetes.io/hostname": kube.nodes()[0]}, "minReadySeconds": 1}
     values = {**SECOND_VALUES, "node": node, "operator": {"replicas": 1, "watchNamespaces": [space]}}
@@ -234,7 +237,7 @@ def test_every_rbac_permission_is_used(audit: Audit, report: Report) -> None:
 
 
 def kind(right: Right) -> tuple[str, str, str]:
-    """Return a release-independent key for a permission: its component, target and verb."""
+    """Return a permission's component, target and verb, which identify it across Helm releases."""
     return right.account.rpartition("-")[2], right.target, right.verb
 
 

@@ -131,7 +131,7 @@ def test_sidecar_reports_denied_access_to_lease_in_another_namespace(
 
 
 def issued(app: App, audience: str = AUDIENCE, *, is_bound: bool = True) -> str:
-    """Have the cluster sign a token of the application's service account."""
+    """Request a token for the application's ServiceAccount from the cluster."""
     metadata = app.pods()[0]["metadata"]
     bound = (
         "--bound-object-kind=Pod",
@@ -144,7 +144,7 @@ def issued(app: App, audience: str = AUDIENCE, *, is_bound: bool = True) -> str:
 
 
 def forged(genuine: str, kid: str) -> str:
-    """Return what another cluster with the same issuer would have signed with its own key."""
+    """Return a token with the same claims as ``genuine``, but signed with another cluster's key."""
     claims = jwt.decode(genuine, options={"verify_signature": False})
     return jwt.encode(claims, OTHER, "RS256", headers={"kid": kid})
 
@@ -213,7 +213,7 @@ def test_node_exits_when_its_volume_belongs_to_another_cluster() -> None:
 
 
 def release(space: str, cluster: str, *extra: str) -> None:
-    """Install a quorum of one node without an operator."""
+    """Install a single-node quorum without an operator."""
     values = {
         **kube.values(),
         "fullnameOverride": "moved",

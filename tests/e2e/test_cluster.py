@@ -48,7 +48,7 @@ def test_dns_answers_are_cached(installed: None) -> None:
     kube.until("an answer has aged", lambda: 15 < int(kube.kubectl(*ask)) < 30, poll_s=1.0)
 
 
-def test_suite_refuses_to_run_on_cluster_without_consent_configmap(
+def test_e2e_suite_refuses_to_run_unless_cluster_opts_in_with_configmap(
     cluster: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert not kube.refusal()

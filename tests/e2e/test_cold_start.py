@@ -15,7 +15,7 @@ BOUND_S = 60.0
 
 
 def has_sidecars(work: Work) -> list[bool]:
-    """Return for each pod of the application whether it has a sidecar."""
+    """Return, for each application pod, whether it has a sidecar."""
     return [bool(pod["spec"].get("initContainers")) for pod in work.pods()]
 
 

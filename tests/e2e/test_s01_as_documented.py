@@ -153,7 +153,10 @@ def lease() -> dict[str, Any]:
 
 
 def settled() -> dict[str, Any] | None:
-    """Return the lease status if all three pods are ready and the holder is labeled and reports that it leads."""
+    """Return the lease status once the example is stable, or None until then.
+
+    Stable means that all three pods are ready, and that the holder has the leader label and reports itself as leader.
+    """
     pods = kube.get("pods", "-n", SPACE)
     status = kube.get("ll", "billing", "-n", SPACE).get("status") or {}
     if len(pods) != 3 or not all(map(kube.says_ready, [status, *(pod["status"] for pod in pods)])):
@@ -167,7 +170,7 @@ def settled() -> dict[str, Any] | None:
 
 
 def ask_sidecar(target: str = "deploy/billing") -> dict[str, Any]:
-    """Return the answer of a sidecar to the documented command."""
+    """Query a sidecar with the documented command, and return its response."""
     ask = next(line for line in shown("install.md", "helm install").splitlines() if "4040" in line)
     printed = type_in(ask.replace("deploy/billing", target))
     return dict(json.loads(next(line for line in printed.splitlines() if line.startswith("{"))))

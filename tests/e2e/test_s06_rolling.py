@@ -1,4 +1,4 @@
-"""Rolling updates: of the quorum, and of the application."""
+"""Rolling updates of the quorum and of the application."""
 
 import statistics
 

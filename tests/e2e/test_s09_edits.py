@@ -69,7 +69,7 @@ def test_changes_to_duration_candidates_and_mode_take_effect(deploy: Deploy, rep
     report.add("9 edits", **figures)
 
 
-def test_deleted_lease_stops_elections_and_resumes_with_higher_term_when_recreated(
+def test_elections_stop_when_lease_is_deleted_and_resume_with_higher_term_when_it_is_recreated(
     deploy: Deploy, report: Report
 ) -> None:
     app = deploy(1.0)

@@ -53,7 +53,7 @@ class Scene:
         return self.dice.choice(sorted(pods, key=lambda pod: str(pod["metadata"]["name"])))
 
     def clients(self) -> Any:
-        """Return a pod with a third of the sessions."""
+        """Return a random client pod. Each client pod runs a third of the sessions."""
         return self.some_pod("app=crowd", self.crowd.namespace)
 
     def leader_uid(self) -> str:

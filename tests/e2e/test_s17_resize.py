@@ -45,7 +45,7 @@ def sized_for_crowd(installed: None) -> Iterator[None]:
 def crowd_keeps_leases(sized_for_crowd: None, crowd: Crowd) -> Iterator[None]:
     """Run 60 sessions that compete for 300 leases. No lease may be lost, held twice, or granted with a lower term.
 
-    Status updates for these leases keep the control plane busy. It must not use the CPU time that the pods request.
+    Status updates for these leases keep the control plane busy, so the pods' CPU requests must take priority over it.
     """
     with kube.broken(("cpu", "nodes-first"), ("cpu", "equal")) as began:
         yield
@@ -148,7 +148,7 @@ def test_resize_under_load_completes_after_operator_is_killed() -> None:
 @pytest.mark.nightly
 @pytest.mark.usefixtures("crowd_keeps_leases")
 def test_member_with_lost_disk_is_replaced_under_load(report: Report) -> None:
-    """A node whose claim and pod are deleted becomes a learner, and then a member again."""
+    """After its PVC and pod are deleted, the node rejoins as a non-voting learner and then becomes a member again."""
     before, lost, replaced = healthy_uids(), events("MemberLost"), events("MemberReplaced")
     began = boottime_ms()
     type_in(kubernetes_command("disks.md", "delete pvc"))

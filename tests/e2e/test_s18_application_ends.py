@@ -18,13 +18,16 @@ FAILING = {"drain": "tcp:8080", "health-http": "8080/healthz", "health-period-se
 
 
 def repeated(times: int) -> pytest.MarkDecorator:
-    """Parametrize a scenario with one trial, and in the nightly run with enough trials for a median."""
+    """Parametrize a scenario's trial count: one normally, and enough to compute a median in the nightly run."""
     many = pytest.param(times, marks=[pytest.mark.nightly, pytest.mark.timeout(300 + 30 * times)])
     return pytest.mark.parametrize("trials", [1, many])
 
 
 def at_work(work: Work, trial: int) -> Job:
-    """Return a job of an established leader. Each trial hits a different point in the renewal interval."""
+    """Wait until the leader has run for a while, and return its next job.
+
+    The delay varies with ``trial``, so that the trials cover different points in the renewal interval.
+    """
     return work.next_job(since_ms=boottime_ms() + 1_500 + 110 * (trial % 5))
 
 
@@ -62,7 +65,7 @@ def test_successor_starts_only_after_deleted_leader_finishes_its_job(
 def test_lease_and_traffic_fail_over_when_application_with_probe_is_killed(
     work: Work, report: Report, trials: int
 ) -> None:
-    """The readiness probe is sufficient; the pod needs no annotation."""
+    """The application only needs a readiness probe for this failover. No annotation is required."""
     work.declare(leaderService=SERVICE)
     work.start(work.template())
     caller = Caller(work.space, work.folder)
@@ -83,7 +86,9 @@ def test_lease_and_traffic_fail_over_when_application_with_probe_is_killed(
 @pytest.mark.alone
 @repeated(5)
 @pytest.mark.usefixtures("stops_api_server")
-def test_killed_application_fails_over_while_api_server_is_down(work: Work, report: Report, trials: int) -> None:
+def test_lease_fails_over_when_application_is_killed_while_api_server_is_down(
+    work: Work, report: Report, trials: int
+) -> None:
     """The sidecar detects the application's exit without the operator."""
     work.declare()
     work.start(work.template(), replicas=trials + 1)
@@ -129,8 +134,11 @@ def test_terminating_sidecar_keeps_lease_until_application_finishes(work: Work) 
 
 
 @pytest.mark.nightly
-def test_killed_application_fails_over_after_sidecar_restart(work: Work) -> None:
-    """The lease duration exceeds the test's timeout, so ``max-remaining-seconds`` must survive the restart."""
+def test_lease_fails_over_when_application_is_killed_after_sidecar_restart(work: Work) -> None:
+    """The test passes only if ``max-remaining-seconds`` still applies after the restart.
+
+    The full lease duration is longer than the test's timeout.
+    """
     work.declare("10m")
     job = work.start(work.template(annotations={"max-remaining-seconds": "3"}))
     killed_ms = work.send(job.uid, "sidecar", signal.SIGKILL)

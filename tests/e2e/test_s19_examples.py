@@ -70,7 +70,7 @@ def transfer(space: str) -> None:
 
 
 def drain(space: str) -> None:
-    """Evict all pods except the caller from the leader's host, including a quorum member and any operator."""
+    """Drain the leader's host, including its quorum member and any operator, but not the pod that sends requests."""
     kube.drain(holder(space)["nodeName"], "--pod-selector=app!=caller")
     wait_rolled_out(space)
     kube.settle()

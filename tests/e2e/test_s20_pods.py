@@ -12,7 +12,7 @@ ROLE = "leaderlease.dev/role"
 
 
 def roles(work: Work) -> dict[str, str]:
-    """Return the role labels of the namespace, by pod."""
+    """Return the role label of each pod in the namespace."""
     pods = kube.get("pods", "-n", work.space, "-l", ROLE) or ()
     return {pod["metadata"]["name"]: pod["metadata"]["labels"][ROLE] for pod in pods}
 
@@ -46,8 +46,8 @@ def test_relabeled_leader_loses_lease_and_traffic(work: Work) -> None:
     assert after.pod not in roles(work)
 
 
-def test_kubectl_debug_copies_start_but_never_lead(work: Work) -> None:
-    """The copies do not lead even though the lease admits every pod and is vacant for a while."""
+def test_pod_copies_created_by_kubectl_debug_start_but_never_become_leader(work: Work) -> None:
+    """The copied pods are not elected even though any pod may hold the lease and it is vacant for a while."""
     work.declare(candidates={})
     job = work.start(work.template(), replicas=1)
     # kubectl 1.29 lacks this option, and always keeps the annotations.

@@ -1,4 +1,4 @@
-"""The recipes of docs/recipes.md, taken from that page."""
+"""Runs the recipes in docs/recipes.md, using the snippets from that page."""
 
 import os
 import re
@@ -23,12 +23,12 @@ AS_LEADER = {**PROBE, "httpGet": {"path": "/", "port": 8080}}
 
 
 def spec(word: str) -> dict[str, Any]:
-    """Return the ``spec`` that the page shows."""
+    """Return the ``spec`` from the YAML block in the recipes page that contains ``word``."""
     return dict(yaml.safe_load(block(PAGE, "yaml", word))["spec"])
 
 
 def roll_out(work: Work, replicas: int) -> Job:
-    """Restart the Deployment, wait until no old pod is left, and return a job of a new one."""
+    """Restart the Deployment, wait until the old pods are gone, and return a job started by a new pod."""
     kube.until("all pods exist", lambda: len(work.pods()) == replicas)
     old = {pod["metadata"]["uid"] for pod in work.pods()}
     work.kubectl("rollout", "restart", "deployment/app")
@@ -47,7 +47,7 @@ def test_rollout_completes_when_only_leader_pod_is_ready(work: Work) -> None:
 
 
 def test_documented_port_forward_reaches_leader(work: Work, tmp_path: Path) -> None:
-    """A standby would respond with 503."""
+    """The request would get a 503 response if it were forwarded to a standby pod."""
     work.declare(leaderService=SERVICE)
     job = work.start(work.template())
     kube.until("the status names the leader", lambda: work.status().get("holder"))

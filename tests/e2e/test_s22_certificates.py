@@ -40,7 +40,7 @@ def bundles() -> set[str]:
 
 
 def patch(target: str, body: dict[str, Any]) -> None:
-    """Patch an object using the CronJob's field manager, so that its next run releases the fields."""
+    """Patch an object as the CronJob's field manager, so that the next job gives up ownership of the fields."""
     arguments = ("--type=merge", "--field-manager=leaderlease", "--patch-file=/dev/stdin")
     kube.kubectl("patch", target, *HERE, *arguments, stdin=json.dumps(body))
 
@@ -67,7 +67,7 @@ def finish_replacement() -> None:
 
 
 def wait_until_pods_trust(app: App, *, cas: int) -> None:
-    """Check how many CAs the nodes trust, and wait until the application's pods have them."""
+    """Assert that the nodes trust exactly ``cas`` CAs, and wait until the application's pods have the same bundle."""
     trusted = aging.entry(secret("node-tls"), "ca.crt").decode()
     assert trusted.count("BEGIN CERTIFICATE") == cas
     kube.until(

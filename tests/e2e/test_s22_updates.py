@@ -19,7 +19,7 @@ WHERE = ("-n", kube.NAMESPACE)
 
 
 def counts() -> tuple[int, int]:
-    """Return the updated and the ready replicas."""
+    """Return the number of updated replicas and the number of ready replicas."""
     status = kube.get(kube.QUORUM, *WHERE)["status"]
     return status.get("updatedReplicas", 0), status.get("readyReplicas", 0)
 

@@ -31,7 +31,7 @@ def remove() -> None:
 
 @pytest.fixture(scope="module")
 def restored(images: None) -> Iterator[None]:
-    """Leave the usual installation for the next scenarios."""
+    """Restore the default installation at teardown, for the scenarios that follow."""
     yield
     remove()
     kube.install()
@@ -40,12 +40,12 @@ def restored(images: None) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def nothing_installed(restored: None) -> None:
-    """Begin without an installation."""
+    """Make sure that LeaderLease is not installed when the test starts."""
     remove()
 
 
 def status() -> Any:
-    """Return the status of the LeaderQuorum; empty while there is none."""
+    """Return the LeaderQuorum status, or an empty dict if there is none yet."""
     return (kube.get("leaderquorum", "default") or {}).get("status") or {}
 
 
@@ -92,7 +92,7 @@ def test_lease_stays_available_after_host_drains_and_host_loss(
 
 @contextlib.contextmanager
 def volumes_of_root(folder: Path) -> Iterator[None]:
-    """Provide a volume for each node's claim, to which only root may write."""
+    """Provide a volume that is writable only by root for each node's PVC."""
     names = [f"e2e-of-root-{ordinal}" for ordinal in range(3)]
     for ordinal, name in enumerate(names):
         (folder / name).mkdir(mode=0o755)
@@ -112,9 +112,7 @@ def volumes_of_root(folder: Path) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("tool", ["helm", "kubectl"])
-def test_volume_that_ignores_fsgroup_is_reported_with_working_fix_command(
-    tool: str, tmp_path: Path, report: Report
-) -> None:
+def test_status_suggests_working_fix_when_volume_ignores_fsgroup(tool: str, tmp_path: Path, report: Report) -> None:
     def advice() -> str:
         conditions = status().get("conditions") or ()
         return next((one["message"] for one in conditions if one["reason"] == "VolumeNotWritable"), "")

@@ -25,7 +25,7 @@ FALSE_REPORTS = ("MemberLost", "MemberReplaced", "QuorumResized")
 
 
 def delete_claims() -> None:
-    """Uninstall, and delete the disks."""
+    """Uninstall the Helm release and delete the nodes' PVCs."""
     kube.uninstall()
     kube.kubectl("delete", "pvc", "--all", *WHERE)
 
@@ -36,7 +36,7 @@ def delete_namespace() -> None:
 
 
 def install(release: str = kube.RELEASE, **node: Any) -> float:
-    """Install a release, and return how many seconds Helm took."""
+    """Install a Helm release, and return the elapsed time in seconds."""
     given = kube.values()
     given["node"] |= node
     return kube.helm("install", release, str(kube.CHART), "--create-namespace", "-f", "-", given=given)
@@ -56,7 +56,7 @@ def reinstall(app: App, remove: Callable[[], None], report: Report, title: str, 
 
 
 def condition(kind: str) -> dict[str, str]:
-    """Return a condition of the LeaderQuorum; empty if it has none."""
+    """Return the LeaderQuorum condition of type ``kind``, or an empty dict if it is not set."""
     status = (quorum() or {}).get("status") or {}
     return next((one for one in status.get("conditions", ()) if one["type"] == kind), {})
 
@@ -83,7 +83,10 @@ def in_node(*arguments: str) -> str:
 
 @pytest.fixture
 def forgets(space: str) -> Iterator[None]:
-    """Reinstall with a new quorum record at teardown, because the scenario leaves a long grant or changed values."""
+    """At teardown, delete the quorum's recovery record and reinstall the chart.
+
+    Otherwise, later scenarios would inherit changed Helm values or a long recorded lease duration.
+    """
     yield
     for release in kube.run("helm", "list", *WHERE, "--short").split():
         kube.run("helm", "uninstall", release, *WHERE, "--wait")
@@ -122,7 +125,7 @@ def test_reinstall_with_different_node_count_reaches_requested_size(deploy: Depl
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
-def test_reinstall_waits_for_cli_declared_lease_duration_before_electing(deploy: Deploy, report: Report) -> None:
+def test_election_after_reinstall_waits_for_duration_of_lease_declared_with_cli(deploy: Deploy, report: Report) -> None:
     app, longest_s = deploy(3.0), 50
     in_node("declare", "jobs/long", "--duration", f"{longest_s}s")
     kube.until("it is recorded", lambda: f'"longestGrantMs":{longest_s}000' in str(kube.get("leaderquorums")))
@@ -135,8 +138,8 @@ def test_reinstall_waits_for_cli_declared_lease_duration_before_electing(deploy:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
-def test_reinstall_under_different_release_name_grants_higher_terms(deploy: Deploy) -> None:
-    """Sidecars know only the addresses of the first release, so their pods are recreated."""
+def test_terms_keep_increasing_after_reinstall_under_different_helm_release_name(deploy: Deploy) -> None:
+    """The application pods are recreated, because their sidecars know only the first Helm release's addresses."""
     app = deploy(3.0)
     before = app.leader()
     kube.uninstall()

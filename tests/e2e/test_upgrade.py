@@ -1,4 +1,4 @@
-"""Upgrades each earlier release to the current one, and rolls it back.
+"""Upgrades from each earlier version to the current version, and rolls the upgrade back.
 
 The earlier chart and images are built from that release's commit. Every pod is labeled with its chart version, so every
 pod is replaced.
@@ -47,15 +47,15 @@ def schemas(definition: Any) -> dict[str, Any]:
 
 @pytest.fixture(scope="module", params=RELEASES, ids=str)
 def release(request: pytest.FixtureRequest) -> Release:
-    """Each earlier release."""
+    """Parametrize a test with each earlier released version."""
     return request.param
 
 
 @pytest.fixture(scope="module")
 def previous(installed: None, release: Release) -> Iterator[Chart]:
-    """Install an earlier release, and restore the current one at teardown.
+    """Install an earlier version, and restore the current version at teardown.
 
-    The earlier release needs new disks, because other scenarios leave a newer storage format.
+    The earlier version needs new disks, because other scenarios leave data in a newer storage format.
     """
     source = unpack(release).root
     package = source / "charts" / "leaderlease"

@@ -83,7 +83,7 @@ def _stop(client: Client) -> Step:
 
 
 def _finish(client: Client) -> Step:
-    """Handle the end of the client's work. A lost lease is dropped, never released."""
+    """Handle the completion of the client's work. If the lease was lost, send "drop" instead of "release"."""
     ended = replace(client, phase="ended", left=0)
     if client.how == "released" and rule("S7"):
         return replace(ended, is_owing=True), (Said("release", client.nonce),)

@@ -33,7 +33,7 @@ class Member(Struct, frozen=True):
     deferred: tuple[Any, ...] = ()
 
     def guards(self) -> str:
-        """Return the nonce whose guard timer is running, or an empty string."""
+        """Return the nonce of the holder whose lease timer is running at this acceptor, or an empty string."""
         return self.value.nonce if self.value is not None and self.left > 0 else ""
 
 
@@ -91,7 +91,10 @@ def member_step(member: Member, origin: str, message: Any, is_slow: bool) -> tup
 
 
 def restarted(member: Member, highest: int) -> Member:
-    """Return the member's state after a restart. Its ceiling covers ``highest``, the highest counter in use (R5)."""
+    """Return the member's state after a restart.
+
+    Its persisted ballot ceiling is ``highest``, the highest ballot counter in use (R5).
+    """
     kept = (member.accepted, member.accepted, member.value, member.left == RELEASED)
     records = () if member.value is None else (Record(KEY, *kept),)
     acceptor = Acceptor(EPOCH, records, highest, 0)

@@ -1,7 +1,7 @@
-"""A node as a value, as far as one lease needs it: the product's own ``handle``, and what carries its effects out.
+"""An immutable model of a node with one lease. It calls the production ``handle`` and executes the effects.
 
-This is ``grants/leases.py``, ``renewals.py``, ``releases.py`` and ``driver.py`` without clock and callbacks.
-Whatever would take longer than nothing is an event of its own: an answer, a look at a due time, or "no answer".
+The model mirrors ``grants/leases.py``, ``renewals.py``, ``releases.py`` and ``driver.py``, without clocks or callbacks.
+Anything that is not instantaneous is a separate event: a reply, a scheduled wakeup or a timeout.
 """
 
 import re
@@ -237,7 +237,7 @@ class Turn:
             self.do_stop_timers(effects.StopTimers(frozenset({message.ballot}), value))
 
     def timers_stopped(self, ballot: Ballot, value: Value, is_local: bool) -> None:
-        """A release has stopped this node's own timer."""
+        """Handle a lease release that has stopped the timer of this node's acceptor."""
         self.change(gone=self.node.gone | {value.nonce})
         if is_local or not self.lease.is_idle():
             self.events.append(events.TimersStopped(ballot, value, is_local))
@@ -262,7 +262,7 @@ class Turn:
         self.lease = replace(self.lease, tenure=None)
 
     def look(self) -> None:
-        """Wake up after a pause."""
+        """Fire the lease's wakeup timer."""
         self.change(looks=self.node.looks + 1)
         self.events.append(events.WakeTimerFired(self.lease.wake_ms))
 
@@ -289,7 +289,7 @@ class Turn:
         self.after_step()
 
     def do_start_standby(self, effect: effects.StartStandby) -> None:
-        """Begin phase 1 for the holder's nonce."""
+        """Start Paxos phase 1 in advance, using the current holder's nonce."""
         self.do_start_ballot(effects.StartBallot(effect.nonce, None))
         self.change(running=replace(self.node.running, awaited=effect.accepted))
 
@@ -393,7 +393,7 @@ class Turn:
             self.events.append(events.RenewalRejected(self.lease.tenure))
 
     def repair(self, member: str, tenure: Tenure) -> None:
-        """Send the value to a member that lacks it."""
+        """Send the holder's accepted value to a member that is missing it."""
         if member != self.member and self.lease.tenure is not None and self.lease.tenure.item == tenure.item:
             self.sent.append((member, Accept(EPOCH, KEY, tenure.ballot, tenure.value)))
 
@@ -410,7 +410,7 @@ class Turn:
         )
 
     def end_admit(self, poll: Poll, reading: Any) -> None:
-        """Only a holder goes on where nobody new is admitted (``Admission._admit``)."""
+        """Finish the admission check for a paused lease. Only its holder is admitted (``Admission._admit``)."""
         session, said = poll.told
         if reading.value is not None and reading.value.nonce == said.nonce:
             self.hear_ask(session, said)
@@ -439,7 +439,7 @@ class Turn:
     # --- other effects -------------------------------------------------------------------------------------------
 
     def do_start_confirmation(self, effect: effects.StartConfirmation) -> None:
-        """Renew a value once."""
+        """Confirm a grant by running one renewal round for it."""
         item = RenewItem(KEY, effect.ballot.counter, digest(effect.value))
         self.renew("confirm", None, self.node.heard[effect.session], effect.ballot, item)
 
@@ -472,11 +472,11 @@ class Turn:
         self.tell(effect.candidate.session, "refused", effect.candidate.nonce, request=effect.candidate.request)
 
     def do_fail_request(self, effect: effects.FailRequest) -> None:
-        """Tell a client that its request has failed."""
+        """Notify a client that its request has failed."""
         self.tell(effect.candidate.session, "refused", effect.candidate.nonce, request=effect.candidate.request)
 
     def do_announce_chosen(self, effect: effects.AnnounceChosen) -> None:
-        """Tell the other nodes what was chosen."""
+        """Notify the other nodes of the chosen value."""
         self.change(last=effect.value.nonce or self.node.last, chosen=max(self.node.chosen, effect.ballot))
         self.change(last_term=effect.value.term if effect.value.nonce else self.node.last_term)
         self.tell_members(Chosen(EPOCH, KEY, effect.ballot, effect.value, effect.reason), is_for_all=False)
@@ -491,5 +491,5 @@ class Turn:
         self.tell(effect.caller, "done", "again" if effect.code in ("quorum", "unknown") else "")
 
     def do_schedule_prepare(self, effect: effects.SchedulePrepare) -> None:
-        """Do phase 1 in advance, now."""
+        """Allow phase 1 of the next ballot to start immediately instead of scheduling it."""
         self.events.append(events.PrepareAllowed())

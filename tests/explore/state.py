@@ -24,10 +24,10 @@ class Running(Struct, frozen=True):
     """A ballot in progress.
 
     Attributes:
-        session: The session from whose last message, as of the start of phase 2, the validity is counted.
+        session: The client session. Lease validity is measured from its last message before phase 2.
         age: The age of that message plus one, or 0 if there is none.
-        took: The time steps since phase 2 began, or -1 before phase 2.
-        awaited: For a standby, the ballot whose release it waits for.
+        took: The number of time steps since phase 2 started, or -1 before phase 2.
+        awaited: For a standby ballot, the ballot of the grant that must be released first.
     """
 
     attempt: tuple[Any, ...]
@@ -135,7 +135,7 @@ def with_times(lease: Lease, later_ms: int) -> Lease:
 
 
 def older(node: Node) -> Node:
-    """Return a node one step of time later."""
+    """Return the node's state after one time step."""
     running = node.running
     if running is not None:
         running = replace(running, age=running.age and running.age + 1, took=running.took + (running.took >= 0))

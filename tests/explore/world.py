@@ -79,7 +79,7 @@ def take(world: World, place: int) -> Any:
 
 
 def guards(world: World, nonce: str) -> int:
-    """Return how many acceptors guard a nonce."""
+    """Return how many acceptors have a running lease timer for the holder with this nonce."""
     return sum(member.guards() == nonce for member in world[:NODE])
 
 
@@ -137,7 +137,7 @@ def _number_of(message: Any) -> int:
 
 
 def _is_connected(world: World, client: int, node: int) -> bool:
-    """Return whether a message sent now reaches the client. It does not if a "closed" message is still in flight."""
+    """Return whether a message sent now would reach the client, which requires that no "closed" is in flight."""
     who = world[CLIENT + client]
     if not who.is_connected or who.node != node:
         return False
@@ -274,6 +274,6 @@ def is_stuck(world: World, node: int) -> bool:
 
 
 def is_due(world: World, node: int) -> bool:
-    """Return whether a node's pause has ended or is shorter than a time step."""
+    """Return whether a node's wakeup timer is due, or will be due in less than one time step."""
     state = world[NODE + node]
     return 0 < state.state().wake_ms <= SOON_MS and state.looks < LOOKS_MAX

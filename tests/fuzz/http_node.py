@@ -23,7 +23,7 @@ FIXED = ("/", "/livez", "/readyz", "/metrics", "/v1/quorum", "/v1/leases")
 
 
 class Served(World):
-    """The node, and its HTTP port."""
+    """A running node and its HTTP port."""
 
     def __init__(self) -> None:
         super().__init__()

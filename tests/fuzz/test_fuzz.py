@@ -67,7 +67,7 @@ def test_same_seed_generates_same_inputs(target: str) -> None:
 
 
 def test_exhausted_fuzz_input_reads_as_zero() -> None:
-    """This makes every byte string a valid fuzz input, and shorter inputs simpler."""
+    """Reading zeros past the end makes every byte string a valid fuzz input, and makes shorter inputs simpler."""
     source = Source(b"\x03")
     assert (source.whole(1, 10), source.whole(5, 9), source.take(4), source.text(3), source.chance(2)) == (
         4,

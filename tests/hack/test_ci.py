@@ -33,7 +33,7 @@ pytestmark = pytest.mark.skipif(not SCRIPT.exists(), reason="the source distribu
 
 
 def _run_ci(folder: Path, *arguments: str, failing: str = "") -> tuple[int, set[str]]:
-    """Return the exit code, and every argument that was given to make."""
+    """Run ``.ci/run``, and return its exit code and all the arguments that it passed to make."""
     programs = {**dict.fromkeys(NEEDED, "#!/bin/sh\necho 1\n"), "make": MAKE}
     for name, text in {**programs, "apt-get": "#!/bin/sh\nexit 1\n", "sudo": "#!/bin/sh\nexit 1\n"}.items():
         (folder / name).write_text(text)

@@ -55,7 +55,7 @@ def test_second_cluster_in_same_folder_is_rejected(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("record", ["", "7", '[["planet", "earth"]]', '[["cgroup", ""]]'])
-def test_cleanup_removes_nothing_when_ledger_is_corrupt(tmp_path: Path, record: str) -> None:
+def test_cleanup_removes_nothing_when_record_of_created_resources_is_corrupt(tmp_path: Path, record: str) -> None:
     (tmp_path / ledger.RECORD).write_text(record)
     with pytest.raises(ClusterError, match="is damaged"):
         ledger.remove_all(tmp_path)
@@ -142,5 +142,5 @@ def test_no_volume_is_provisioned_for_bound_claim_or_other_storage_class(tmp_pat
     assert volumes.volume_for(claim, tmp_path) is None
 
 
-def test_e2e_suite_and_driver_use_same_consent_configmap() -> None:
+def test_e2e_suite_and_cluster_driver_use_same_opt_in_configmap() -> None:
     assert kube.CONSENT == lifecycle.CONSENT

@@ -88,7 +88,7 @@ def test_holding_interval_lasts_until_release_or_expiry() -> None:
         ),
     ],
 )
-def test_belief_checker_rejects_overlapping_or_resumed_holders(history: list[Event]) -> None:
+def test_checker_rejects_holders_that_overlap_or_resume_after_stopping(history: list[Event]) -> None:
     with pytest.raises(Violation, match="belief"):
         check_belief(history)
 
@@ -140,18 +140,18 @@ def test_agreement_checker_rejects_two_holders_for_one_term() -> None:
         pytest.param([believe(0, "a", 1, 10), believe(20, "a", 2, 30)], id="one-nonce-two-terms"),
     ],
 )
-def test_honesty_checker_rejects_contradictory_outcomes(history: list[Event]) -> None:
+def test_checker_rejects_history_with_contradictory_outcomes(history: list[Event]) -> None:
     with pytest.raises(Violation, match="honesty"):
         check_honesty(history)
 
 
-def test_honesty_checker_accepts_grant_that_client_never_received() -> None:
-    """After such a grant expires, the same nonce may be denied or may be granted a later term."""
+def test_checker_accepts_grant_that_client_never_received() -> None:
+    """After the undelivered grant expires, the same client may be either denied or granted a later term."""
     check_honesty([heard(0, Kind.UNKNOWN, "a"), chosen(1, "a", 1), heard(2, Kind.DENIED, "a")])
     check_honesty([chosen(1, "a", 1), believe(2, "a", 3, 10), chosen(3, "a", 3)])
 
 
-def test_honesty_checker_accepts_late_grant_only_when_allowed() -> None:
+def test_checker_accepts_new_grant_to_former_holder_only_if_late_grants_are_allowed() -> None:
     """A node that was disconnected from a candidate can elect it again after another node has already served it."""
     history = [believe(0, "a", 1, 10), unbelieve(5, "a", 1), chosen(9, "a", 3), chosen(10, "a", 3, "node-1")]
     check_honesty(history, may_be_late=True)

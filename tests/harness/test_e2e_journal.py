@@ -37,7 +37,7 @@ def answer(at: float, term: int = 0, until: float = 0.0) -> dict[str, object]:
 
 
 def test_handover_without_overlap_passes_check(tmp_path: Path) -> None:
-    """Pod a stops leading before pod b starts, and the gap is reported as time without a leader."""
+    """Pod ``a`` stops leading before pod ``b`` starts, and the gap is reported as time without a leader."""
     write(tmp_path, "a", {"kind": "start", "at": 0}, answer(10, 1, 3000), answer(30, 1, 3020), answer(50))
     write(tmp_path, "b", answer(20), answer(60, 2, 3050))
     journal = Journal(tmp_path)
@@ -52,7 +52,7 @@ def test_handover_without_overlap_passes_check(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("rest", [[], [answer(70)]])
 def test_overlapping_leaders_are_detected(tmp_path: Path, rest: list[dict[str, object]]) -> None:
-    """Pod b starts leading before pod a stops. This is detected whether or not pod a writes another line."""
+    """Pod ``b`` starts leading before pod ``a`` stops. The overlap is detected even if ``a`` logs nothing more."""
     write(tmp_path, "a", answer(10, 1, 3000), *rest)
     write(tmp_path, "b", answer(60, 2, 3050))
     with pytest.raises(Violation, match="both uid-a"):
@@ -66,7 +66,7 @@ def test_application_stops_counting_as_leader_when_it_exits(tmp_path: Path) -> N
     Journal(tmp_path).check()
 
 
-def test_new_leader_is_accepted_after_killed_leaders_validity_expires(tmp_path: Path) -> None:
+def test_new_leader_is_accepted_after_lease_of_killed_leader_expires(tmp_path: Path) -> None:
     write(tmp_path, "a", answer(10, 1, 3000))
     write(tmp_path, "b", answer(3001, 2, 6000))
     Journal(tmp_path).check()

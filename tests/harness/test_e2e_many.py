@@ -47,7 +47,7 @@ def test_dead_process_counts_as_holder_only_until_its_last_log_line(tmp_path: Pa
     assert gaps(tmp_path, 0, 8_000) == [Gap(3_100, True)]
 
 
-def test_neglected_returns_leases_not_held_since_cutoff_time(tmp_path: Path) -> None:
+def test_leases_not_held_since_cutoff_time_are_reported_as_neglected(tmp_path: Path) -> None:
     """A lease is not reported if it was held for even one millisecond after the cutoff time."""
     write(tmp_path, "a", (0, "believe", "n1", 3_000))
     crowd = Crowd("shop", tmp_path)

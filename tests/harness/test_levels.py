@@ -67,7 +67,7 @@ def test_run_fails_if_required_test_level_did_not_run(
 
 
 def test_misspelled_required_test_level_is_rejected(tmp_path: Path) -> None:
-    """Otherwise a typo would silently disable the requirement."""
+    """If unknown level names were accepted, a typo would silently disable the requirement."""
     found, output = _run(tmp_path, required="proces")
     assert found == pytest.ExitCode.USAGE_ERROR
     assert "proces" in output

@@ -35,7 +35,7 @@ def test_run_is_reported_as_not_tested_if_availability_guarantee_never_applied()
     assert "NOT TESTED" not in str(weigh([LOST], around()))
 
 
-def test_loss_time_is_soft_deadline_unless_holder_noticed_earlier() -> None:
+def test_lease_counts_as_lost_at_soft_deadline_unless_holder_detected_loss_earlier() -> None:
     assert lost_at_ms(Timing(3_000), valid_until_ms=2_937, noticed_ms=9_000) == pytest.approx(2_337, abs=1)
     assert lost_at_ms(Timing(3_000), valid_until_ms=2_937, noticed_ms=1_000) == 1_000
 

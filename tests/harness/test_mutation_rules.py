@@ -1,4 +1,4 @@
-"""Which surviving changes ``make mutation`` accepts. In the examples, ``«old|new»`` marks the change."""
+"""Tests for the rules that let ``make mutation`` accept surviving mutants. ``«old|new»`` marks each mutation."""
 
 import re
 from collections import Counter
@@ -96,19 +96,19 @@ def variant(example: str) -> Variant:
 
 
 @pytest.mark.parametrize("rule", [rule.__name__ for rule in RULES])
-def test_rule_accepts_harmless_changes(rule: str) -> None:
+def test_exemption_rule_matches_harmless_mutations(rule: str) -> None:
     for example in ACCEPTED[rule]:
         assert rule_for(variant(example).edit()) == rule, example
 
 
 @pytest.mark.parametrize("rule", [rule.__name__ for rule in RULES])
-def test_rule_rejects_similar_changes_that_matter(rule: str) -> None:
+def test_exemption_rule_does_not_match_similar_mutations_that_change_behavior(rule: str) -> None:
     for example in REJECTED[rule]:
         assert rule_for(variant(example).edit()) is None, example
 
 
 @pytest.mark.parametrize("kind", Kind)
-def test_changes_are_classified_by_their_syntax(kind: Kind) -> None:
+def test_mutations_are_classified_by_their_syntax(kind: Kind) -> None:
     for example in KINDS[kind]:
         assert variant(example).edit().kind is kind, example
 
@@ -124,11 +124,13 @@ def test_changes_are_classified_by_their_syntax(kind: Kind) -> None:
         pytest.param({"a «<|<=» b": SURVIVED, "a «+|-» b": UNDECIDED}, False, id="untried"),
     ],
 )
-def test_run_passes_only_with_exactly_the_listed_survivors(found: dict[str, str], passes: bool) -> None:
+def test_mutation_run_passes_only_if_surviving_mutants_match_exemption_list(
+    found: dict[str, str], passes: bool
+) -> None:
     assert report([variant(example) for example in found], found, ONE_BOUNDARY) is passes
 
 
-def test_second_run_tries_only_unexplained_and_undecided_changes() -> None:
+def test_second_run_retries_only_inconclusive_mutants_and_survivors_without_exemption() -> None:
     found = {"a «<|<=» b": SURVIVED, "a «+|-» b": SURVIVED, "f(«0|1»)": FAILED, "f(«1|2»)": UNDECIDED}
     left = unsettled([variant(example) for example in found], found, ONE_BOUNDARY)
     assert [one.name for one in left] == ["a «+|-» b", "f(«1|2»)"]

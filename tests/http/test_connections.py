@@ -46,7 +46,7 @@ async def test_handler_exception_returns_500_and_keeps_connection_open(caplog: p
 
 
 async def test_stream_is_closed_when_client_stops_reading(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise, the send buffer would grow without limit."""
+    """If the stream stayed open, its send buffer would grow without limit."""
     left = asyncio.Event()
     writes: list[Callable[[bytes], None]] = []
     server = Server(lambda request: http.Stream(writes.append, left.set))

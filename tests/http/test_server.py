@@ -182,7 +182,7 @@ def test_client_receives_413_even_if_it_keeps_sending_oversized_body(serve: Call
 
 
 async def test_connection_is_closed_if_client_never_reads_response(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise clients that do not read could use up all connections."""
+    """If such connections stayed open, clients that never read could exhaust the connection limit."""
     monkeypatch.setattr(http, "SWEEP_S", 0.01)
     monkeypatch.setattr(http, "IDLE_TIMEOUT_S", 0.05)
     server = Server(lambda request: Response(200, b"x" * (64 << 20)))

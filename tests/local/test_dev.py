@@ -84,7 +84,7 @@ def test_dev_and_its_nodes_survive_sighup(command: Start, first_port: int) -> No
 
 @pytest.mark.nightly
 def test_dev_exits_when_its_terminal_closes(tmp_path: Path, first_port: int) -> None:
-    """Otherwise, the process would keep its ports open in the background."""
+    """If ``leaderlease dev`` kept running, it would occupy its ports in the background."""
     window, terminal = os.openpty()
     words = ["setsid", "--ctty", *DEV, str(first_port), "--data", str(tmp_path), "-o", "json"]
     with subprocess.Popen(words, stdin=terminal, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as dev:

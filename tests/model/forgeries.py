@@ -64,7 +64,7 @@ def _above(trace: Trace, owner: str) -> tuple[Trace, Ballot]:
 
 
 def guard_passed_over(trace: Trace) -> Trace | None:
-    """Forge a step in which a member promises a rival's ballot right after starting the holder's lease timer."""
+    """Forge a step in which a member promises another candidate's ballot just after starting the holder's timer."""
     for seen in _steps(trace):
         event = seen.event
         if event["kind"] == "accept" and event["v"].holder is not None and event["ab"] >= seen.top:
@@ -231,7 +231,7 @@ def opened_without_a_seal(trace: Trace) -> Trace | None:
 
 
 def _opened_otherwise(trace: Trace, **fields: object) -> Trace | None:
-    """Alter the first "open" step, if it is not a compaction and a client has already held the lease."""
+    """Alter the first step that starts a new epoch, unless it is a compaction or no client has held the lease yet."""
     has_believed = False
     for seen in _steps(trace):
         has_believed |= seen.event["kind"] == "believe"

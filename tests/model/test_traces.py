@@ -199,7 +199,7 @@ def test_simulated_traces_cover_every_kind_of_step(
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("name", FORGERIES)
 def test_trace_with_one_altered_step_is_rejected_at_that_step(name: str, forged: dict[str, Verdict]) -> None:
-    """This shows that trace validation can fail. The error names the step and the rules that it violates."""
+    """The test shows that trace validation can fail. The error names the step and the rules that it violates."""
     kind, verdict = FORGERIES[name][0], forged[name]
     assert (verdict.kind, verdict.steps) == (kind, verdict.total - 1), verdict
     assert RULES[kind] in verdict.refused

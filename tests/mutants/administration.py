@@ -34,7 +34,7 @@ ADMINISTRATION: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...
      (f"{FINDINGS}::test_nodes_of_one_quorum_are_not_reported_as_two_quorums",)),
     ("recover guesses the era", NO_RULE, "next_era",
      "if latest == NO_ERA:", "if False:",
-     (f"{FINDINGS}::test_next_era_fails_if_no_reachable_node_has_a_recorded_era",)),
+     (f"{FINDINGS}::test_next_era_cannot_be_determined_if_no_reachable_node_has_a_recorded_era",)),
     ("recover takes the lowest mark", NO_RULE, "next_era",
      "max(map(_mark, relatives), default=NO_ERA)", "min(map(_mark, relatives), default=NO_ERA)",
      (f"{FINDINGS}::test_next_era_exceeds_highest_era_recorded_by_any_node",)),

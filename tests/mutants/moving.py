@@ -22,7 +22,7 @@ ONE_REQUEST = _links("one_resume_request_renews_all_leases_while_old_connection_
 IN_PARTS = _links("leases_move_to_new_node_in_batches_while_the_rest_stay_renewed")
 SENT_AWAY = _links("holder_stays_connected_after_goaway_while_other_nodes_are_down")
 EARLIER = _links("resume_request_is_not_sent_to_older_nodes")
-ONLY_THE_HOLDER = _node("resume_does_not_renew_with_wrong_name_nonce_or_term")
+ONLY_THE_HOLDER = _node("resume_request_with_wrong_name_nonce_or_term_does_not_renew_lease")
 
 MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a holder closes a silent connection", "S11", "SessionCore.tick", "if not self.is_holder and (", "if (", PAUSE),
@@ -55,7 +55,7 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a holder's next round of dials waits for hung attempts", "S11", "Dialing.next",
      " or (is_holder and self._failed)", "", _links("refused_connection_is_retried_while_another_attempt_hangs")),
     ("a holder uses the short hello timeout", "S11", "SessionCore.hello_timeout_ms",
-     "HOLDER_HELLO_TIMEOUT_MS if", "HELLO_TIMEOUT_MS if", _links("holder_waits_for_hello_from_busy_node")),
+     "HOLDER_HELLO_TIMEOUT_MS if", "HELLO_TIMEOUT_MS if", _links("holder_waits_for_handshake_reply_from_busy_node")),
     ("a new node is asked for all leases at once", "S11", "SessionCore._move_more",
      " and len(self._moving) < MOVING_MAX", "", IN_PARTS),
     ("leases that wait to move are resumed only once", "S11", "SessionCore.tick",
@@ -83,7 +83,8 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a node resumes another nonce", "S11", "_duration_held", "value.holder.nonce == nonce and ", "", ONLY_THE_HOLDER),
     ("a node resumes another term", "S11", "_duration_held", "value.term == term and ", "", ONLY_THE_HOLDER),
     ("a node resumes an expired lease", "S11", "_duration_held",
-     " or not register.is_live(now_ms)", "", _node("resume_does_not_revive_expired_released_or_preempted_lease")),
+     " or not register.is_live(now_ms)",
+     "", _node("resume_request_does_not_restore_expired_released_or_preempted_lease")),
     ("a node resumes the lease of another pod", NO_RULE, "_duration_held",
      " and pod_uid in (None, value.holder.pod_uid)", "", _node("pod_can_resume_only_its_own_leases")),
 )  # fmt: skip

@@ -14,7 +14,7 @@ REACHING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "self._look_up(place)", "self._names.setdefault(place, _Name())",
      (f"{NAMES}prefetched_address_is_used_while_lookups_hang",)),
     ("a kept name is not refreshed", NO_RULE, "Names._answered", "if place in self._kept and", "if False and",
-     (f"{NAMES}registered_names_are_refreshed_periodically_until_close",)),
+     (f"{NAMES}registered_hostnames_are_refreshed_periodically_until_cache_is_closed",)),
     ("a fresh address is not tried", NO_RULE, "_race", "if one not in known]", "if not known]",
      (f"{NAMES}single_connect_attempt_uses_new_address_when_cached_address_fails",)),
     ("a failed lookup drops the addresses", NO_RULE, "after",

@@ -41,9 +41,10 @@ RECOVERY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "record.highest",
      (f"{TEST}renamed_helm_release_starts_higher_era_than_its_predecessor",)),
     ("the operator shortens the longest grant", NO_RULE, "observe", "record.longest_grant_ms, ", "",
-     (f"{TEST}recorded_longest_grant_never_decreases",)),
+     (f"{TEST}recorded_maximum_lease_duration_never_decreases",)),
     ("the annotation confirms any era", NO_RULE, "_confirmed", "site.locks_ended.strip() == str(record.era)",
-     "site.locks_ended.isdigit()", (f"{TEST}locks_ended_annotation_confirms_only_current_era_without_restart",)),
+     "site.locks_ended.isdigit()",
+     (f"{TEST}confirmation_that_locks_have_ended_applies_only_to_current_era_and_restarts_no_pod",)),
     ("a leftover annotation confirms a later era", NO_RULE, "_confirmed", "record.bare_era == record.era",
-     "record.bare_era is not None", (f"{TEST}stale_locks_ended_annotation_does_not_confirm_later_era",)),
+     "record.bare_era is not None", (f"{TEST}old_confirmation_that_locks_have_ended_does_not_apply_to_later_era",)),
 )  # fmt: skip

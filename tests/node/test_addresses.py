@@ -1,4 +1,4 @@
-"""The addresses at which members are dialed, the retry interval, and the addresses they announce (F3, F11)."""
+"""Tests for which addresses a node dials, how often it retries, and which address it announces (F3, F11)."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""A node's real clock, timers and halt callback (``node/asyncio_ports.py``)."""
+"""Tests for a node's real clock, timers and halt callback (``node/asyncio_ports.py``)."""
 
 import asyncio
 import socket

@@ -1,4 +1,4 @@
-"""The bound on a connection's write buffer (``node/connection.py``), tested over real sockets."""
+"""Tests for the size limit of a connection's write buffer (``node/connection.py``), using real sockets."""
 
 import asyncio
 

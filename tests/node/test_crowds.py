@@ -1,4 +1,4 @@
-"""How a node handles idle connections and more connections than it has file descriptors (``node/descriptors.py``)."""
+"""Tests for how a node handles idle connections and a shortage of file descriptors (``node/descriptors.py``)."""
 
 import asyncio
 import contextlib
@@ -87,7 +87,7 @@ async def test_connections_over_limit_are_first_rejected_with_error_then_dropped
 async def test_stalled_tls_handshake_is_closed_after_hello_timeout(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """Otherwise the connection would stay open for a minute without counting toward any limit."""
+    """Without the timeout, the connection would stay open for a minute without counting toward any limit."""
     monkeypatch.setattr("leaderlease.node.listeners.HELLO_TIMEOUT_S", 0.2)
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1")

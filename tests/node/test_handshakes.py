@@ -103,7 +103,7 @@ async def test_newest_client_is_served_first_only_when_node_is_overloaded(
 async def test_overloaded_node_removes_disconnected_clients_from_queue(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Otherwise, stale connections would occupy the queue for as long as new clients arrive."""
+    """If they were not removed, closed connections would stay in the queue for as long as new clients kept arriving."""
     monkeypatch.setattr(handshakes, "BEHIND_S", -1)
     for _ in range(GROUP_MAX):
         port.connect().close()

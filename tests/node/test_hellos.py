@@ -73,7 +73,7 @@ async def test_h28_outbound_connection_rejects_unexpected_peer(hello: Hello) -> 
     assert (link.is_up, end.changes, end.heard, end.remembered()) == (False, [], [], {})
 
 
-async def test_h24_outbound_hello_persists_incarnation_and_brings_link_up() -> None:
+async def test_h24_outbound_handshake_persists_peer_incarnation_and_marks_link_as_up() -> None:
     """A lost connection is reported once, and a later hello with an older incarnation is rejected (R8)."""
     end = End()
     link = end.peers.links["b"]
@@ -203,7 +203,7 @@ class Ears:
 
 
 async def _pair() -> tuple[Ears, Connection, asyncio.Server]:
-    """Return a server's recorder, a client connection that has sent nothing yet, and the server."""
+    """Return the server-side callback recorder, a client connection that has sent nothing yet, and the server."""
     loop = asyncio.get_running_loop()
     listening, dialling = Ears(), Ears()
     server = await loop.create_server(lambda: Connection(loop, PEER, listening), "127.0.0.1", 0)

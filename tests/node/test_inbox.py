@@ -133,7 +133,7 @@ async def test_excess_keepalives_are_dropped_and_the_rest_are_throttled_by_lease
     assert [message.seq for message in served.handled] == list(range(100 - KEEPALIVES_MAX, 100))
 
 
-async def test_s9_queued_release_is_handled_after_client_disconnects() -> None:
+async def test_s9_queued_release_request_is_handled_after_client_disconnects() -> None:
     served, release = Served(), wire.ReleaseRequest(0, NAME, ALICE.nonce)
     client = served.client()
     client.read(*FLOOD, release)

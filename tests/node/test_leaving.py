@@ -1,4 +1,4 @@
-"""Tests for node shutdown: the node redirects its clients, then keeps voting briefly (``node/node.py``, rule 3)."""
+"""Tests that a stopping node redirects its clients and then keeps voting briefly (``node/node.py``, rule 3)."""
 
 import asyncio
 from pathlib import Path

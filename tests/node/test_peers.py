@@ -71,7 +71,7 @@ def make_peers(
 
 
 def follow(end: End) -> Any:
-    """Return a callback that keeps ``end.up`` current."""
+    """Return a callback that updates ``end.up`` when a peer connects or disconnects."""
     return lambda member, is_up: end.up.add(member) if is_up else end.up.discard(member)
 
 
@@ -137,7 +137,7 @@ async def test_member_counts_as_joined_once_connected_to_all_peers_in_both_direc
         await part(ends)
 
 
-async def test_is_asked_returns_true_only_after_a_peer_connects() -> None:
+async def test_node_reports_inbound_connection_only_after_a_peer_connects() -> None:
     ends = await members()
     a, b, _ = ends
     try:
@@ -206,7 +206,7 @@ async def test_lost_member_is_not_dialed_while_its_replacement_uses_its_address(
         await part(ends, heir)
 
 
-async def test_node_that_missed_an_epoch_links_to_new_and_previous_members() -> None:
+async def test_node_that_missed_an_epoch_connects_to_new_and_previous_members() -> None:
     """The node starts between epochs and has never connected to any peer. Links to obsolete peers are dropped (K3)."""
     ends = await members()
     a, b, c = ends[0].peers.directory.configuration.members
@@ -220,7 +220,7 @@ async def test_node_that_missed_an_epoch_links_to_new_and_previous_members() -> 
 
 
 async def test_learner_is_remembered_across_membership_change_and_link_failure() -> None:
-    """The learner's outgoing connection stays open, so it would not introduce itself again if the node forgot it."""
+    """The learner's connection stays open, so the learner would not send another hello if the node forgot it."""
     ends = await members()
     a, _, c = ends
     configuration = a.peers.directory.configuration

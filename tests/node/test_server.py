@@ -22,7 +22,10 @@ async def _client(listening: asyncio.Server, name: str) -> Caller:
 
 
 async def test_silent_client_is_disconnected_and_its_session_closed() -> None:
-    """Otherwise, a dead client could be elected. The test runs twice to verify that the check is periodic."""
+    """If its session stayed open, a dead client could be elected.
+
+    The scenario runs twice to verify that the node checks periodically.
+    """
     cluster = Cluster()
     node = cluster[1]
     hello = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
@@ -75,7 +78,7 @@ async def test_clients_are_redirected_in_batches_on_shutdown(clients: int, group
 
 
 @pytest.mark.parametrize("is_member", [False, True])
-async def test_all_clients_are_redirected_immediately_when_node_cannot_renew(is_member: bool) -> None:
+async def test_all_clients_are_redirected_immediately_when_node_cannot_renew_leases(is_member: bool) -> None:
     """The node has either been removed from the cluster or lost its majority while draining."""
     cluster = Cluster()
     server, driver = _crowded(cluster, 20), cluster[1].driver

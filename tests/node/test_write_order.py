@@ -1,4 +1,4 @@
-"""The order in which real nodes write to their sockets (``node/server.py``, rule 5)."""
+"""Tests for the order in which real nodes write to their sockets (``node/server.py``, rule 5)."""
 
 import asyncio
 from pathlib import Path

@@ -227,7 +227,7 @@ def test_metrics_report_leaderless_lease_with_waiting_candidate() -> None:
     assert 'leaderlease_peer_disconnects_total{peer="2"} 1.0' in text
 
 
-def test_term_taken_metric_reports_expiry_but_not_voluntary_release() -> None:
+def test_metric_for_lost_terms_reports_expiry_but_not_voluntary_release() -> None:
     """A periodic job that releases its lease after every run must not look like a failing holder."""
     cluster = Cluster()
     taken = 'leaderlease_term_taken{lease="lock",namespace="shop"}'
@@ -247,7 +247,7 @@ def test_term_taken_metric_reports_expiry_but_not_voluntary_release() -> None:
     assert f"{taken} {HISTORY_MAX + 1}.0" in _served(cluster[1])
 
 
-def test_term_taken_metric_is_correct_after_minimum_term_is_increased() -> None:
+def test_metric_for_lost_terms_is_correct_after_minimum_term_is_increased() -> None:
     cluster = Cluster()
     client, successor = cluster[1].client(), cluster[1].client()
     client.acquire(_holder(1), duration_ms=60_000)

@@ -45,7 +45,7 @@ def test_arbitrary_bytes_decode_or_raise_config_error(content: bytes) -> None:
 
 
 def test_undecodable_oversized_or_missing_file_is_rejected(tmp_path: Path) -> None:
-    """The reader never guesses a code page, and does not read an oversized file to the end."""
+    """The file reader never guesses a code page, and stops reading a file that exceeds the size limit."""
     path = tmp_path / "node.toml"
     path.write_bytes("a = 1\nb = 'Zürich'\n".encode("latin-1"))
     with raises(ConfigError, f"--config {path}", "line 2", "UTF-8"):

@@ -1,4 +1,4 @@
-"""Tests for edge cases of a single acceptor: paging, digests, ballot ceilings and disk writes."""
+"""Tests for edge cases of a single acceptor: paging, digests, reserved ballot ranges and disk writes."""
 
 import pytest
 
@@ -71,7 +71,7 @@ def test_r4_persisted_promise_includes_accepted_ballot_and_value() -> None:
 
 
 @pytest.mark.parametrize(("counter", "is_volatile"), [(99, True), (100, True), (101, False)])
-def test_r5_promise_requires_disk_write_only_above_persisted_ballot_ceiling(counter: int, is_volatile: bool) -> None:
+def test_r5_promise_requires_disk_write_only_if_ballot_is_above_reserved_range(counter: int, is_volatile: bool) -> None:
     """The acceptor reserves ballot counters on disk up to a ceiling, so promises up to that ceiling need no fsync.
 
     A promise for a higher ballot is persisted before the reply is sent (H5).
@@ -84,8 +84,8 @@ def test_r5_promise_requires_disk_write_only_above_persisted_ballot_ceiling(coun
     assert isinstance(effects[0], Persist) is not is_volatile
 
 
-def test_r5_ballot_ceiling_never_decreases() -> None:
-    """The acceptor may be notified late that the disk write of an older, lower ballot ceiling has completed."""
+def test_r5_highest_reserved_ballot_never_decreases() -> None:
+    """The completion of an earlier disk write, which reserved a lower ballot range, may be reported late."""
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.persisted(Ceiling(100), 0)
     acceptor.persisted(Ceiling(50), 0)

@@ -33,20 +33,20 @@ def test_page_is_full_once_keys_and_bodies_exceed_byte_limit(excess: int, is_ful
     assert (page.entries, page.is_end) == ((entries[:3], False) if is_full else (entries, True))
 
 
-def test_only_first_page_from_empty_source_has_is_from_start_flag() -> None:
+def test_only_first_page_from_empty_source_is_flagged_as_start_of_data() -> None:
     copy, source, own = Copy(), holding(), holding()
     assert [_read_page(copy, source, own).is_from_start for _ in range(2)] == [True, False]
 
 
 @pytest.mark.parametrize("is_compacting", [False, True])
-def test_k9_register_copy_records_whether_source_node_is_compacting(is_compacting: bool) -> None:
+def test_k9_copy_of_registers_records_whether_source_node_is_compacting(is_compacting: bool) -> None:
     copy, source = Copy(), holding()
     source.open(2, {}, 0, is_compacting=is_compacting)
     _read_page(copy, source, holding())
     assert copy.is_compacting is is_compacting
 
 
-def test_register_copy_progress_is_updated_after_each_page() -> None:
+def test_progress_of_copying_registers_is_updated_after_each_page() -> None:
     count = COPY_PAGE_MAX + 1
     copy, source, own = Copy(), holding(*(f"l/{number}" for number in range(count))), holding()
     assert (copy.registers, copy.has_ended) == (0, False)

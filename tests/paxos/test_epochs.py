@@ -13,12 +13,12 @@ from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, SECOND, VALUE, changed_
 from support.core import BOB, KEY
 
 
-def test_k2_sealing_an_epoch_persists_next_configuration() -> None:
+def test_k2_acceptor_persists_next_configuration_when_it_stops_voting_in_epoch() -> None:
     value = Value(2, holder=None, duration_ms=None, body=encode_configuration(SECOND))
     assert holding().seal(SECOND) == [Persist(Record("m/sealed", ZERO, ZERO, value))]
 
 
-def test_k3_releases_are_not_persisted_between_sealing_and_opening_next_epoch() -> None:
+def test_k3_lease_releases_are_not_persisted_while_acceptor_is_between_epochs() -> None:
     acceptor = holding(KEY)
     release(acceptor, KEY)
     acceptor.seal(SECOND)
@@ -39,7 +39,7 @@ def test_k5_opening_same_epoch_twice_raises_invariant_violation() -> None:
         holding().open(1, {}, 0)
 
 
-def test_k6_opening_epoch_resets_ballot_ceiling() -> None:
+def test_k6_opening_epoch_resets_reserved_ballot_range() -> None:
     acceptor = Acceptor(1, [], 500, 0)
     acceptor.open(2, {}, 0)
     assert acceptor.ceiling == 0

@@ -44,7 +44,7 @@ def test_k9_highest_term_ignores_non_lease_registers() -> None:
     assert acceptor.term_max == VALUE.term
 
 
-def test_releases_are_written_in_bounded_batches() -> None:
+def test_lease_releases_are_persisted_in_bounded_batches() -> None:
     keys = ["l/a", "l/b", "l/c"]
     acceptor = holding(*keys)
     for key in keys:
@@ -52,7 +52,7 @@ def test_releases_are_written_in_bounded_batches() -> None:
     assert [[record.key for record in acceptor.notes(2)] for _ in range(3)] == [keys[:2], keys[2:], []]
 
 
-def test_acceptor_limits_number_of_releases_buffered_ahead_of_their_accept() -> None:
+def test_acceptor_buffers_limited_number_of_releases_that_arrive_before_their_accept_message() -> None:
     acceptor = holding(KEY)
     ballots = [Ballot(2 + number, "3", 1) for number in range(RELEASED_EARLY_MAX + 1)]
     for ballot in ballots:
@@ -79,7 +79,7 @@ def test_caught_up_member_gets_empty_page_and_same_cursor() -> None:
 
 
 @pytest.mark.parametrize(("superseded", "kept"), [(3 + STALE_MAX, 3 + STALE_MAX), (4 + STALE_MAX, 0)])
-def test_superseded_changes_are_pruned_only_above_threshold(superseded: int, kept: int) -> None:
+def test_superseded_changes_are_pruned_only_when_their_number_exceeds_threshold(superseded: int, kept: int) -> None:
     """Pruning reads all entries, so it must be rare."""
     changes = Changes(0)
     for key in "abc" + "c" * superseded:
@@ -101,7 +101,7 @@ def test_pending_releases_do_not_accumulate_when_disk_lags() -> None:
             assert register.released_early == {Ballot(left, "3", 1) for left in range(number - 2, number + 1)}
 
 
-def test_s7_release_does_not_affect_pending_write_with_different_ballot() -> None:
+def test_s7_releasing_lease_does_not_affect_pending_write_with_different_ballot() -> None:
     acceptor = holding(KEY)
     acceptor.handle("3", Accept(1, KEY, HIGHER, VALUE), 0)
     release(acceptor, KEY)

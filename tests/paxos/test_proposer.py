@@ -1,4 +1,4 @@
-"""Tests for edge cases of a single ballot attempt: decisions, retransmissions, rejections and late evidence."""
+"""Tests for edge cases of a single ballot attempt: decisions, retransmissions, rejections and late replies."""
 
 import pytest
 
@@ -100,7 +100,7 @@ def test_digest_is_empty_until_value_is_proposed() -> None:
     assert attempt.digest == digest(Value(1, BOB, 1_000))
 
 
-def test_r1_promise_overrides_lease_held_reply_from_same_member() -> None:
+def test_r1_promise_overrides_same_members_reply_that_lease_is_held() -> None:
     """A promise shows that the member no longer considers the lease held, so the proposer need not wait for expiry."""
     attempt = _attempt("12345")
     _live(attempt, "2", 13, ALICE)
@@ -112,7 +112,7 @@ def test_r1_promise_overrides_lease_held_reply_from_same_member() -> None:
 
 
 @pytest.mark.parametrize("what", ["ballot", "member"])
-def test_r6_lease_held_reply_for_other_ballot_or_from_non_member_is_ignored(what: str) -> None:
+def test_r6_reply_that_lease_is_held_is_ignored_if_for_other_ballot_or_from_non_member(what: str) -> None:
     """Only replies to the current ballot from current members are counted (R6, R8)."""
     attempt = _attempt()
     ballot = ballot_of(43) if what == "ballot" else attempt.ballot
@@ -121,10 +121,10 @@ def test_r6_lease_held_reply_for_other_ballot_or_from_non_member_is_ignored(what
     assert (attempt.guarded, attempt.reported) == ({}, {})
 
 
-def test_r1_duplicate_lease_held_reply_is_not_treated_as_final() -> None:
-    """A ``Guarded`` reply is final only after the member has received the evidence of a newer holder.
+def test_r1_duplicate_reply_that_lease_is_held_is_not_treated_as_final() -> None:
+    """A ``Guarded`` reply (the lease is held) is final only after the member has received proof of a newer holder.
 
-    The duplicate reply in this test was sent before the evidence.
+    The duplicate reply in this test was sent before that proof.
     """
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
@@ -138,7 +138,7 @@ def test_r1_duplicate_lease_held_reply_is_not_treated_as_final() -> None:
     assert attempt.outcome is None, "member 2 may still promise"
 
 
-def test_r1_prepare_is_resent_with_evidence_when_member_reports_different_holder() -> None:
+def test_r1_prepare_is_resent_with_proof_of_newer_holder_when_member_reports_different_holder() -> None:
     """The member has not yet compared its newly accepted value with the evidence that a later holder exists."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
@@ -160,7 +160,7 @@ def test_r1_prepare_is_resent_with_evidence_when_member_reports_different_holder
     assert attempt.unmoved == {"2"}, "member 2 has seen the evidence and still considers the lease held"
 
 
-def test_mix_of_lease_held_and_nack_replies_counts_as_preemption() -> None:
+def test_ballot_is_preempted_when_some_members_send_nack_and_others_report_lease_as_held() -> None:
     """Another proposer has a higher ballot, so waiting for the lease to expire would not be enough."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
@@ -223,7 +223,7 @@ def test_phase_2_is_preempted_when_majority_rejects() -> None:
 
 
 def test_accept_is_sent_to_all_members_and_resent_only_if_unacknowledged() -> None:
-    """A member receives the Accept even if it did not promise."""
+    """The Accept is sent even to members that did not send a promise."""
     attempt = _attempt("123", intent=Acquire(BOB, 1_000))
     _promise(attempt, "1")
     sent = _promise(attempt, "3", 13, Value(6, ALICE, 1_000))
@@ -249,7 +249,7 @@ def test_r3_next_ballot_exceeds_observed_ballot_unless_jump_is_too_large(counter
 
 
 def test_proposer_does_not_wait_for_disconnected_member_after_nack() -> None:
-    """One member is unreachable and another has a higher promise, so the next ballot can start immediately."""
+    """One member is unreachable and another has promised a higher ballot, so the next ballot can start immediately."""
     attempt = Attempt(KEY, ballot_of(1), 1, quorum_of("123"), ALICE.nonce, Acquire(ALICE, 1_000), frozenset("12"))
     attempt.start()
     attempt.on_promise("1", Promise(KEY, attempt.ballot, ZERO, None))

@@ -53,7 +53,9 @@ def _learner() -> Acceptor:
 
 
 @pytest.mark.parametrize(("own_ms", "other_ms", "end_ms"), [(100, 400, 1_402), (400, 100, 1_401)])
-def test_new_epoch_uses_longer_remaining_time_of_two_sources(own_ms: int, other_ms: int, end_ms: int) -> None:
+def test_new_epoch_uses_longer_remaining_lease_time_reported_by_two_source_nodes(
+    own_ms: int, other_ms: int, end_ms: int
+) -> None:
     own = _renewed_at(own_ms)
     assert _open(own, [_read(_renewed_at(other_ms), own, 500)], 600) == end_ms - 600
 
@@ -71,7 +73,7 @@ def test_copied_remaining_time_includes_lock_delay() -> None:
     assert _open(own, [_read(_sealed(Acceptor(1, records, 0, 0)), own, 2_000) for _ in "12"], 2_000) == 4_002
 
 
-def test_new_epoch_uses_median_remaining_time_of_three_sources() -> None:
+def test_new_epoch_uses_median_remaining_lease_time_reported_by_three_source_nodes() -> None:
     own = _renewed_at(100)
     copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
     assert _open(own, copies, 900) == 402
@@ -94,7 +96,7 @@ def test_lease_copied_early_uses_remaining_time_reported_after_old_epoch_closes(
     assert _open(own, copies, 900) == 902
 
 
-def test_source_does_not_count_toward_majority_until_it_reports_timers() -> None:
+def test_source_node_does_not_count_toward_majority_until_it_reports_lease_timers() -> None:
     """The first request is sent before the source node stops voting in the old epoch, but is handled afterwards."""
     own, source, copy = _sealed(holding(KEY)), _renewed_at(0), Copy()
     _page(copy, source, own, epoch=0)
@@ -133,7 +135,7 @@ def test_no_timer_is_skipped_when_leases_are_released_between_pages() -> None:
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
-def test_lease_expired_at_all_sources_stays_vacant(is_noticed: bool) -> None:
+def test_lease_expired_on_all_source_nodes_stays_vacant(is_noticed: bool) -> None:
     own, copies = _learner(), []
     for source in (_renewed_at(0), _renewed_at(0)):
         if is_noticed:
@@ -145,7 +147,9 @@ def test_lease_expired_at_all_sources_stays_vacant(is_noticed: bool) -> None:
 
 @pytest.mark.parametrize("is_new", [False, True])
 @pytest.mark.parametrize(("is_vacant", "left_ms"), [(False, EXPIRY_MS), (True, 0)])
-def test_held_lease_gets_full_duration_if_source_reports_no_timers(is_new: bool, is_vacant: bool, left_ms: int) -> None:
+def test_held_lease_gets_full_duration_if_source_node_reports_no_timers(
+    is_new: bool, is_vacant: bool, left_ms: int
+) -> None:
     own, old, copy = _learner() if is_new else _renewed_at(0), _renewed_at(0), Copy()
     if is_vacant:
         old.expire(KEY, 5_000)
@@ -159,7 +163,7 @@ def test_new_epoch_preserves_timer_from_earlier_ballot_of_same_holder() -> None:
     assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 801
 
 
-def test_previous_holder_timer_does_not_reactivate_expired_lease_of_next_holder() -> None:
+def test_timer_of_previous_holder_does_not_reactivate_expired_lease_of_next_holder() -> None:
     own, other = _renewed_at(900), holding(KEY)
     accept(other, KEY, HIGHER, Value(2, BOB, 1_000))
     assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 0
@@ -192,7 +196,7 @@ def test_new_epoch_discards_old_promise_of_expired_lease() -> None:
 
 
 @pytest.mark.parametrize(("cluster", "is_sealed"), [(FIRST.cluster, True), ("the next era", False)])
-def test_seal_record_from_another_cluster_is_ignored(cluster: str, is_sealed: bool) -> None:
+def test_record_of_closed_epoch_is_ignored_if_it_belongs_to_another_cluster(cluster: str, is_sealed: bool) -> None:
     own = first_configuration(cluster, {"1": ("node-1", "")})
     acceptor = Acceptor(own.epoch, [seal_record(SECOND)], 0, 0, cluster=own.cluster)
     assert (acceptor.is_sealed, acceptor.next is not None) == (is_sealed, is_sealed)

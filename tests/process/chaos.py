@@ -78,7 +78,7 @@ class Planned:
         return not self.touches & other.touches and not ends_first.kind.needs_calm
 
     def moments(self) -> list[float]:
-        """Return the times of all steps, evenly spaced from start to end."""
+        """Return the times of the fault's steps, evenly spaced between its start and end."""
         return [self.begin_s + (self.end_s - self.begin_s) * beat / self.beats for beat in range(self.beats + 1)]
 
 
@@ -185,7 +185,7 @@ class Chaos:
         self.carried: list[Carried] = []
 
     def run(self) -> None:
-        """Inject and heal all scheduled faults, then retry in isolation each kind that had no effect."""
+        """Inject and heal all scheduled faults, then rerun on its own each kind of fault that had no effect."""
         self._carry_out(self.schedule.faults)
         chance = random.Random(self.schedule.seed)
         for kind in self.schedule.kinds:
@@ -352,7 +352,7 @@ def nonces(lives: Sequence[Holder]) -> set[str]:
 
 
 def check_all(history: Sequence[Event], healed_ms: float, bound_ms: float, disks: Sequence[dict[str, int]]) -> None:
-    """Run every checker."""
+    """Run all checkers on the history of a chaos run."""
     check_belief(history)
     check_tokens(history)
     check_fence(history)

@@ -45,7 +45,7 @@ def _shared_split_quorum(_shared_network: Network, tmp_path_factory: pytest.Temp
 
 @pytest.fixture
 def network(_shared_network: Network) -> Iterator[Network]:
-    """Three machines that can be cut off from each other."""
+    """Three simulated machines that can be partitioned from each other."""
     yield _shared_network
     _shared_network.heal()
 

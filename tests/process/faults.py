@@ -91,13 +91,13 @@ class Field:
 class Harm(Enum):
     """The impact of a fault, as declared to the availability checker.
 
-    - MEASURED: nothing is declared, because node exits, pauses and slow disks are measured.
-    - LEAVES: the node is asked to stop, or its disk fails.
-    - PAIR: two machines may be unable to reach each other.
-    - MACHINES: one machine may be cut off from the other machines.
-    - CABLE: one machine may be cut off from everything, including the keeper.
-    - REPLACED: one member changes.
-    - RESIZED: two members change.
+    - MEASURED: Nothing is declared, because node exits, pauses and slow disks are measured directly.
+    - LEAVES: The node is asked to stop, or its disk fails.
+    - PAIR: Two machines may be unable to reach each other.
+    - MACHINES: One machine may be partitioned from the other machines.
+    - CABLE: One machine may lose all connectivity, even to the process that holds leases throughout the run.
+    - REPLACED: One member is replaced.
+    - RESIZED: Two members are removed and added back.
     """
 
     MEASURED = auto()
@@ -154,7 +154,7 @@ def restart_node(f: Field, i: int, beats: int) -> Steps:
 
 
 def _go_on(f: Field, i: int, stopped_ms: float) -> None:
-    """Resume a paused node, or restart it if it was paused so long that it might exit when resumed."""
+    """Resume a paused node. If the pause was so long that the node might exit, restart the node instead."""
     if boot_ms() - stopped_ms > 1_000 * (PROOF_S - 1.5 * HEARTBEAT_S):
         f.nodes[i].kill()
         f.launch(f.nodes[i])
@@ -213,7 +213,7 @@ def kill_holder(f: Field, which: Which, beats: int) -> Steps:
 
 
 def stop_holder(f: Field, which: Which, beats: int) -> Steps:
-    """Pause a holder. On resume, it must detect an expired lease without help from a node."""
+    """Pause a holder. After resuming, the holder must detect the expiry of its lease without contacting a node."""
     f.holders[which][-1].pause()
     yield
     f.holders[which][-1].go_on()

@@ -37,7 +37,7 @@ class Keeper(Process):
         return msgspec.json.decode(self._report.read_bytes(), type=Report)
 
     def holds_all(self, renewed_after_ms: float = 0.0) -> bool:
-        """Return whether the keeper holds every lease and has renewed each after ``renewed_after_ms``."""
+        """Return whether the process holds all its leases and has renewed each one since ``renewed_after_ms``."""
         wanted_ms = max(boot_ms(), renewed_after_ms + DURATION_MS)
         return sum(not one.lost_ms and one.valid_until_ms > wanted_ms for one in self.report().terms) == self.leases
 

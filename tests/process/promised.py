@@ -33,7 +33,7 @@ class Watch:
         self.readiness = [Readiness(node.name, partial(_ready_process, node)) for node in field.nodes]
 
     def weigh(self, faults: Sequence[Carried]) -> Losses:
-        """Check every term so far against the availability guarantee."""
+        """Check all terms granted so far against the availability guarantee."""
         nodes, holders = self._field.nodes, self._field.quorum.holders
         holdings = self.keeper.holdings(self.keeper.report())
         holdings += [one for holder in holders for one in _holdings(holder)]

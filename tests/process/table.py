@@ -89,7 +89,7 @@ class Row:
         self._killed.add(number)
 
     def cut(self, some: Sequence[int], others: Sequence[int]) -> None:
-        """Cut two groups of machines off from each other."""
+        """Partition two groups of machines from each other."""
         names = [[node.name] for node in self.quorum.nodes] + [[keeper.name for keeper in self.keepers]]
         self.faults += [Cut(a, b, boot_ms()) for i in some for k in others for a in names[i] for b in names[k]]
         self.network.cut(some, others)

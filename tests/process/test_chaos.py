@@ -140,7 +140,7 @@ def test_fault_schedule_is_determined_by_seed() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 20))
 def test_concurrent_faults_never_affect_same_resource(seed: int) -> None:
-    """Otherwise, healing one fault could undo another."""
+    """If two faults affected the same resource, healing one could undo the other."""
     faults = plan(seed, 120).faults
     for i, fault in enumerate(faults):
         for other in faults[i + 1 :]:
@@ -148,7 +148,7 @@ def test_concurrent_faults_never_affect_same_resource(seed: int) -> None:
 
 
 def test_default_ci_schedule_includes_every_kind_of_fault() -> None:
-    """``CI_SEED`` was chosen for this property. Adding a kind of fault may require a new seed."""
+    """``CI_SEED`` was chosen so that every kind of fault occurs. Adding a kind of fault may require a new seed."""
     schedule = plan(CI_SEED, DAILY_S)
     assert schedule.nodes == 3
     assert schedule.kinds == list(KINDS)

@@ -185,7 +185,7 @@ def check_refused(quorum: Quorum, node: Node) -> None:
 
 
 def check_no_quorum(quorum: Quorum) -> None:
-    """Wait until an acquire request fails because only the first node votes."""
+    """Wait until an acquire request fails for lack of a quorum. Only the first node is still voting."""
 
     async def ask(client: leaderlease.Client) -> str:
         try:

@@ -120,7 +120,7 @@ def test_bootstrap_node_of_expanded_quorum_does_not_create_second_quorum(site: S
 
 
 @pytest.mark.nightly
-def test_bootstrap_warning_clears_after_restart_with_join(site: Site) -> None:
+def test_bootstrap_warning_clears_after_restart_with_join_flag(site: Site) -> None:
     nodes = site.nodes[:2]
     found(site, nodes[:1])
     site.boot(nodes[1:], nodes, "--join")

@@ -26,7 +26,7 @@ from support.nodes import KEY, NAME, Cluster, between, declare, holding, nowhere
 
 
 def _stopped_release() -> Cluster:
-    """Return a cluster in which Alice's repeated releases are blocked by a partial grant to Bob (R1).
+    """Return a cluster in which Alice's release requests are blocked by a partially accepted grant to Bob (R1).
 
     Node 3 is permanently down. Only node 1 has accepted Bob's value, so node 1 rejects Prepare messages for other
     candidates.
@@ -50,7 +50,7 @@ def _stopped_release() -> Cluster:
     return cluster
 
 
-def test_revocation_is_not_stuck_behind_blocked_release() -> None:
+def test_revocation_does_not_wait_for_blocked_release_request() -> None:
     """Node 1 considers Bob the holder, so it blocks Alice's release but allows Bob's term to be revoked."""
     cluster = _stopped_release()
     operator = cluster[1].client("operator")
@@ -59,8 +59,8 @@ def test_revocation_is_not_stuck_behind_blocked_release() -> None:
     assert [done.term for done in operator.got(Done)] == [2]
 
 
-def test_revocation_does_not_wait_for_long_queue_of_blocked_releases() -> None:
-    """Each release is blocked by a partial grant to Bob and times out, so running them in order would take minutes."""
+def test_revocation_does_not_wait_for_long_queue_of_blocked_release_requests() -> None:
+    """A partially accepted grant to Bob makes each release request time out, so running them all would take minutes."""
     cluster = _stopped_release()
     others = cluster[1].client("others")
     for number in range(1, 21):
@@ -71,8 +71,8 @@ def test_revocation_does_not_wait_for_long_queue_of_blocked_releases() -> None:
     assert [done.term for done in operator.got(Done)] == [2]
 
 
-def test_blocked_releases_do_not_starve_candidate() -> None:
-    """The releases are blocked by a partial grant to Bob, so Bob himself can acquire the lock when he reconnects."""
+def test_blocked_release_requests_do_not_starve_candidate() -> None:
+    """A partially accepted grant to Bob blocks the release requests. Bob can still acquire the lock on reconnecting."""
     cluster = _stopped_release()
     bob = cluster[1].client("bob, again")
     bob.acquire(BOB, duration_ms=None)
@@ -156,7 +156,7 @@ def test_s7_retried_revocation_succeeds_when_it_finds_its_own_earlier_write() ->
     assert not operator.got(Failed)
 
 
-def test_s9_release_cancels_in_flight_grant_on_another_node() -> None:
+def test_s9_releasing_lease_cancels_grant_in_progress_on_another_node() -> None:
     """Alice disconnects from node 1 and releases through node 2 while node 1's Accept messages are in flight."""
     cluster = Cluster()
     gone, elsewhere = cluster[1].client("alice"), cluster[2].client("alice, elsewhere")
@@ -175,7 +175,7 @@ def test_s9_release_cancels_in_flight_grant_on_another_node() -> None:
     assert bob.got(Granted), "the lease must not stay granted to Alice"
 
 
-def test_s9_release_without_majority_completes_after_partition_heals() -> None:
+def test_s9_release_request_without_majority_completes_after_partition_heals() -> None:
     """Alice exits while the nodes are partitioned. Her permanent lock must not stay held."""
     cluster = Cluster()
     holding(cluster, duration_ms=None).cut()
@@ -190,7 +190,7 @@ def test_s9_release_without_majority_completes_after_partition_heals() -> None:
     assert not any(cluster[n].is_live() for n in (1, 2, 3))
 
 
-def test_s7_release_also_frees_duplicate_grant_made_by_another_node() -> None:
+def test_s7_releasing_lease_also_releases_duplicate_grant_made_by_another_node() -> None:
     """Alice also requested the lease through node 2. Node 1 learns of that ballot only after her release."""
     cluster = Cluster()
     alice, gone = holding(cluster), cluster[2].client("alice, before")

@@ -153,7 +153,7 @@ def test_one_restarted_member_does_not_revive_expired_lease_in_new_epoch(change:
     assert _guards(cluster) == ""
 
 
-def test_timer_disagreement_delays_new_epoch_only_briefly_if_third_member_is_silent() -> None:
+def test_conflicting_lease_timers_delay_new_epoch_only_briefly_if_third_member_is_unresponsive() -> None:
     cluster = Cluster()
     holding(cluster, 1, 15_000).cut()
     cluster.run(16_000)
@@ -220,7 +220,7 @@ def test_statistics_of_removed_member_are_dropped() -> None:
     assert cluster[1].driver.stats.peers.keys() == {"2"}
 
 
-def test_node_votes_despite_stale_epoch_seal_from_previous_cluster() -> None:
+def test_node_votes_even_if_disk_records_closed_epoch_of_previous_cluster() -> None:
     cluster = Cluster()
     given_up = first_configuration("the previous era", {uuid: (uuid, "") for uuid in "789"})
     cluster[3].disk.records[SEAL_KEY] = seal_record(given_up.next(given_up.members))

@@ -34,7 +34,7 @@ DURATIONS = pytest.mark.parametrize("duration_ms", [3_000, None], ids=["ends", "
 
 
 def _slow_disks(cluster: Cluster, fsync_ms: int) -> None:
-    """Make every further commit take ``fsync_ms``."""
+    """Make every subsequent disk commit take ``fsync_ms`` milliseconds."""
     for node in cluster.nodes.values():
         node.storage._schedule = _later(node.ports.call_later, fsync_ms)
 
@@ -47,7 +47,10 @@ def _later(call_later: Callable[[float, Any], Any], fsync_ms: int) -> Callable[[
 
 
 def test_s1_keepalive_reply_identifies_renewed_leases() -> None:
-    """The ``mark`` field is a checksum of the renewed leases' nonces. ``ordinal`` increases when that set changes."""
+    """The reply's ``mark`` field is a checksum of the renewed leases' nonces.
+
+    Its ``ordinal`` field increases whenever the set of renewed leases changes.
+    """
     cluster = Cluster()
     alice = holding(cluster)
     alice.acquire(BOB, name="shop/other")
@@ -165,7 +168,7 @@ def test_s4_holder_can_switch_nodes_after_lease_is_withdrawn_paused_or_restricte
 
 
 def test_s4_holder_switches_nodes_without_waiting_for_disk() -> None:
-    """The new node renews the existing value, so the grant does not wait 2 s for a new ballot."""
+    """The new node renews the existing lease, so the holder does not have to wait 2 s for a new ballot."""
     cluster = Cluster()
     holding(cluster, duration_ms=3_000).cut()
     _slow_disks(cluster, 2_000)
@@ -316,7 +319,7 @@ def test_s5_partially_accepted_lock_of_cancelled_candidate_does_not_block_others
 
 
 def test_lease_acquired_at_another_node_is_renewed_under_original_ballot() -> None:
-    """A Renew carries ballots of only one proposer, so a lease acquired at another node needs a separate Renew."""
+    """A ``Renew`` message covers only one proposer's ballots, so a lease from another node needs a separate message."""
     cluster = Cluster()
     holding(cluster).cut()
     again = cluster[2].client("alice, again")

@@ -1,4 +1,4 @@
-"""Tests of membership changes (K1 to K8): sealing an epoch, copying its registers, and opening the next epoch."""
+"""Tests for membership changes (K1 to K8): closing an epoch, copying its registers, and opening the next epoch."""
 
 from collections.abc import Iterable
 
@@ -106,11 +106,8 @@ def test_k1_second_proposer_learns_configuration_already_chosen() -> None:
 # --- K2 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k2_acceptor_rejects_requests_for_epoch_that_it_has_sealed() -> None:
-    """Sealing an epoch makes the acceptor reject ballots, renewals and reads in that epoch.
-
-    The seal takes effect immediately and survives a restart.
-    """
+def test_k2_acceptor_rejects_requests_for_epoch_in_which_it_has_stopped_voting() -> None:
+    """The acceptor rejects ballots, renewals and reads immediately, and continues to do so after a restart."""
     acceptor = _holding()
     (persist,) = acceptor.seal(SECOND)
     assert isinstance(persist, Persist)
@@ -154,9 +151,10 @@ def test_k2_configuration_accepted_by_minority_does_not_stop_voting_in_current_e
 
 
 def test_k3_state_is_copied_from_majority_of_old_epoch_or_one_member_of_new_epoch() -> None:
-    """A member of the old epoch is a valid source only if it has stopped voting and has been read completely.
+    """State may be copied from a member of the old epoch only after that member has stopped voting.
 
-    A member that never entered that epoch does not count.
+    A member counts toward the majority once all its registers have been read. A member that never entered the old epoch
+    does not count.
     """
     sealed, open_ = _copy(1), _copy(1, is_sealed=False)
     half = _copy(1)
@@ -169,7 +167,7 @@ def test_k3_state_is_copied_from_majority_of_old_epoch_or_one_member_of_new_epoc
 
 
 def test_k3_copied_value_with_highest_ballot_replaces_local_value() -> None:
-    """Otherwise, an unchosen value from an earlier epoch could outrank a value chosen later."""
+    """If the local value were kept, an unchosen value from an earlier epoch could override a value chosen later."""
     older, newer = Copied(KEY, ballot_of(13), VALUE), Copied(KEY, ballot_of(23), OTHER)
     assert merged([older, newer]) == merged([newer, older]) == newer
     leftover = Record(KEY, ballot_of(45), ballot_of(45), OTHER)
@@ -206,7 +204,7 @@ def test_k4_lease_copied_without_remaining_time_is_held_for_full_duration() -> N
     assert not released.registers[KEY].is_live(900)
 
 
-def test_k4_release_during_membership_change_is_preserved() -> None:
+def test_k4_lease_released_during_membership_change_stays_released() -> None:
     """The release is known to only one source node, or arrives after the registers were copied.
 
     Losing the release would delay the next holder by a full lease duration.

@@ -133,8 +133,8 @@ def test_k9_compaction_keeps_lease_renewed_late_unless_promised_to_another_candi
     assert acceptor.drop([KEY], floor=1) == ([] if is_renewed else [KEY])
 
 
-def test_k9_compaction_keeps_release_while_any_source_node_considers_lock_held() -> None:
-    """If the release were dropped, a member with the older value would restore the lock."""
+def test_k9_compaction_keeps_record_of_release_while_any_source_node_considers_lock_held() -> None:
+    """If the record of the release were deleted, a member with the older value would restore the lock."""
     locked, ended = Copied(KEY, ballot_of(13), Value(1, ALICE, None)), Copied(KEY, ballot_of(23), Value(1), False, True)
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.open(2, {KEY: merged([locked, ended], is_compacting=True)}, 0, is_compacting=True)
@@ -163,7 +163,7 @@ def test_k9_member_does_not_remove_leases_after_it_stops_voting_in_epoch() -> No
     assert acceptor.drop([KEY], 1) == []
 
 
-def test_k9_member_copying_from_single_node_compacts_only_if_that_node_is_compacting() -> None:
+def test_k9_member_copying_state_from_one_node_compacts_only_if_that_node_is_compacting() -> None:
     """After compacting, the source node reports its own timers rather than the timers of the old epoch's majority."""
     first, source = Cluster().configuration, Copy()
     for source.is_compacting in (False, True):

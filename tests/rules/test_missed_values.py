@@ -1,4 +1,7 @@
-"""Tests that a restarted member stores every chosen value that it missed, even below its ballot ceiling (F8)."""
+"""Tests that a restarted member stores every chosen value that it missed (F8).
+
+This includes values with ballots that the member rejects after a restart because they are in its reserved range.
+"""
 
 import pytest
 
@@ -18,7 +21,7 @@ PROMISED = Ballot(9, "2", 1)
 
 
 def _with_3_down() -> Cluster:
-    """Return a cluster in which member 3 has persisted a ballot ceiling and then crashed."""
+    """Return a cluster in which member 3 has reserved a range of ballots on disk and then crashed."""
     cluster = Cluster()
     cluster[1].client().acquire(BOB, name="shop/other")
     cluster.run(2_000)
@@ -118,25 +121,25 @@ def test_read_repair_limits_concurrency_and_prioritizes_permanent_locks() -> Non
     assert cluster[3].driver.acceptor.digest == cluster[1].driver.acceptor.digest
 
 
-def test_learned_value_preserves_higher_promise_and_is_not_renewed() -> None:
+def test_storing_missed_value_preserves_higher_promise_and_does_not_allow_renewal() -> None:
     acceptor = Acceptor(1, [Record(KEY, PROMISED, Ballot(0, "1", 1), Value(0))], 0, 0)
     assert _learn(acceptor, Learned(KEY, BALLOT, VALUE, 500)) == Record(KEY, PROMISED, BALLOT, VALUE)
     assert (acceptor.registers[KEY].promised, renews(acceptor, KEY, 0)) == (PROMISED, False)
 
 
-def test_previous_holder_cannot_renew_while_learned_value_is_being_written() -> None:
+def test_previous_holder_cannot_renew_lease_while_missed_value_is_being_written() -> None:
     acceptor = acceptors.holding(KEY)
     assert acceptor.learn(Learned(KEY, HIGHER, Value(2, BOB))) is not None
     assert not renews(acceptor, KEY, 0)
 
 
-def test_learned_value_does_not_shorten_timer_of_same_holder() -> None:
+def test_storing_missed_value_does_not_shorten_lease_timer_of_same_holder() -> None:
     acceptor = acceptors.holding(KEY)
     _learn(acceptor, Learned(KEY, HIGHER, VALUE, 10))
     assert acceptor.registers[KEY].remaining_ms(0) == EXPIRY_MS
 
 
-def test_learned_value_is_ignored_if_stale_or_epoch_is_not_open_or_write_is_pending() -> None:
+def test_missed_value_is_ignored_if_it_is_stale_or_epoch_is_not_open_or_write_is_pending() -> None:
     acceptor, sealed, writing = (acceptors.holding(KEY) for _ in range(3))
     sealed.seal(SECOND)
     writing.handle("2", Accept(1, KEY, PROMISED, VALUE), 0)

@@ -64,7 +64,7 @@ def test_h23_lease_stays_held_if_ballot_change_is_preempted_by_another_node() ->
 
 
 def test_h23_release_during_ballot_change_frees_lease() -> None:
-    """Alice releases while her node is moving to a higher ballot. The release must also apply to that ballot."""
+    """Alice releases the lease while her node is moving to a higher ballot. The release must cover both ballots."""
     cluster = Cluster()
     alice = _take_over_under_way(cluster)
     alice.release(ALICE)
@@ -151,7 +151,7 @@ def test_h12_out_of_range_ballot_does_not_advance_proposer_counter() -> None:
 
 
 def test_h16_renewal_attempt_numbers_are_not_reused_after_restart() -> None:
-    """Otherwise, a reply sent before the restart could confirm a renewal started after it."""
+    """If numbers were reused, a reply sent before the restart could confirm a renewal started after the restart."""
     cluster = Cluster()
     attempts: list[int] = []
 
@@ -175,7 +175,7 @@ def test_h16_renewal_attempt_numbers_are_not_reused_after_restart() -> None:
     assert len(set(attempts)) == 2, "expected one attempt number per incarnation"
 
 
-def test_h16_keepalive_requires_majority_in_same_attempt() -> None:
+def test_h16_renewal_requires_majority_to_acknowledge_same_attempt() -> None:
     """Acknowledgements of different attempts must not add up to a majority."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -231,7 +231,10 @@ def test_renewal_acknowledgement_from_non_member_is_ignored() -> None:
 
 
 def test_r2_renewal_sends_value_to_member_that_lacks_it() -> None:
-    """The member replies NEED_VALUE to the first renewal, gets an Accept, and acknowledges the next (R2, H2)."""
+    """The member replies NEED_VALUE to the first renewal and receives an Accept (R2, H2).
+
+    It then acknowledges the second renewal.
+    """
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and isinstance(message, Accept | Chosen)
     alice = holding(cluster, duration_ms=1_000)
@@ -338,7 +341,10 @@ def test_watch_reports_resync_after_missed_term() -> None:
 
 
 def test_restarted_node_limits_sync_requests_for_missed_value() -> None:
-    """A restarted node rejects values below its ballot ceiling, so it must back off when a sync makes no progress."""
+    """A restarted node rejects ballots in the range that it had reserved, so a sync may make no progress.
+
+    The node must then back off.
+    """
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.crash(3)
@@ -354,7 +360,7 @@ def test_restarted_node_limits_sync_requests_for_missed_value() -> None:
 
 
 def test_h30_synced_lease_is_considered_held_for_full_duration_unless_released() -> None:
-    """The restarted member cannot know when its peers last saw a renewal, but it does learn of a release."""
+    """The restarted member cannot know when the lease was last renewed, but does learn whether it was released."""
     cluster = Cluster(5)
     cluster.crash(5)
     alice = holding(cluster, duration_ms=1_000)
@@ -372,8 +378,8 @@ def test_h30_synced_lease_is_considered_held_for_full_duration_unless_released()
     assert not cluster[5].is_live()
 
 
-def test_lock_delay_does_not_apply_after_release() -> None:
-    """The lock delay is unnecessary because a holder stops its work before it releases."""
+def test_lock_delay_does_not_apply_after_holder_releases_lease() -> None:
+    """The lock delay is unnecessary because a holder stops its work before releasing the lease."""
     cluster = Cluster()
     ended: list[object] = []
     cluster[1].sessions.declarations.declare(NAME, Spec(1_000, lock_delay_ms=60_000), lambda *end: ended.append(end))

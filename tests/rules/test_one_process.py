@@ -18,7 +18,10 @@ STEP_MS = 250
 
 
 class TwoLives:
-    """Runs member 3 twice. The old process can reach member 1, and the new one has the disk and can reach member 2."""
+    """A scenario in which member 3 runs in two processes.
+
+    The old process can reach member 1. The new process has the disk and can reach member 2.
+    """
 
     def __init__(self, cluster: Cluster, *, is_kept: bool, timeout_s: float) -> None:
         self._cluster, self._is_kept = cluster, is_kept
@@ -60,9 +63,10 @@ def _last_renewal_ms(alice: Client, sent_ms: dict[int, int]) -> int:
 @pytest.mark.parametrize("timeout_s", [PROOF_MIN_S, PROOF_S])
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_r9_member_cannot_vote_twice_when_its_volume_moves_to_another_machine(is_kept: bool, timeout_s: float) -> None:
-    """A process that cannot write stops responding after a timeout, and its replacement waits for that timeout.
+    """A process that cannot write to disk stops responding after a timeout.
 
-    With the rule disabled, two clients hold the lease at the same time.
+    Its replacement waits for that timeout before voting. With this rule disabled, two clients hold the lease at the
+    same time.
     """
     cluster = Cluster()
     alice = holding(cluster, 1, DURATION_MS)

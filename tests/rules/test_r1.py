@@ -44,7 +44,7 @@ def test_acceptor_rejects_other_candidates_until_lock_delay_has_passed() -> None
 
 
 def test_acceptor_allows_prepare_for_current_holder() -> None:
-    """Another node that serves the same holder may prepare at any time."""
+    """Another node may send a Prepare on behalf of the current holder at any time."""
     assert isinstance(_ask(having_accepted(), 24, ALICE, now_ms=1), Promise)
 
 
@@ -59,7 +59,7 @@ def test_prepare_with_empty_nonce_is_rejected_while_lease_is_held() -> None:
 
 
 def test_h15_accept_for_new_holder_succeeds_while_old_lease_timer_is_running() -> None:
-    """A minority with a longer timer must not block a ballot that a majority has promised."""
+    """Timers still running on a minority of acceptors must not block a ballot that a majority has promised."""
     acceptor = having_accepted()
     bob = Value(2, BOB, 1_000)
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), bob), 1)
@@ -67,8 +67,8 @@ def test_h15_accept_for_new_holder_succeeds_while_old_lease_timer_is_running() -
     assert acceptor.persisted(persist.record, 1) == [Respond("4", Accepted(KEY, ballot_of(24)))]
 
 
-def test_h8_prepare_is_rejected_when_holder_renews_after_peek() -> None:
-    """Bob's Peek finds the lease expired, but a Peek does not reserve the lease."""
+def test_h8_prepare_is_rejected_if_holder_renews_lease_after_it_was_read_as_expired() -> None:
+    """Bob's read (a ``Peek`` message) finds the lease expired, but does not reserve the lease for him."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     world.advance(1_002)
@@ -123,7 +123,7 @@ def test_two_partially_accepted_leases_do_not_block_third_candidate() -> None:
 
 
 def test_proposer_completes_partially_accepted_permanent_lock_with_highest_ballot() -> None:
-    """Charlie's attempt completes Bob's lock, and Charlie is not granted anything."""
+    """Charlie's acquire attempt finishes granting the lock to Bob, so Charlie does not get the lock."""
     world = _two_half_finished(None)
     charlie = world.acquire(3, CHARLIE)
     assert charlie.outcome is Outcome.COMPLETED
@@ -143,7 +143,7 @@ def _two_half_finished(duration_ms: int | None) -> World:
     return world
 
 
-def test_proposer_sends_only_accepted_ballots_as_evidence() -> None:
+def test_proposer_sends_only_accepted_ballots_as_evidence_of_newer_holder() -> None:
     """A promise alone does not prove that a newer holder exists (checked with TLC as ``seenpromise``)."""
     attempt = Attempt(KEY, ballot_of(35), 1, quorum_of("12345"), DAVE.nonce, Acquire(DAVE, 1_000))
     attempt.start()
@@ -165,7 +165,7 @@ def test_proposer_sends_only_accepted_ballots_as_evidence() -> None:
     ]
 
 
-def test_attempt_on_permanent_lock_fails_only_after_all_reachable_members_reply() -> None:
+def test_attempt_to_acquire_permanent_lock_fails_only_after_all_reachable_members_reply() -> None:
     """The last reply could prove that the holder reported by the other members has been superseded."""
     attempt = Attempt(KEY, ballot_of(35), 1, quorum_of("123"), DAVE.nonce, Acquire(DAVE, None), frozenset("123"))
     attempt.start()
@@ -175,7 +175,7 @@ def test_attempt_on_permanent_lock_fails_only_after_all_reachable_members_reply(
         assert attempt.outcome is outcome
 
 
-def test_attempt_fails_if_member_still_reports_lease_held_after_receiving_evidence() -> None:
+def test_acquire_fails_if_member_still_reports_lease_as_held_despite_evidence_of_newer_holder() -> None:
     """The proposer sends its evidence of a newer holder only once, so that it does not retry indefinitely."""
     ballot = ballot_of(35)
     attempt = Attempt(KEY, ballot, 1, quorum_of("123"), DAVE.nonce, Acquire(DAVE, 1_000))
@@ -187,7 +187,7 @@ def test_attempt_fails_if_member_still_reports_lease_held_after_receiving_eviden
     assert attempt.outcome is Outcome.LIVE
 
 
-def test_attempt_fails_immediately_when_majority_reports_lease_held() -> None:
+def test_acquire_fails_immediately_when_majority_reports_lease_as_held() -> None:
     """No value is proposed, and the caller learns the holder and its remaining time."""
     world = World(5)
     world.acquire(3, ALICE)

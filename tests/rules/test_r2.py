@@ -150,8 +150,8 @@ def test_h2_member_without_value_does_not_count_toward_renewal_majority() -> Non
     assert world.believe(BOB, bob)
 
 
-def test_h3_new_ballot_is_renewable_only_once_durable() -> None:
-    """The holder's current ballot stays renewable while its next ballot is being written."""
+def test_h3_lease_can_be_renewed_under_new_ballot_only_after_ballot_is_durable() -> None:
+    """The holder can keep renewing under its current ballot while the next ballot is being written to disk."""
     acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), VALUE), 10)
     assert isinstance(persist, Persist)
@@ -164,7 +164,7 @@ def test_h3_new_ballot_is_renewable_only_once_durable() -> None:
 
 
 def test_h3_renewal_is_rejected_while_value_of_another_holder_is_being_written() -> None:
-    """Once a record is submitted, it may be durable even though the commit has not been reported."""
+    """A record submitted to storage may already be durable before its commit is reported."""
     acceptor = having_accepted()
     acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 1_000)), 10)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20).nacked == (0,)
@@ -208,7 +208,7 @@ def test_h23_duplicate_renewal_after_release_does_not_restart_timer() -> None:
     assert world.believe(BOB, bob)
 
 
-def test_h23_release_requires_matching_epoch_ballot_and_value() -> None:
+def test_h23_releasing_lease_requires_matching_epoch_ballot_and_value() -> None:
     """A delayed release from the previous holder must not affect the new holder."""
     acceptor = having_accepted()
     bob = Value(2, BOB, 1_000)

@@ -64,7 +64,10 @@ def test_h12_two_incarnations_of_member_never_share_ballot() -> None:
 
 
 def test_h12_restarted_proposer_does_not_reuse_ballot() -> None:
-    """Node 1 restarts after it alone has accepted Alice's ballot 11. The safety checker detects any ballot reuse."""
+    """Node 1 restarts while it is the only node that has accepted Alice's ballot 11.
+
+    The safety checker detects any reuse of a ballot.
+    """
     world = World(3)
     world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -178,7 +181,7 @@ def test_maximum_allowed_ballot_is_relative_to_highest_counter_seen() -> None:
         _prepare(acceptor, Ballot(3 * COUNTER_JUMP_MAX + 1, "3", 1))
 
 
-def test_maximum_allowed_ballot_is_relative_to_stored_ballot_ceiling_after_restart() -> None:
+def test_maximum_allowed_ballot_is_relative_to_highest_reserved_ballot_after_restart() -> None:
     ceiling = 5 * COUNTER_JUMP_MAX
     acceptor = Acceptor(1, [], ceiling, 0)
     assert isinstance(_prepare(acceptor, Ballot(ceiling + COUNTER_JUMP_MAX, "3", 1)), Promise)

@@ -25,7 +25,7 @@ def test_h27_accept_is_acknowledged_only_after_commit() -> None:
     assert acceptor.registers[KEY].value == VALUE
 
 
-def test_h5_promise_above_ballot_ceiling_is_sent_only_after_commit() -> None:
+def test_h5_promise_for_ballot_above_reserved_range_is_sent_only_after_commit() -> None:
     """A promise lost in a restart would let two majorities choose different values."""
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ALICE.nonce), 0)
@@ -63,7 +63,10 @@ def test_h10_accept_below_promised_ballot_is_rejected() -> None:
 
 
 def test_h10_accept_arriving_without_prepare_blocks_lower_ballot() -> None:
-    """Node 3 accepts Bob's ballot 12 without its Prepare. Alice's delayed ballot 11 must not overwrite it."""
+    """Node 3 accepts Bob's ballot 12 without having received its Prepare.
+
+    Alice's delayed ballot 11 must not overwrite Bob's value.
+    """
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare, to={1, 3})
@@ -170,7 +173,7 @@ def test_h27_unexpected_commit_notification_violates_invariant() -> None:
 
 
 def test_h27_accept_lost_in_crash_before_fsync_is_never_acknowledged() -> None:
-    """Two nodes lose Alice's Accept. She was never granted term 1, so Bob can be granted it."""
+    """Two nodes lose Alice's Accept in a crash. Term 1 was never granted to Alice, so it can be granted to Bob."""
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -191,7 +194,7 @@ def test_h27_accept_lost_in_crash_before_fsync_is_never_acknowledged() -> None:
     assert world.believe(BOB, bob)
 
 
-def test_queue_behind_pending_write_is_bounded() -> None:
+def test_number_of_messages_waiting_for_pending_write_is_limited() -> None:
     """Excess messages are counted and dropped, which the protocol tolerates like any other message loss."""
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
@@ -200,15 +203,15 @@ def test_queue_behind_pending_write_is_bounded() -> None:
     assert acceptor.deferred_dropped == 7
 
 
-def test_persisting_ballot_ceiling_produces_no_reply() -> None:
-    """The ballot ceiling is persisted only so that later promises can skip their own disk write."""
+def test_persisting_reserved_ballot_range_produces_no_reply() -> None:
+    """The acceptor reserves a range of ballots on disk only so that later promises need no disk write."""
     acceptor = Acceptor(1, [], 0, 0)
     assert acceptor.persisted(Ceiling(100), 0) == []
     assert acceptor.ceiling == 100
 
 
 def test_timer_starts_when_record_becomes_durable() -> None:
-    """Starting the timer after the Accept arrived is safe, because the acceptor only waits longer."""
+    """Starting the timer later than the arrival of the Accept is safe, because the acceptor only waits longer."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert isinstance(persist, Persist)

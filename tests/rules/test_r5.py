@@ -29,7 +29,7 @@ def _restarted(value: Value | None, now_ms: int = 5_000, promised: Ballot | None
 
 
 def test_h6_restarted_acceptor_considers_stored_lease_held_for_full_duration() -> None:
-    """The time of the last renewal is not stored, so the acceptor assumes that it has just happened."""
+    """The time of the last renewal is not stored, so the acceptor assumes that the lease has just been renewed."""
     acceptor = _restarted(VALUE)
     assert acceptor.registers[KEY].remaining_ms(5_000) == 1_001
     (reply,) = acceptor.handle("4", Prepare(1, KEY, ballot_of(24), BOB.nonce), 6_000)
@@ -93,7 +93,7 @@ def test_clock_reset_on_reboot_does_not_affect_timer_length() -> None:
     assert world[1].register().expires_ms == 1_001
 
 
-def test_h5_ballot_ceiling_is_persisted_on_first_promise_and_increased_in_advance() -> None:
+def test_h5_ballot_range_is_reserved_on_first_promise_and_extended_in_advance() -> None:
     """Ballot counters are reserved in blocks, early enough that promises do not have to wait for a disk write."""
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ""), 0)
@@ -107,14 +107,14 @@ def test_h5_ballot_ceiling_is_persisted_on_first_promise_and_increased_in_advanc
     assert effects[1:] == [Persist(Ceiling(nearly.counter + CEILING_BLOCK))]
 
 
-def test_h5_promises_are_persisted_individually_until_ballot_ceiling_is_durable() -> None:
+def test_h5_promises_are_persisted_individually_until_reserved_ballot_range_is_durable() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ""), 0)
     effects = acceptor.handle("3", Prepare(1, "l/shop/other", ballot_of(23), ""), 0)
     assert [type(effect) for effect in effects] == [Persist]
 
 
-def test_h5_restarted_acceptor_rejects_ballots_up_to_persisted_ballot_ceiling() -> None:
+def test_h5_restarted_acceptor_rejects_all_ballots_in_previously_reserved_range() -> None:
     """The persisted upper bound on promised ballots is inclusive and also applies to registers that are not on disk."""
     acceptor = Acceptor(1, [Record(KEY, ballot_of(13), ballot_of(13), VALUE)], 100, 5_000)
     for key in (KEY, "l/shop/unheard-of"):
@@ -133,7 +133,7 @@ def test_h5_restarted_acceptor_rejects_ballots_up_to_persisted_ballot_ceiling() 
     ]
 
 
-def test_h5_restarted_acceptor_rejects_renewals_below_ballot_ceiling() -> None:
+def test_h5_restarted_acceptor_rejects_renewals_with_ballot_in_previously_reserved_range() -> None:
     """A promise to another candidate may have been lost, so the holder must continue under a higher ballot."""
     world = World(3)
     alice = world.acquire(1, ALICE)
@@ -190,9 +190,10 @@ def test_attempt_succeeds_when_member_restarts_before_promise_is_durable() -> No
 
 
 def test_restarted_acceptor_rejects_other_candidates_before_first_fsync() -> None:
-    """Bob's low ballot is rejected because of the ballot ceiling, and his high ballot because the lease is held.
+    """Bob's low ballot is rejected because a higher ballot may have been promised before the restart.
 
-    No disk write completes after the restart, so both checks must be active before the first message arrives.
+    His high ballot is rejected because the lease is held. No disk write completes after the restart, so both checks
+    must be active before the first message arrives.
     """
     world = World(3)
     world.acquire(1, ALICE)

@@ -99,7 +99,7 @@ def test_h16_acknowledgements_of_different_renewals_do_not_form_majority() -> No
 
 
 def test_h16_late_reply_to_earlier_renewal_does_not_confirm_later_one() -> None:
-    """Counting the late reply would extend Alice's validity while nodes 2 and 3 elect Bob."""
+    """If the late reply were counted, Alice would consider her lease renewed while nodes 2 and 3 elected Bob."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)
@@ -124,7 +124,9 @@ def test_h16_late_reply_to_earlier_renewal_does_not_confirm_later_one() -> None:
 
 @pytest.mark.parametrize("rho_ppm", [0, RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK])
 @pytest.mark.parametrize("duration_ms", [100, 101, 333, 1_000, 3_000, 59_999, 3_600_000])
-def test_h31_validity_on_slowest_clock_expires_before_timer_on_fastest_clock(rho_ppm: int, duration_ms: int) -> None:
+def test_h31_lease_expires_on_slowest_holder_clock_before_it_expires_on_fastest_acceptor_clock(
+    rho_ppm: int, duration_ms: int
+) -> None:
     """The worst case has the holder's clock slow by ρ and the acceptor's clock fast by ρ (protocol, section 4)."""
     holder_ms = validity_ms(duration_ms, rho_ppm) / (1 - rho_ppm / 1e6)
     acceptor_ms = duration_ms / (1 + rho_ppm / 1e6)
@@ -147,7 +149,7 @@ def _keepalive(client: session.World) -> int:
     return client.core._keepalives.message(client.now).seq
 
 
-def test_h16_grant_validity_starts_when_request_is_sent() -> None:
+def test_h16_validity_of_new_lease_starts_when_request_is_sent() -> None:
     client = session.World()
     campaign, asked = client.ask(DURATION_MS)
     client.pause(300)
@@ -155,7 +157,7 @@ def test_h16_grant_validity_starts_when_request_is_sent() -> None:
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 300
 
 
-def test_h16_renewal_validity_starts_when_keepalive_is_sent() -> None:
+def test_h16_validity_of_renewed_lease_starts_when_keepalive_is_sent() -> None:
     client, campaign = _held()
     client.pause(100)
     seq = _keepalive(client)
@@ -176,7 +178,7 @@ def test_h16_confirmed_lease_is_valid_from_send_time_of_referenced_keepalive() -
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 150
 
 
-def test_h16_keepalive_does_not_renew_lease_granted_after_it() -> None:
+def test_h16_keepalive_does_not_renew_lease_that_was_granted_later() -> None:
     """The reply's ``ordinal`` is 0 and the grant's is 1, which shows that the renewal did not include this lease."""
     client, campaign = _held()
     client.pause(100)
@@ -196,7 +198,7 @@ def test_h32_remaining_validity_is_computed_on_demand() -> None:
 
 
 @pytest.mark.parametrize("clock", ["boot", "raw"])
-def test_h31_h32_validity_uses_clock_that_advanced_further(clock: str) -> None:
+def test_h31_h32_remaining_validity_is_based_on_whichever_clock_advanced_further(clock: str) -> None:
     """Suspending stops the raw clock and slewing affects the boot clock. Neither may extend a lease."""
     _, campaign = _held()
     now = Instant(VALIDITY_MS, 0.0) if clock == "boot" else Instant(0.0, VALIDITY_MS)
@@ -205,7 +207,7 @@ def test_h31_h32_validity_uses_clock_that_advanced_further(clock: str) -> None:
 
 @pytest.mark.parametrize("kind", ["KeptAlive", "LeaseConfirmed", "Granted"])
 def test_h18_late_reply_does_not_revive_expired_lease(kind: str) -> None:
-    """The reply waits in the socket while the client is paused past its validity."""
+    """The reply stays in the socket buffer while the client is paused until after its lease has expired."""
     client, campaign = _held()
     client.pause(900)
     seq = _keepalive(client)

@@ -24,7 +24,7 @@ def _term(attempt: Attempt) -> int:
 
 
 @pytest.mark.parametrize("order", ["".join(order) for order in itertools.permutations("123")])
-def test_h13_next_term_follows_highest_ballot_regardless_of_promise_order(order: str) -> None:
+def test_h13_next_term_is_derived_from_highest_ballot_regardless_of_promise_order(order: str) -> None:
     """The value with the highest ballot determines the term, whether or not it was chosen."""
     reported = {
         "1": (ballot_of(11), Value(4, ALICE, 1_000)),
@@ -39,7 +39,7 @@ def test_h13_next_term_follows_highest_ballot_regardless_of_promise_order(order:
     assert _term(attempt) == 7
 
 
-def test_h13_proposer_does_not_complete_timed_lease_of_another_candidate() -> None:
+def test_h13_proposer_does_not_complete_partially_accepted_timed_lease_of_another_candidate() -> None:
     """Bob's partially accepted term is skipped, and Charlie gets the next one."""
     decision = decide(Acquire(CHARLIE, 1_000), Value(2, BOB, 1_000))
     assert decision is not None
@@ -148,7 +148,7 @@ def test_h22_released_lock_keeps_term_when_all_nodes_restart() -> None:
 
 
 def test_h22_delayed_accept_does_not_overwrite_tombstone() -> None:
-    """Alice's Accept reaches node 3 after her release, so its ballot is below the promise."""
+    """Alice's Accept reaches node 3 after she has released the lock, when the node has promised a higher ballot."""
     world = World(3, duration_ms=None)
     world.ask(1, ALICE)
     world.deliver(Prepare)

@@ -60,7 +60,7 @@ def _first(epoch: int) -> Ballot:
 
 @pytest.mark.parametrize("epoch", [0, 1, 3], ids=["none", "older", "newer"])
 def test_h28_requests_from_another_epoch_are_rejected_without_changing_state(epoch: int) -> None:
-    """Rejections include the acceptor's epoch. A release from a future epoch is ignored (K4)."""
+    """Each rejection includes the acceptor's epoch. A ``Release`` message from a future epoch is ignored (K4)."""
     acceptor = having_accepted(ballot=_first(2), epoch=2)
     first = _first(2)
     item = RenewItem(KEY, first.counter, digest(VALUE))
@@ -87,7 +87,7 @@ def test_h28_reply_from_another_epoch_does_not_count_as_vote() -> None:
     assert alice.promises == {"1"}
 
 
-def test_h28_chosen_message_from_another_epoch_is_ignored() -> None:
+def test_h28_announcement_of_chosen_value_from_another_epoch_is_ignored() -> None:
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(2, KEY, ballot_of(12), VALUE, "acquired"))
     assert not cluster[1].driver.chosen.views
@@ -196,7 +196,7 @@ def test_h24_node_with_replaced_disk_must_join_and_cannot_vote() -> None:
 
 
 def test_bootstrap_fails_when_two_members_share_uuid() -> None:
-    """A cloned disk would otherwise let one member vote twice."""
+    """Without this check, a cloned disk would let one member vote twice."""
     found = decision_after(_config(), "u1", {"n2": _hello("u2"), "n3": _hello("u2", name="n3")})
     assert found == Exit(ConfigError, found.reason)
     assert "same UUID" in found.reason
@@ -263,7 +263,7 @@ def test_h24_h33_peer_with_cloned_disk_is_rejected() -> None:
 
 
 def test_h24_recorded_peer_incarnations_survive_restart() -> None:
-    """Otherwise, a restarted node could not detect that a peer's disk was rolled back."""
+    """A restarted node needs the recorded incarnations to detect that a peer's disk was rolled back."""
     disk = MemoryDisk("u1")
     storage = MemoryStorage(disk)
     directory = Directory(CONFIGURATION, storage, lambda: _running("u1"))

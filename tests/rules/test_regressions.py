@@ -113,7 +113,7 @@ def test_h24_h33_rolled_back_disk_is_detected_after_many_restarts() -> None:
     assert "is excluded" in directory.refusal(_hello(cluster, met.next("five"))), "the exclusion must be permanent"
 
 
-def test_watch_reports_resync_on_release_of_missed_term() -> None:
+def test_watch_reports_resync_when_node_learns_of_release_but_missed_grant() -> None:
     """Node 3 misses the grant of term 2 and learns only of its release."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
@@ -180,7 +180,7 @@ def test_late_attempt_for_closed_connection_does_not_displace_holder(duration_ms
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_refused_message_on_incoming_peer_connection_is_not_protocol_error() -> None:
+def test_refusal_received_on_incoming_peer_connection_is_not_a_protocol_error() -> None:
     """A peer that receives a corrupt frame sends ``Refused`` before closing, even if it opened the connection."""
 
     async def refuse() -> list[object]:
@@ -227,10 +227,10 @@ def test_permanent_lock_holder_is_not_blocked_by_candidate_whose_attempts_time_o
 
 
 def test_r1_permanent_lock_becomes_available_although_one_node_missed_its_release() -> None:
-    """Nodes 2 and 3 accept Alice's release, and then node 3 fails permanently.
+    """Nodes 2 and 3 accept Alice's release of the lock, and then node 3 fails permanently.
 
-    Node 1 restarts and still considers Alice the holder, because the release is below its ballot ceiling. Bob's attempt
-    at node 1 succeeds once node 2 supplies evidence of the release (R1).
+    Node 1 restarts and still considers Alice the holder, because a restarted node rejects older ballots. Bob acquires
+    the lock at node 1 once node 2 supplies evidence of the release (R1).
     """
     cluster = Cluster()
     alice = cluster[2].client("alice")
@@ -278,7 +278,7 @@ def _half_released() -> Cluster:
 
 
 @pytest.mark.parametrize("asked", [1, 5], ids=["look", "attempt"])
-def test_r1_node_waits_for_slow_member_that_accepted_lock_release(asked: int) -> None:
+def test_r1_node_waits_for_slow_member_that_knows_lock_was_released(asked: int) -> None:
     """A majority still considers the lock held, and only the slow member can prove that it was released."""
     cluster = _half_released()
     bob = cluster[asked].client("bob")
@@ -292,7 +292,7 @@ def test_r1_node_waits_for_slow_member_that_accepted_lock_release(asked: int) ->
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_r1_new_candidates_do_not_postpone_recheck_of_permanent_lock() -> None:
+def test_r1_new_candidates_do_not_postpone_periodic_check_for_release_of_permanent_lock() -> None:
     cluster = _half_released()
     cluster.let_through()
     bob, others = cluster[1].client("bob"), cluster[1].client("others")
@@ -304,7 +304,7 @@ def test_r1_new_candidates_do_not_postpone_recheck_of_permanent_lock() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_r1_non_waiting_acquire_reports_holder_despite_unresponsive_member() -> None:
+def test_r1_nonblocking_acquire_reports_holder_despite_unresponsive_member() -> None:
     """Node 4 is connected but does not reply, so the request is denied when the attempt times out."""
     cluster = Cluster(5)
     alice, bob = cluster[1].client("alice"), cluster[5].client("bob")
@@ -322,7 +322,7 @@ def _is_end(message: object) -> bool:
 
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
-def test_h18_stale_request_at_another_node_is_not_granted_after_release(duration_ms: int | None) -> None:
+def test_h18_stale_request_at_another_node_is_not_granted_after_lease_is_released(duration_ms: int | None) -> None:
     """Alice's first request is still queued at node 3 while she acquires and releases the lease at node 2."""
     cluster = Cluster()
     bob, left, alice = cluster[1].client("bob"), cluster[3].client("alice"), cluster[2].client("alice")
@@ -346,7 +346,7 @@ def test_h18_stale_request_at_another_node_is_not_granted_after_release(duration
     assert [granted.term for granted in carol.got(Granted)] == [3]
 
 
-def test_h18_node_handling_release_rejects_queued_requests_with_same_nonce() -> None:
+def test_h18_node_that_releases_lease_rejects_queued_requests_with_same_nonce() -> None:
     """Alice acquires the lock at node 2 and releases it at node 3, where her first request is still queued."""
     cluster = Cluster()
     bob = holding(cluster, 1, None, BOB)
@@ -366,7 +366,7 @@ def test_h18_node_handling_release_rejects_queued_requests_with_same_nonce() -> 
     assert not cluster[1].is_live()
 
 
-def test_h18_request_arriving_after_release_of_its_nonce_is_rejected() -> None:
+def test_h18_acquire_request_is_rejected_if_lease_with_same_nonce_was_already_released() -> None:
     cluster = Cluster()
     alice, late = cluster[2].client("alice"), cluster[3].client("alice")
     alice.acquire(ALICE, duration_ms=None)
@@ -380,7 +380,7 @@ def test_h18_request_arriving_after_release_of_its_nonce_is_rejected() -> None:
 
 
 @pytest.mark.parametrize("is_repeated_elsewhere", [False, True], ids=["retry of the node", "retry of the client"])
-def test_r7_permanent_lock_release_is_acknowledged_only_after_majority_accepts(is_repeated_elsewhere: bool) -> None:
+def test_r7_release_of_permanent_lock_is_acknowledged_only_after_majority_accepts(is_repeated_elsewhere: bool) -> None:
     """The retry finds the tombstone on one disk and must replicate it, or losing that disk would undo the release."""
     cluster = Cluster()
     alice = cluster[1].client("alice")

@@ -1,4 +1,4 @@
-"""Tests that releases take effect despite slow disks, restarts and lost messages (S7)."""
+"""Tests that a released lease becomes free despite slow disks, restarts and lost messages (S7)."""
 
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Persist, Record, Respond
 from leaderlease.paxos.lease import Value, digest
@@ -47,7 +47,7 @@ def test_release_of_earlier_grant_does_not_free_later_grant() -> None:
     assert acceptor.registers[KEY].is_live(0)
 
 
-def test_release_is_not_delayed_by_pending_promise_write() -> None:
+def test_releasing_lease_is_not_delayed_by_pending_write_of_promise() -> None:
     value = Value(1, ALICE, 60_000)
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), value), 0)
@@ -172,7 +172,7 @@ def _missed_by_two() -> Cluster:
     return cluster
 
 
-def test_s7_member_learns_missed_release_from_next_ballot() -> None:
+def test_s7_member_learns_from_next_ballot_that_lease_was_released() -> None:
     """Node 1's promise reports the release, so node 2 immediately stops treating the lease as held."""
     cluster = _missed_by_two()
     bob = cluster[1].client("bob")
@@ -181,7 +181,7 @@ def test_s7_member_learns_missed_release_from_next_ballot() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s7_member_learns_missed_release_from_next_quorum_read() -> None:
+def test_s7_member_learns_from_next_quorum_read_that_lease_was_released() -> None:
     cluster = _missed_by_two()
     watcher = cluster[1].client("watcher")
     watcher.tell(GetRequest(7, NAME))
@@ -191,7 +191,7 @@ def test_s7_member_learns_missed_release_from_next_quorum_read() -> None:
     assert not cluster[2].is_live()
 
 
-def test_s7_restarted_member_learns_missed_release_from_sync() -> None:
+def test_s7_restarted_member_learns_from_sync_that_lease_was_released() -> None:
     """Node 3 has Alice's value on disk, so it considers her the holder until it syncs with a peer."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=600_000)

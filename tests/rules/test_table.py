@@ -53,7 +53,7 @@ def test_protocol_page_describes_every_rule_and_hole() -> None:
 
 
 def test_tests_listed_in_readme_table_exist() -> None:
-    """Otherwise, renaming a test could leave a table entry that wrongly appears to be covered."""
+    """Without this check, a rule could appear to be covered by a test that has been renamed."""
     names = [name for row in ROWS.values() for name in re.findall(r"`([a-z]+/test_\w+\.py(?:::\w+)?)`", row)]
     assert len(names) > 60
     assert _missing(names) == []
@@ -73,8 +73,8 @@ def test_mutants_refer_to_existing_tests_and_source_text() -> None:
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 100
 
 
-def test_every_rule_clause_and_protocol_hole_has_mutant() -> None:
-    """Each mutant must also refer to a listed rule clause, one of F1 to F9, or a hole that the code prevents."""
+def test_every_rule_clause_and_protocol_hole_has_a_mutant() -> None:
+    """Each mutant must also refer to a listed clause, one of rules F1 to F9, or a hole that the code avoids."""
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {NO_RULE}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
@@ -87,5 +87,5 @@ def test_clause_table_lists_current_mutants() -> None:
     assert rendered(README) == README
 
 
-def test_mutants_that_the_simulator_skips_exist() -> None:
+def test_simulator_skip_list_contains_only_existing_mutants() -> None:
     assert NOT_REACHED.keys() - {mutant.name for mutant in MUTANTS} == set()

@@ -188,7 +188,10 @@ def _node_3_dies_after_two_accepted(duration_ms: int | None = NEVER) -> World:
 
 
 def test_6_partially_accepted_lock_goes_to_original_candidate_after_proposer_crash() -> None:
-    """Node 3 crashes after two of five nodes accept Alice. Node 4 then denies Bob and grants Alice's retry."""
+    """Node 3 crashes after two of five nodes have accepted Alice's value.
+
+    Node 4 then denies Bob's request and grants the lock to Alice when she retries.
+    """
     world = _node_3_dies_after_two_accepted()
     bob = world.acquire(4, BOB)
     assert number_of(bob.ballot) == 24
@@ -311,7 +314,10 @@ def _value(attempt: Attempt) -> tuple[str, int]:
 
 
 def _story(world: World) -> Iterator[tuple[str, int]]:
-    """Acquire as Alice at node 3, fail as Bob at node 4, release as Alice at node 5, then acquire as Bob."""
+    """Run a scenario in which Alice and Bob take turns holding the lease.
+
+    Alice acquires it at node 3, Bob is denied at node 4, Alice releases it at node 5, and Bob acquires it.
+    """
     yield _value(_until_decided(world, 3, ALICE))
     refused = _until_decided(world, 4, BOB)
     assert refused.outcome in (Outcome.LIVE, Outcome.COMPLETED)

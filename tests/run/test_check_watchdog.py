@@ -108,7 +108,9 @@ async def test_check_times_out_when_exec_blocks_in_kernel(watchdogs: Watchdogs, 
             await watchdogs(str(program)).run(0.2)
 
 
-async def test_process_group_of_check_is_killed_without_procfs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_process_group_of_health_check_is_killed_even_without_procfs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(health, "has_proc", lambda: False)
     file = tmp_path / "pid"
     assert await health.check(parse_gate(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S)) == ""

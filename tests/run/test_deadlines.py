@@ -14,7 +14,7 @@ def test_h32_each_signal_is_due_exactly_at_its_deadline() -> None:
     assert not stopping.is_late(200)
 
 
-def test_h32_sigkill_does_not_wait_for_sigterm() -> None:
+def test_h32_sigkill_is_due_at_its_deadline_even_if_sigterm_was_not_sent() -> None:
     """Both deadlines can pass while the machine is suspended (R6)."""
     assert Deadlines(100, 200).must_kill(200)
     assert Deadlines(300, 200).due_ms() == 200

@@ -120,12 +120,12 @@ def test_watchdog_waits_for_minimum_hold_time_before_releasing_lease(runs: Runs,
     assert time.monotonic() - began >= 3
 
 
-def test_watchdog_exits_without_release_if_minimum_hold_exceeds_duration(runs: Runs) -> None:
+def test_watchdog_exits_without_releasing_lease_if_minimum_hold_time_exceeds_duration(runs: Runs) -> None:
     kill(working(runs, FLAG, *HOUR, "--hold-at-least", "2h"))
     assert not is_free(runs)
 
 
-def test_watchdog_kills_command_and_reports_failed_release_without_quorum(
+def test_watchdog_kills_command_and_reports_failure_to_release_lease_without_quorum(
     runs: Runs, paused: Callable[[], None]
 ) -> None:
     process = working(runs, FLAG, *HOUR)

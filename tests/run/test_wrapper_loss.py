@@ -85,7 +85,7 @@ def test_watchdog_sends_sigterm_while_wrapper_is_stopped(runs: Runs) -> None:
     assert end(process)[0] == 76
 
 
-def test_step_down_stops_command_and_elects_named_successor(runs: Runs) -> None:
+def test_step_down_request_stops_command_and_transfers_lease_to_named_successor(runs: Runs) -> None:
     script = "echo $LEASE_TERM; sleep 60"
     first = runs.start("sh", "-c", script, options=("--once",))
     next_line(first)

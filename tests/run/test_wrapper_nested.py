@@ -37,7 +37,7 @@ def test_inner_run_with_wait_timeout_warns_and_exits_75(runs: Runs, wait: str) -
 
 
 @pytest.mark.parametrize(("script", "options"), [("exec {}", ()), ("{}; exit $?", ("--identity", "alice"))])
-def test_inner_run_warns_with_empty_environment(runs: Runs, script: str, options: tuple[str, ...]) -> None:
+def test_inner_run_warns_even_if_environment_is_cleared(runs: Runs, script: str, options: tuple[str, ...]) -> None:
     """`env -i` and `sudo` remove the variables set by the outer run."""
     endpoints = ",".join(runs.quorum.endpoints)
     command = shlex.join(["env", "-i", *inner(runs.lease, "--wait", "0", "--endpoints", endpoints), "true"])

@@ -35,7 +35,7 @@ near = partial(pytest.approx, abs=0.1)
 
 
 class Run(WatchdogLink):
-    """A fake watchdog link that runs a wrapper and records its actions.
+    """A test harness that runs a wrapper, acts as its watchdog, and records the wrapper's actions.
 
     Attributes:
         orders: The messages sent to the watchdog.
@@ -110,7 +110,7 @@ async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     ("duration_ms", "soft_ms", "hard_ms"),
     [(30_000, 3_750, 1_500), (3_000, 375, 150), (300, 42.5, 25), (100, 14.8, 9.9)],
 )
-async def test_h32_command_starts_with_signal_deadlines_before_lease_expiry(
+async def test_h32_sigterm_and_sigkill_are_scheduled_before_lease_expiry_when_command_starts(
     run: Run, duration_ms: int, soft_ms: float, hard_ms: float
 ) -> None:
     """SIGTERM is scheduled ``soft_ms`` before the lease expires, and SIGKILL ``hard_ms`` before it expires (R6)."""
@@ -223,7 +223,7 @@ async def test_h23_hung_watchdog_is_killed_and_lease_is_not_released(run: Run) -
 
 
 @pytest.mark.parametrize("is_elected", [True, False])
-async def test_h23_wrapper_exits_without_releasing_when_watchdog_dies(run: Run, is_elected: bool) -> None:
+async def test_h23_wrapper_exits_without_releasing_lease_when_watchdog_dies(run: Run, is_elected: bool) -> None:
     """If the command was running, the wrapper first kills its remaining processes (R6)."""
     if not is_elected:
         run.quorum.take(NAME, Holder("bob", "", "b" * 32))
@@ -246,7 +246,7 @@ async def test_wrapper_starts_new_term_after_watchdog_stops_command(run: Run) ->
 
 
 @pytest.mark.parametrize("successor", ["bob", ""])
-async def test_h23_step_down_keeps_lease_until_command_exits(run: Run, successor: str) -> None:
+async def test_h23_wrapper_asked_to_step_down_keeps_lease_until_command_exits(run: Run, successor: str) -> None:
     """The command gets one SIGTERM, and renewals continue while it shuts down (R6)."""
     await run.start(is_once=True)
     await run.push(wire.StepDownRequested, successor)
@@ -284,7 +284,7 @@ async def test_lease_is_released_immediately_if_command_cannot_start(run: Run) -
     assert (run.releases(), elapsed_ms()) == ([""], 0)
 
 
-async def test_failed_release_of_permanent_lock_exits_with_error(run: Run) -> None:
+async def test_wrapper_exits_with_error_if_it_cannot_release_permanent_lock(run: Run) -> None:
     """The error message includes the nonce, so that an administrator can release the lock."""
     await run.start("never")
     run.node.silent.add(wire.ReleaseRequest)

@@ -70,7 +70,7 @@ def test_wrapper_kills_command_in_time_when_debugger_stops_watchdog(runs: Runs, 
 
 @pytest.fixture(params=[False, True], ids=["init adopts", "this process adopts"])
 def adopts(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Run the test with and without this process as a subreaper, like a supervisor in the wrapper's session."""
+    """Run the test twice, once with this process as a subreaper to simulate a supervisor in the wrapper's session."""
     libc, is_reaper = ctypes.CDLL(None), ctypes.c_int()
     libc.prctl(PR_GET_CHILD_SUBREAPER, ctypes.byref(is_reaper), 0, 0, 0)
     libc.prctl(PR_SET_CHILD_SUBREAPER, int(request.param), 0, 0, 0)

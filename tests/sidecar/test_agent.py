@@ -95,7 +95,7 @@ def test_second_sidecar_with_same_state_directory_exits_with_error(sidecars: Sid
     assert other.process.returncode == 2
 
 
-def test_sigterm_releases_lease_removes_file_and_exits_zero(sidecars: Sidecars) -> None:
+def test_sidecar_releases_lease_removes_leader_file_and_exits_0_on_sigterm(sidecars: Sidecars) -> None:
     first = sidecars.start("pod-a", "term", "--duration", "30s")
     term = first.until_leader()["term"]
     second = sidecars.start("pod-b", "term", "--duration", "30s")
@@ -129,7 +129,7 @@ def test_draining_sidecar_keeps_lease_until_application_port_closes(sidecars: Si
     second.until_leader()
 
 
-def test_sidecar_exits_without_releasing_when_drain_times_out(sidecars: Sidecars, app: socket.socket) -> None:
+def test_sidecar_exits_without_releasing_lease_when_drain_times_out(sidecars: Sidecars, app: socket.socket) -> None:
     """The application is still running, so the standby must wait until the lease expires."""
     options = ("--duration", "2s", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}", "--drain-timeout", "0.2")
     first = sidecars.start("pod-a", "stuck", *options)
@@ -161,7 +161,7 @@ def test_unhealthy_leader_steps_down_and_campaigns_only_after_recovery(sidecars:
     assert first.until_leader()["term"] == term + 2
 
 
-def test_successor_waits_after_step_down_until_application_releases_lease(sidecars: Sidecars) -> None:
+def test_successor_waits_after_step_down_request_until_application_releases_lease(sidecars: Sidecars) -> None:
     """The sidecar stops reporting leadership immediately, but keeps the lease during the grace period (H23)."""
     first = sidecars.start("pod-a", "grace", "--duration", "30s", "--step-down-grace", "60")
     term = first.until_leader()["term"]
@@ -177,7 +177,7 @@ def test_successor_waits_after_step_down_until_application_releases_lease(sideca
     assert second.until_leader()["term"] == term + 1
 
 
-def test_transfer_requested_at_standby_elects_named_successor(sidecars: Sidecars) -> None:
+def test_transfer_requested_through_standby_gives_lease_to_named_successor(sidecars: Sidecars) -> None:
     """The named successor wins even though another candidate has waited longer."""
     options = ("--duration", "30s", "--step-down-grace", "0.2", "--max-remaining", "1")
     first = sidecars.start("pod-a", "transfer", *options)

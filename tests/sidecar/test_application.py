@@ -63,7 +63,9 @@ def _holder(nodes: LocalQuorum, lease: str) -> str:
 
 
 @pytest.mark.parametrize("options", [("--duration", "4s"), (*LONG, "--max-remaining", "2s")], ids=["all", "limited"])
-def test_next_holder_starts_after_published_deadline(sidecars: Sidecars, options: tuple[str, ...]) -> None:
+def test_next_holder_starts_only_after_deadline_reported_to_previous_application(
+    sidecars: Sidecars, options: tuple[str, ...]
+) -> None:
     lease = f"deadline-{len(options)}"
     first, second = _pair(sidecars, lease, "--step-down-grace", "0", shared=options)
     deadline_s = _deadline_s(first)
@@ -72,7 +74,7 @@ def test_next_holder_starts_after_published_deadline(sidecars: Sidecars, options
     assert time.monotonic() >= deadline_s
 
 
-def test_deadline_capped_by_max_remaining_advances_between_renewals(sidecars: Sidecars) -> None:
+def test_deadline_advances_between_renewals_when_limited_by_max_remaining_option(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "moving", *LONG, "--max-remaining", "1s")
     assert sidecar.until_leader()["remaining_ms"] == 1_000
     first_ms = json.loads(sidecar.file.read_text())["valid_until_boottime_ms"]
@@ -93,7 +95,7 @@ def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(
 
 
 @pytest.mark.parametrize("duration", ["10m", "never"])
-def test_unwritable_leader_file_is_removed_before_release(sidecars: Sidecars, duration: str) -> None:
+def test_unwritable_leader_file_is_removed_before_lease_is_released(sidecars: Sidecars, duration: str) -> None:
     first, second = _pair(sidecars, f"full-{duration}", shared=("--duration", duration))
     resource.prlimit(first.process.pid, resource.RLIMIT_FSIZE, (0, 0))
     assert first.ask("POST", f"/v1/leases/full-{duration}/release").status == 200
@@ -101,7 +103,7 @@ def test_unwritable_leader_file_is_removed_before_release(sidecars: Sidecars, du
     second.until_leader()
 
 
-def test_terminating_pod_with_drain_keeps_lease_until_application_exits(
+def test_terminating_pod_keeps_lease_until_application_exits_if_draining_is_enabled(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
@@ -135,7 +137,7 @@ def test_ipv6_listener_counts_as_open_port(applications: Callable[..., Applicati
     assert is_listening(applications("::").start().port)
 
 
-def test_closed_app_port_triggers_handover_after_deadline_and_marks_pod_unready(
+def test_sidecar_hands_over_lease_after_deadline_and_reports_unready_when_app_port_closes(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
@@ -170,7 +172,7 @@ def test_lease_is_released_when_last_process_holding_lock_file_dies(
     assert not json.loads(first.file.read_text())["is_leader"]
 
 
-def test_restarted_sidecar_detects_application_crash_during_downtime(
+def test_restarted_sidecar_detects_that_application_crashed_while_sidecar_was_down(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -183,7 +185,7 @@ def test_restarted_sidecar_detects_application_crash_during_downtime(
     second.until_leader()
 
 
-def test_application_crash_does_not_release_permanent_lock(
+def test_permanent_lock_is_not_released_when_application_crashes(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock, application = tmp_path / "app.lock", applications()
@@ -243,7 +245,7 @@ def test_restarted_sidecar_keeps_term_when_lock_file_was_deleted(
     assert first.start().until_leader()["term"] == 1
 
 
-def test_sidecar_keeps_lease_when_drain_port_closes_while_lock_file_is_held(
+def test_draining_sidecar_keeps_lease_if_application_closes_port_but_still_holds_lock_file(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock, application = tmp_path / "app.lock", applications()
@@ -284,7 +286,7 @@ def test_terminating_sidecar_releases_lease_when_lock_file_is_unlocked(
     second.until_leader()
 
 
-def test_service_link_url_in_app_port_variable_is_ignored(sidecars: Sidecars) -> None:
+def test_app_port_variable_is_ignored_if_it_contains_kubernetes_service_url(sidecars: Sidecars) -> None:
     sidecar = sidecars.make("pod-a", "linked", *LONG)
     sidecar.variables["LEADERLEASE_APP_PORT"] = "tcp://10.96.0.7:80"
     assert sidecar.start().until_leader()["term"] == 1

@@ -26,7 +26,7 @@ def _releases(quorum: FakeQuorum) -> int:
 async def test_h18_nonce_file_is_updated_before_each_leadership_change_is_reported(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """Whenever the sidecar crashes, it must not resume a lease that it has already reported as lost (R6)."""
+    """No matter when the sidecar crashes, it must not resume a lease that it has already reported as lost (R6)."""
     async with living(quorum, tmp_path) as life:
         assert await life.has_said("elected") == ("elected", True, True)
         life.candidate.step_down("", "asked")
@@ -39,10 +39,10 @@ async def test_h18_nonce_file_is_updated_before_each_leadership_change_is_report
         assert await life.has_said("lost") == ("lost", False, False)
 
 
-async def test_h23_sidecar_stops_reporting_leadership_before_sending_release(
+async def test_h23_sidecar_stops_reporting_leadership_before_releasing_lease(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """Another candidate can be elected as soon as a node receives the release (R6)."""
+    """Another candidate can be elected as soon as a node receives the release request (R6)."""
     leading: list[bool] = []
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
@@ -71,7 +71,9 @@ async def test_h23_lease_is_not_released_on_shutdown_while_application_is_runnin
         assert _releases(quorum) == 0
 
 
-async def test_h23_shutdown_releases_lease_after_application_exits(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h23_terminating_sidecar_releases_lease_after_application_exits(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         await life.candidate.retire(True)
@@ -151,7 +153,7 @@ async def test_sidecar_campaigns_and_leads_only_while_application_is_healthy(
         assert quorum.lease(NAME).holder is None
 
 
-async def test_h23_release_not_confirmed_by_majority_is_reported_as_incomplete(
+async def test_h23_lease_release_is_reported_as_incomplete_unless_majority_confirms_it(
     quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A release is incomplete if no node replied, or if a majority still reports the term as current (H21)."""
@@ -196,7 +198,9 @@ async def test_h23_pending_acquire_is_cancelled_on_shutdown_or_failed_health_che
         assert life.said == []
 
 
-async def test_h23_shutdown_during_grace_period_does_not_release_lease(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h23_lease_is_not_released_if_sidecar_shuts_down_during_grace_period(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
     """The application may still be working when the sidecar exits in the middle of a step-down (R6)."""
     async with living(quorum, tmp_path, grace_s=30.0) as life:
         await life.has_said("elected")
@@ -218,7 +222,7 @@ async def test_h23_lease_is_released_during_grace_period_if_application_exited(
         assert quorum.lease(NAME).holder is None
 
 
-async def test_h18_nonce_file_is_kept_until_release_is_acknowledged(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h18_nonce_file_is_kept_until_release_request_is_acknowledged(quorum: FakeQuorum, tmp_path: Path) -> None:
     """The release is recorded in the nonce file before it is sent, so that a restarted sidecar can retry it (R6)."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
@@ -241,7 +245,7 @@ async def test_h18_nonce_file_is_kept_until_release_is_acknowledged(quorum: Fake
 
 
 @pytest.mark.parametrize("has_ended", [True, False])
-async def test_h18_permanent_lock_record_survives_shutdown_when_no_node_responds(
+async def test_h18_record_of_permanent_lock_survives_shutdown_when_no_node_responds(
     quorum: FakeQuorum, tmp_path: Path, has_ended: bool
 ) -> None:
     """The sidecar is killed, restarted, and shut down again before any node confirms its lock (R6)."""
@@ -267,7 +271,7 @@ async def test_h18_permanent_lock_record_survives_shutdown_when_no_node_responds
 async def test_h23_lease_lost_at_renew_deadline_is_released_after_published_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """The published deadline is only 1 s away, so other candidates need not wait for the full 30 s duration (R6)."""
+    """The application's deadline is only 1 s away, so other candidates need not wait for the full 30 s (R6)."""
     node = quorum.nodes[0]
 
     def grant(connection: Any, message: wire.AcquireRequest) -> None:
@@ -285,10 +289,13 @@ async def test_h23_lease_lost_at_renew_deadline_is_released_after_published_dead
         assert (release.nonce, release.is_holder) == (nonce, True)
 
 
-async def test_h23_increased_max_remaining_is_persisted_before_lease_is_resumed(
+async def test_h23_increased_deadline_limit_is_persisted_before_lease_is_resumed(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """If the limit were saved later and that write hung, a restarted sidecar would not honor the longer deadlines."""
+    """The limit is set by ``--max-remaining``.
+
+    If it were saved later and the write hung, a restarted sidecar would not honor the longer deadlines.
+    """
     async with living(quorum, tmp_path, max_remaining_s=1.0) as life:
         await life.has_said("elected")
     for limit_s in (5.0, 2.0):

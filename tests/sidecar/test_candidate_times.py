@@ -48,7 +48,10 @@ def _times(quorum: FakeQuorum, kind: type[Any], refusals: int = 0) -> list[int]:
 
 
 def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float | None = None) -> None:
-    """Create the state left by a sidecar killed in term 1, during a step-down if ``work_s`` is given."""
+    """Create the state that a sidecar leaves behind when it is killed in term 1.
+
+    If ``work_s`` is given, the sidecar was stepping down at the time.
+    """
     quorum.take(NAME, Holder(ME, "", NONCE))
     quorum.lease(NAME).duration_ms = None if left_ms == FOREVER else 30_000
     state = StateDir(directory, clock)
@@ -59,13 +62,13 @@ def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float 
 
 
 def _marks(directory: Path) -> list[float]:
-    """Return, for each recorded release, how many seconds a restarted sidecar would wait before sending it."""
+    """Return how many seconds a restarted sidecar would wait before sending each pending release request."""
     waits = (record.inherited().work_ms for record in records(directory))
     return [round(wait_ms / 1000, 2) for wait_ms in waits if wait_ms is not None]
 
 
 def _releases(quorum: FakeQuorum) -> list[object]:
-    """Return the sent messages that free a lease, which are releases and final cancellations."""
+    """Return the release requests and final cancellations that were sent. Both kinds of message free a lease."""
     sent = [message for _, message in quorum.log]
     return [one for one in sent if isinstance(one, wire.ReleaseRequest) or getattr(one, "is_final", False)]
 
@@ -105,10 +108,10 @@ async def test_h23_lease_is_released_exactly_when_step_down_grace_period_expires
 
 @pytest.mark.parametrize("cause", [StepDownRequested("", "asked"), HealthChanged(False, "500"), PortChecked(False)])
 @pytest.mark.parametrize(("settings", "promised_ms"), [({}, 28_370), ({"max_remaining_s": 4}, 4_000)])
-async def test_h23_release_waits_for_last_published_deadline(
+async def test_h23_lease_is_released_only_after_last_deadline_reported_to_application(
     quorum: FakeQuorum, tmp_path: Path, cause: Any, settings: dict[str, float], promised_ms: int
 ) -> None:
-    """Renewals during the step-down do not extend the published deadline (R6)."""
+    """Renewals do not extend the application's deadline while the sidecar is stepping down (R6)."""
     releases = _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, grace_s=2, **settings) as life:
         life.candidate.handle(PortChecked(True))
@@ -120,7 +123,7 @@ async def test_h23_release_waits_for_last_published_deadline(
         assert releases[:1] == [1_000 + promised_ms]
 
 
-async def test_h23_terminating_holder_renews_until_application_exits(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h23_terminating_sidecar_renews_lease_until_application_exits(quorum: FakeQuorum, tmp_path: Path) -> None:
     releases = _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, duration="3s") as life:
         await settle()
@@ -132,7 +135,7 @@ async def test_h23_terminating_holder_renews_until_application_exits(quorum: Fak
         assert releases == [20_000]
 
 
-async def test_h23_release_waits_for_published_deadline_if_file_cannot_be_removed(
+async def test_h23_lease_is_released_only_after_published_deadline_if_leader_file_cannot_be_removed(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     releases = _times(quorum, wire.ReleaseRequest)
@@ -207,10 +210,10 @@ async def test_sole_candidate_steps_down_if_application_stays_down(
 
 @pytest.mark.parametrize("sign", [PortChecked, LockChecked])
 @pytest.mark.parametrize(("returns", "promised_ms", "released_ms"), [(False, 3_000, 8_400), (True, 28_370, 29_370)])
-async def test_h23_deadline_is_short_while_application_is_down_after_grant(
+async def test_h23_new_leader_reports_short_deadline_while_its_application_is_down(
     quorum: FakeQuorum, tmp_path: Path, sign: Any, returns: bool, promised_ms: int, released_ms: int
 ) -> None:
-    """Otherwise, a transfer to a crash-looping pod would stop all work for a full lease duration.
+    """With a full-length deadline, a transfer to a crash-looping pod would stop all work for a whole lease duration.
 
     If the application stays down, the sidecar steps down at its first periodic check after 5 s.
     """
@@ -231,7 +234,7 @@ async def test_h23_deadline_is_short_while_application_is_down_after_grant(
 async def test_application_that_listens_only_while_leading_gets_full_deadline_after_crash(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """An application that listens only while leading might not open its port until it has enough time for a job."""
+    """The application might not open its port until enough lease time remains to complete a job."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         life.candidate.handle(PortChecked(True))
@@ -254,7 +257,9 @@ async def test_application_that_listens_only_while_leading_is_not_marked_unready
     assert [one.is_unready for _, one in quorum.log if isinstance(one, wire.AcquireRequest)] == [False, False]
 
 
-async def test_early_release_keeps_requested_successor(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_requested_successor_is_preserved_when_application_releases_lease_early(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
     """The application acknowledges a step-down request by releasing the lease during the grace period."""
     async with living(quorum, tmp_path, grace_s=5) as life:
         await settle()
@@ -296,7 +301,7 @@ async def test_h23_lost_lease_is_released_only_after_deadline_and_grace_period(
 
 
 @pytest.mark.parametrize("duration", ["30s", "never"])
-async def test_unacknowledged_release_is_reported_and_recorded_for_next_process(
+async def test_unacknowledged_release_request_is_reported_and_saved_for_next_sidecar_process(
     quorum: FakeQuorum, tmp_path: Path, duration: str
 ) -> None:
     quorum.nodes[0].silent.add(wire.ReleaseRequest)
@@ -308,8 +313,10 @@ async def test_unacknowledged_release_is_reported_and_recorded_for_next_process(
         assert _marks(tmp_path) == [0]
 
 
-async def test_h18_late_release_reply_does_not_erase_record_of_next_term(quorum: FakeQuorum, tmp_path: Path) -> None:
-    """The candidate is reelected before the reply to its release arrives (R6)."""
+async def test_h18_late_reply_to_release_request_does_not_erase_record_of_next_term(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    """The candidate is reelected before the reply to its release request arrives (R6)."""
 
     def answer_late(connection: FakeConnection, message: wire.ReleaseRequest) -> None:
         quorum.lease(NAME).holder = None
@@ -326,7 +333,7 @@ async def test_h18_late_release_reply_does_not_erase_record_of_next_term(quorum:
         assert [record.term for record in records(tmp_path)] == [3]
 
 
-async def test_h21_release_confirmation_fails_on_error_or_timeout(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h21_lease_release_is_not_confirmed_after_error_or_timeout(quorum: FakeQuorum, tmp_path: Path) -> None:
     _times(quorum, wire.VerifyRequest, refusals=1)
     async with living(quorum, tmp_path) as life:
         names(await life.candidate.releases.confirm(Released(1, False, 30, "")), "not today")
@@ -336,7 +343,7 @@ async def test_h21_release_confirmation_fails_on_error_or_timeout(quorum: FakeQu
 
 
 @pytest.mark.parametrize(("duration", "marks"), [("30s", []), ("never", [FOREVER])])
-async def test_h23_shutdown_marks_only_permanent_lock_for_later_release(
+async def test_h23_only_permanent_lock_is_marked_for_later_release_on_shutdown(
     quorum: FakeQuorum, tmp_path: Path, duration: str, marks: list[float]
 ) -> None:
     """The application outlives the sidecar, so the next sidecar must confirm that the application has stopped (R6)."""
@@ -363,7 +370,7 @@ async def test_h23_shutdown_marks_only_permanent_lock_for_later_release(
 async def test_sidecar_picks_ready_successor_unless_lease_declares_preference(
     quorum: FakeQuorum, tmp_path: Path, own: str, declared: str, successor: str, at_ms: int, is_shutdown: bool
 ) -> None:
-    """If the node does not answer the query for candidates, the release is delayed by only 300 ms."""
+    """If the node does not return the list of candidates, the sidecar waits only 300 ms before releasing the lease."""
     info = wire.LeaseInfo(NAME, "held", None, 1, None, None, 0, ("db-3", "db-1", "db-2"), declared, ("db-1",))
     node, found = quorum.nodes[0], () if declared == "unknown lease" else (info,)
     node.answers[wire.GetRequest] = lambda connection, message: connection.push(wire.Leases(message.request, found))
@@ -416,7 +423,7 @@ async def test_passing_health_check_does_not_restart_campaign(quorum: FakeQuorum
 
 
 @pytest.mark.parametrize("event", ["shutdown", "unhealthy", "lost"])
-async def test_grant_racing_with_shutdown_health_failure_or_loss_is_not_announced(
+async def test_leadership_is_not_reported_if_grant_races_with_shutdown_failed_check_or_lease_loss(
     quorum: FakeQuorum, tmp_path: Path, event: str
 ) -> None:
     """The sidecar releases the unused lease unless it is already lost."""
@@ -454,7 +461,7 @@ async def test_h18_restarted_sidecar_resumes_lease_that_is_about_to_expire(quoru
         assert elapsed_ms() == 1_000
 
 
-async def test_h23_sidecar_restarted_with_lower_max_remaining_honors_earlier_deadline(
+async def test_h23_sidecar_restarted_with_lower_deadline_limit_honors_previously_reported_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     _inherit(quorum, tmp_path, 20_000)
@@ -466,7 +473,7 @@ async def test_h23_sidecar_restarted_with_lower_max_remaining_honors_earlier_dea
 
 
 @pytest.mark.parametrize(("limits_s", "waits_ms"), [((3, 3), 3_000), ((9, 1), 9_000), ((9, 1, 1), 9_000)])
-async def test_h23_handover_honors_largest_max_remaining_used_before_restart(
+async def test_h23_handover_honors_highest_deadline_limit_used_before_restart(
     quorum: FakeQuorum, tmp_path: Path, limits_s: tuple[int, ...], waits_ms: int
 ) -> None:
     for limit_s in limits_s[:-1]:
@@ -480,7 +487,7 @@ async def test_h23_handover_honors_largest_max_remaining_used_before_restart(
         assert elapsed_ms() == waits_ms
 
 
-async def test_h23_max_remaining_does_not_apply_to_permanent_lock(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h23_max_remaining_option_does_not_apply_to_permanent_lock(quorum: FakeQuorum, tmp_path: Path) -> None:
     async with living(quorum, tmp_path, duration="never", max_remaining_s=1) as life:
         await settle()
         assert life.view.document().remaining_ms is None
@@ -489,7 +496,7 @@ async def test_h23_max_remaining_does_not_apply_to_permanent_lock(quorum: FakeQu
         assert (life.view.state, _releases(quorum)) == ("stepping_down", [])
 
 
-async def test_h23_step_down_recorded_by_older_version_does_not_trigger_timed_release(
+async def test_h23_restarted_sidecar_does_not_release_lease_if_older_version_was_stepping_down(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """Nonce files written by older versions contain only the grace period, not the published deadline (R6)."""
@@ -529,7 +536,7 @@ async def test_h18_restarted_sidecar_uses_new_nonce_if_lease_expires_before_bein
         assert not _releases(quorum), "the last renewal may be missing in the record"
 
 
-async def test_h23_unresumable_permanent_lock_is_kept_until_application_releases_it(
+async def test_h23_permanent_lock_that_cannot_be_resumed_is_kept_until_application_releases_it(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """The application has only just learned that it is not the leader, and may still be working (R6)."""
@@ -542,7 +549,7 @@ async def test_h23_unresumable_permanent_lock_is_kept_until_application_releases
         assert (await quorum.received(wire.ReleaseRequest)).nonce == NONCE
 
 
-async def test_h23_restarted_sidecar_retries_pending_release_with_backoff_after_deadline(
+async def test_h23_restarted_sidecar_retries_pending_release_request_with_backoff_after_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """The sidecar stops retrying when a node replies that the term is no longer current (R6)."""

@@ -72,7 +72,9 @@ def _renews(nodes: LocalQuorum, name: str) -> None:
 # --- the sidecar -------------------------------------------------------------------------------------------------
 
 
-def test_sidecar_renews_and_serves_while_file_writes_hang(sidecars: Sidecars, nodes: LocalQuorum, hang: Hang) -> None:
+def test_sidecar_renews_lease_and_serves_requests_while_file_writes_hang(
+    sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
+) -> None:
     sidecar = _lead(sidecars, "files", *SHORT)
     files = [hang(_file(sidecar)), hang(_record(sidecar, "files"))]
     for file in files:
@@ -110,10 +112,10 @@ def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
 
 
 @pytest.mark.parametrize("proof", ["release", "lock file"])
-def test_early_release_proceeds_once_slow_file_write_completes(
+def test_lease_is_released_early_as_soon_as_slow_file_write_completes(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, tmp_path: Path, proof: str
 ) -> None:
-    """Otherwise a slow disk would make the next holder wait for ten minutes."""
+    """If the sidecar waited for the deadline instead, a slow disk would delay the next holder by ten minutes."""
     lease, lock = f"slow-{len(proof)}", tmp_path / "lock"
     sidecar = _lead(sidecars, lease, *LONG, "--lock-file", str(lock))
     with contextlib.closing(Application()) as application, ThreadPoolExecutor() as pool:
@@ -133,10 +135,10 @@ def test_early_release_proceeds_once_slow_file_write_completes(
 
 
 @pytest.mark.parametrize("duration", ["10m", "never"])
-def test_h18_release_is_not_sent_until_recorded_on_disk(
+def test_h18_release_request_is_not_sent_until_it_is_recorded_on_disk(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, duration: str
 ) -> None:
-    """Otherwise, a restarted sidecar could resume a term whose release is in flight."""
+    """Without the record, a restarted sidecar could resume a lease whose release request is still in flight."""
     lease = f"mark-{duration}"
     sidecar = _lead(sidecars, lease, "--duration", duration)
     record = hang(_record(sidecar, lease))
@@ -148,7 +150,9 @@ def test_h18_release_is_not_sent_until_recorded_on_disk(
 
 
 @pytest.mark.nightly
-def test_sidecar_renews_while_all_polled_files_hang(sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path) -> None:
+def test_sidecar_renews_lease_while_reads_of_all_polled_files_hang(
+    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
+) -> None:
     require("process", os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
     (port,), lock = free_ports(1), tmp_path / "app.lock"
     options = ("--lock-file", str(lock), "--app-port", str(port), "--drain", f"tcp://127.0.0.1:{port}")
@@ -183,7 +187,9 @@ def test_sidecar_imports_no_modules_while_leading(sidecars: Sidecars) -> None:
 
 
 @pytest.mark.nightly
-def test_h23_hanging_status_file_delays_release_but_not_renewals(runs: Runs, hang: Hang, tmp_path: Path) -> None:
+def test_h23_hung_write_of_status_file_delays_lease_release_but_not_renewals(
+    runs: Runs, hang: Hang, tmp_path: Path
+) -> None:
     status = tmp_path / "status"
     process = runs.start(*WAITS, options=(*SHORT, "--status-file", str(status)), stdin=subprocess.PIPE)
     assert next_line(process) == "1"

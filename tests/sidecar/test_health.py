@@ -46,7 +46,7 @@ def test_application_is_healthy_when_no_check_is_configured() -> None:
 
 
 def test_failure_detection_time_includes_every_period_and_timeout() -> None:
-    """``budget_s`` is the documented time until a failing application stops leading."""
+    """``budget_s`` is the documented time that it takes for an unhealthy application to lose leadership."""
     assert parse_gate("tcp://h:1", period_s=1.0, timeout_s=0.5, failures=3).budget_s == 4.5
 
 
@@ -96,7 +96,7 @@ async def test_failed_or_timed_out_check_returns_reason() -> None:
 
 
 @pytest.mark.parametrize("command", ["PGPASSWORD=hunter2 pg_isready", "'curl -u me:hunter2 localhost'"])
-async def test_check_startup_error_does_not_leak_secrets_from_command(command: str) -> None:
+async def test_error_from_starting_health_check_does_not_leak_secrets_in_command(command: str) -> None:
     """The error message is logged and is visible to any client that can reach the pod."""
     reason = await check(parse_gate(f"exec:{command}", timeout_s=30))
     names(reason, os.strerror(errno.ENOENT))

@@ -1,4 +1,4 @@
-"""Tests of which recorded nonces a restarted sidecar may resume, with a real directory and a fake clock."""
+"""Tests for when a restarted sidecar may resume a lease with its saved nonce, using real files and a fake clock."""
 
 import contextlib
 import errno
@@ -152,8 +152,8 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
     return Place(tmp_path, monkeypatch)
 
 
-def test_h18_nonce_is_resumed_only_in_same_pod_and_directory(place: Place) -> None:
-    """If a nonce were resumed elsewhere while its holder still runs, two processes could lead in one term (R6, H33)."""
+def test_h18_saved_nonce_is_reused_only_in_same_pod_and_directory(place: Place) -> None:
+    """If a nonce were reused elsewhere while its holder was running, two processes could lead in one term (R6, H33)."""
     place.write()
     assert place.find() == "goes on"
     assert place.find("pod-2") == "nothing"
@@ -194,7 +194,7 @@ def test_h18_permanent_lock_from_another_machine_is_neither_resumed_nor_released
     assert "term 7" in caplog.text
 
 
-def test_record_from_older_version_is_resumed_within_same_boot(place: Place) -> None:
+def test_lease_saved_by_older_version_is_resumed_if_machine_has_not_rebooted(place: Place) -> None:
     """Older versions record neither the pod nor the directory."""
     place.write()
     path = _content(place.directory)
@@ -203,7 +203,7 @@ def test_record_from_older_version_is_resumed_within_same_boot(place: Place) -> 
     assert place.find() == "goes on"
 
 
-def test_h18_record_marked_for_release_is_never_resumed(place: Place) -> None:
+def test_h18_lease_marked_for_release_is_never_resumed(place: Place) -> None:
     """Older versions ignore the ``is_released`` flag, so the record must also appear to have expired (R6)."""
     place.write()
     state = StateDir(place.directory, place.clock, "pod-1")
@@ -288,7 +288,7 @@ def test_record_that_cannot_be_written_is_removed(
     assert len(caplog.records) == 2, "a failure after recovery must be logged again"
 
 
-def test_h18_nonce_is_not_resumed_without_boot_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_h18_saved_nonce_is_not_reused_without_boot_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Clock readings are comparable only if the machine has not rebooted between them (R6, H33)."""
     monkeypatch.setattr(identity, "BOOT_ID", tmp_path / "there is none")
     clock = lambda: Instant(1_000.0, 1_000.0)  # noqa: E731
@@ -356,7 +356,7 @@ def test_redundant_close_does_not_close_any_file_descriptor(
     assert closed == []
 
 
-def test_first_start_time_is_persisted(
+def test_time_of_first_startup_is_persisted(
     state: StateDir, tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the start time cannot be stored, the current time is used instead."""
@@ -390,7 +390,7 @@ def test_oversized_record_is_ignored(state: StateDir, tmp_path: Path) -> None:
 
 
 def test_private_file_has_owner_only_permissions_from_creation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise, another user could open the file before its permissions are set and read the nonce later."""
+    """If the permissions were set after creation, another user could open the file first and read the nonce later."""
     modes: list[int] = []
     monkeypatch.setattr(os, "fchmod", lambda handle, _: modes.append(os.fstat(handle).st_mode & 0o777))
     identity.write_atomically(tmp_path / "file", b"secret", 0o600)
@@ -398,7 +398,7 @@ def test_private_file_has_owner_only_permissions_from_creation(tmp_path: Path, m
 
 
 def test_h19_directory_stays_locked_while_write_is_in_progress(tmp_path: Path, clock: Clock) -> None:
-    """Otherwise, the delayed write could overwrite the next process's record."""
+    """If the directory were unlocked, the delayed write could overwrite the next process's record."""
     state = StateDir(tmp_path, clock)
     state.worker = Worker("test", 0)
     with contextlib.closing(HangingFile(tmp_path / ".shop_a.nonce.tmp")):

@@ -54,7 +54,7 @@ def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: LocalQu
     assert best.until_leader()["term"] == term + 1
 
 
-def test_leader_steps_down_when_lower_ordinal_joins(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     _declare(nodes.endpoints, "ordinal", duration="30s", preference="Ordinal")
     second = sidecars.start("db-1", "ordinal", *_at(nodes, 0))
     term = second.until_leader()["term"]
@@ -64,7 +64,9 @@ def test_leader_steps_down_when_lower_ordinal_joins(nodes: LocalQuorum, sidecars
     names(second.log.read_text(), "db-0")
 
 
-def test_no_failback_keeps_leader_until_setting_is_removed(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_leader_keeps_lease_despite_preferred_candidate_until_failback_is_enabled(
+    nodes: LocalQuorum, sidecars: Sidecars
+) -> None:
     """The changed declaration takes effect without restarting either sidecar."""
     _declare(nodes.endpoints, "patience", duration="30s", preference="Ordinal", no_failback="24h")
     second = sidecars.start("db-1", "patience", *_at(nodes, 0))
@@ -140,7 +142,9 @@ def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, 
             command.kill()
 
 
-def test_release_status_code_shows_whether_majority_confirmed(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
+def test_status_code_of_release_request_shows_whether_majority_confirmed_it(
+    alone: LocalQuorum, its_sidecars: Sidecars
+) -> None:
     """A confirmed release returns 200. An unconfirmed one returns 202, or 504 for a permanent lock."""
     for lease, duration in (("short", "60s"), ("endless", "never")):
         _declare(alone.endpoints, lease, duration=duration)
@@ -163,7 +167,7 @@ def test_release_status_code_shows_whether_majority_confirmed(alone: LocalQuorum
     assert not sidecar.document("endless")["is_leader"]
 
 
-def test_rollout_does_not_choose_unready_pod_as_successor(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+def test_unready_pod_is_not_chosen_as_successor_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     """The only pod of the new ReplicaSet is unready, so a ready pod of the old one is elected."""
     _declare(nodes.endpoints, "starting", duration="30s")
     old = sidecars.start("app-old11-aaaaa", "starting", *_at(nodes, 0))

@@ -30,7 +30,7 @@ VALIDITY_MS = int(validity_ms(3_000))
 
 
 class Told:
-    """A view with a fake clock that the test advances."""
+    """A lease status view (``View``) with a fake clock that the test advances."""
 
     def __init__(self) -> None:
         self.now_ms = 1_000.0
@@ -63,7 +63,7 @@ def test_h32_view_stops_reporting_leadership_at_expiry_without_any_event() -> No
     assert (document.is_leader, document.token, document.remaining_ms) == (False, None, 0)
 
 
-def test_h23_view_does_not_report_leadership_during_step_down() -> None:
+def test_h23_view_does_not_report_leadership_while_stepping_down() -> None:
     """The sidecar still holds the lease, so that no other candidate leads while the application stops (R6)."""
     told = Told()
     told.hold()
@@ -120,7 +120,7 @@ def test_h21_confirmed_view_becomes_stale_when_invalidated() -> None:
     assert (document.is_stale, document.age_ms, document.as_of) == (True, None, "")
 
 
-def test_leader_reports_age_of_last_renewal() -> None:
+def test_leader_reports_time_since_last_renewal() -> None:
     told = Told()
     told.hold()
     told.now_ms += 700
@@ -141,7 +141,7 @@ def _file(told: Told, path: Path) -> dict[str, object]:
     return content
 
 
-def test_h31_file_deadline_never_exceeds_validity(tmp_path: Path) -> None:
+def test_h31_deadline_in_leader_file_is_never_later_than_lease_expiry(tmp_path: Path) -> None:
     """The clock is read before the remaining time, so a delay between the two only makes the deadline earlier (R6)."""
     told = Told()
     told.hold()
@@ -153,7 +153,7 @@ def test_h31_file_deadline_never_exceeds_validity(tmp_path: Path) -> None:
     assert content["valid_until_boottime_ms"] < ends_ms
 
 
-def test_h23_leader_file_has_no_deadline_during_step_down_and_can_be_removed(tmp_path: Path) -> None:
+def test_h23_leader_file_has_no_deadline_while_stepping_down_and_can_be_removed(tmp_path: Path) -> None:
     told = Told()
     told.hold()
     told.view.is_stepping_down = True
@@ -195,7 +195,7 @@ def test_permanent_lock_reports_no_deadline_and_zero_age(tmp_path: Path) -> None
     ]
 
 
-def test_as_of_field_reports_confirmation_time_in_utc_with_milliseconds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_confirmation_time_is_reported_in_utc_with_milliseconds(monkeypatch: pytest.MonkeyPatch) -> None:
     told = Told()
     told.view.confirm("pod-b", 9, told.clock())
     told.now_ms += 5_250
@@ -203,7 +203,7 @@ def test_as_of_field_reports_confirmation_time_in_utc_with_milliseconds(monkeypa
     assert told.view.document().as_of == "1970-01-02T00:01:04.750Z"
 
 
-def test_file_reports_full_validity_at_top_level_and_per_lease(tmp_path: Path) -> None:
+def test_leader_file_reports_full_validity_at_top_level_and_per_lease(tmp_path: Path) -> None:
     """The keys under ``leases`` do not include the namespace."""
     told = Told()
     told.hold()
@@ -245,7 +245,7 @@ def test_unwritable_file_is_removed_when_leadership_ends(tmp_path: Path) -> None
     assert (path.exists(), file.reports(told.view)) == (False, False)
 
 
-def test_file_from_previous_process_is_kept_until_its_term_ends(tmp_path: Path) -> None:
+def test_leader_file_from_previous_process_is_preserved_until_its_term_ends(tmp_path: Path) -> None:
     """The file must be updated even though the sidecar is still resuming another lease."""
     before, path = Told(), tmp_path / "leader.json"
     before.hold()

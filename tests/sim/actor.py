@@ -44,7 +44,7 @@ class _Socket:
         self.vouching = Vouching(actor.world, actor.name)
 
     def dial(self, limit_ms: float) -> None:
-        """Connect to the node on this link's route."""
+        """Start connecting to the target node."""
         actor = self._actor
         timeout = self._timeout = actor.process.later(limit_ms, lambda: actor.unlinked(self, "no connection in time"))
 
@@ -58,7 +58,7 @@ class _Socket:
         actor.world.network.connect(actor.process, f"{self.link.route.endpoint.host}/client", self, on_result)
 
     def hang_up(self) -> None:
-        """Cancel the attempt or abort the connection."""
+        """Cancel the connection attempt or abort the connection."""
         self._is_over = True
         if self._timeout is not None:
             self._timeout.cancel()
@@ -66,12 +66,12 @@ class _Socket:
             self.end.abort()
 
     def connection_made(self, end: End) -> None:
-        """Notify the actor, which starts the handshake."""
+        """Notify the simulated client that the connection is established, so that it starts the handshake."""
         self.end = end
         self._actor.linked(self)
 
     def data_received(self, data: bytes) -> None:
-        """Decode the bytes and pass complete messages to the actor."""
+        """Decode the received bytes and pass complete messages to the simulated client."""
         try:
             messages = self.decoder.feed(data)
         except RemoteProtocolError as error:
@@ -85,7 +85,7 @@ class _Socket:
         self._actor.received(self, messages)
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Notify the actor that the connection was lost."""
+        """Notify the simulated client that the connection was lost."""
         self._actor.unlinked(self, "the connection was lost")
 
 
@@ -135,7 +135,7 @@ class Actor:
     # --- actions ---
 
     def want(self, lease: "Lease", is_waiting: bool) -> None:
-        """Start a campaign for the lease unless this client already has one or the lease is marked idle."""
+        """Start campaigning for the lease, unless this client is already doing so or the lease is marked as idle."""
         if lease.name in self.campaigns or lease.name in self.world.idle:
             return
         self._nonces += 1

@@ -47,7 +47,7 @@ class Changes:
             self.world.engine.later(wait_ms, self.go_on)
 
     def unfinished(self) -> str:
-        """Describe the unfinished work (rule 3), or return an empty string if there is none."""
+        """Describe any membership change or epoch change that is incomplete, or return an empty string (rule 3)."""
         if self.running:
             return f"the change '{self.running}' has not ended: {self.answer}"
         latest = self.roster.latest
@@ -166,7 +166,7 @@ class Changes:
         self.counts["a lost member was replaced automatically"] += 1
 
     def _compact(self) -> Steps:
-        """Compact the quorum, after leaving some leases idle so that there are vacant leases to drop."""
+        """Leave some leases idle until they are vacant, then run a compaction to remove them."""
         world = self.world
         idle = [lease.name for lease in world.plan.leases if self.chance.random() < 0.7]
         world.idle.update(idle)

@@ -117,7 +117,7 @@ class Chronicle:
             self.add(Late(source, target, self._engine.now, self._engine.now + delay_ms))
 
     def knows_only(self, client: str, nodes: list[str]) -> None:
-        """Record that a client can connect only to ``nodes``, so that all other nodes count as unreachable."""
+        """Record that a client can connect only to ``nodes``. All other nodes count as unreachable for that client."""
         for node in self._world.plan.node_names:
             if node in nodes:
                 self._end(("unknown", client, node))
@@ -185,7 +185,7 @@ class Chronicle:
     # --- holders -------------------------------------------------------------------------------------------------
 
     def won(self, actor: "Actor", campaign: Campaign) -> None:
-        """Record the start of a holding period. Clients that only poll one node are not checked."""
+        """Record that a client has acquired a lease. Clients that only poll a single node are not checked."""
         if actor.name != actor.process.host:
             return
         timing = Timing(
@@ -198,7 +198,7 @@ class Chronicle:
         self._held[campaign.holder.nonce] = Holding(actor.name, campaign.name, timing, now_ms, now_ms, is_lost=False)
 
     def stopped(self, campaign: Campaign, how: str) -> None:
-        """Record the end of a holding period, and fail the run if a lease loss violates the availability guarantee."""
+        """Record that a client no longer holds a lease. Fail the run if this violates the availability guarantee."""
         if (held := self._held.pop(campaign.holder.nonce, None)) is None:
             return
         now_ms, is_lost = self._engine.now, how.startswith("lost")

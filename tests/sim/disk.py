@@ -161,7 +161,7 @@ class _Answer(list[Any]):
 
 
 class Platter:
-    """The disk hardware of one member, with its latency and injected faults.
+    """A model of one member's disk hardware, including its latency and injected faults.
 
     Attributes:
         stalled_until: No commit completes before this time.
@@ -244,7 +244,7 @@ class Disk(MemoryStorage):
 
     @property
     def has_stuck(self) -> bool:
-        """Whether the failed write reached the disk anyway."""
+        """Whether a write that was reported as failed has nevertheless reached the disk."""
         return self._will_fail and self._will_stick
 
     @property

@@ -1,4 +1,4 @@
-"""Queries of the durable state on the disks of a simulated quorum."""
+"""Helpers for inspecting the durable state on the disks of a simulated quorum."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

@@ -1,9 +1,10 @@
-"""Checks of epochs and eras, based only on messages and disks and never on a node's internal state.
+"""Checks for epochs and eras, based only on messages and disks and never on a node's internal state.
 
-- Rule 1: no member replies in two epochs at once. A member replies only in an epoch that its disk has opened, and stops
-  once it has reported itself sealed, restarted on a sealed disk, or opened a later epoch (K2, K4).
+- Rule 1: a member never replies in two epochs at once. It replies only in an epoch that is recorded as open on its
+  disk. It stops replying in that epoch once it has reported that it no longer votes, has restarted on a disk that
+  records the epoch as closed, or has opened a later epoch (K2, K4).
 - Rule 2: an epoch opens only after a majority of the previous epoch's members have durably left that epoch (K3).
-- Rule 3: terms increase across eras and compactions. A new term exceeds the floor and every term of earlier eras.
+- Rule 3: terms increase across eras and compactions. A new term exceeds the minimum term and all terms of earlier eras.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -41,7 +42,7 @@ class EpochChecker:
         self.longest_grant_ms = 0
 
     def started(self, node: "Node") -> None:
-        """Record the epoch on a node's disk at startup."""
+        """Record which epoch is stored on a node's disk when the node starts."""
         self._advance(node, _first_epoch(node.disk))
 
     def opened(self, node: "Node", configuration: Configuration) -> None:

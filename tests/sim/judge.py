@@ -42,7 +42,7 @@ REMEMBERED_TERMS = 4
 
 
 def _continues(earlier: Value, later: Value) -> bool:
-    """Return whether ``later`` keeps the term of ``earlier``, ends that term, or starts a higher one."""
+    """Return whether the value ``later`` has the same term as ``earlier``, ends that term, or starts a higher term."""
     is_end = later.term == earlier.term and later.holder is None and not later.body
     return later.term > earlier.term or later == earlier or is_end
 
@@ -70,8 +70,8 @@ class MemberJudge:
     """Checks the values that members send, propose, choose and store during a run.
 
     Attributes:
-        history: For ``support.checkers``.
-        operations: For the linearizability checker, by lease.
+        history: The recorded events, which are passed to ``support.checkers``.
+        operations: The operations on each lease, which are passed to the linearizability checker.
     """
 
     def __init__(self, world: "World") -> None:
@@ -164,7 +164,10 @@ class MemberJudge:
             self._on_disk(node, message.key, message.accepted, "reports in a peek")
 
     def _are_rolled_back(self, *members: str) -> bool:
-        """Return whether all these members were rolled back. Messages within that rejected minority are not binding."""
+        """Return whether the disks of all the given members were rolled back.
+
+        The quorum rejects such members, so the messages that they exchange are not binding.
+        """
         return {self.world.disks[name].member for name in self.world.images}.issuperset(members)
 
     def _prepare(self, node: "Node", message: Prepare) -> None:
@@ -228,7 +231,7 @@ class MemberJudge:
             )
 
     def hears(self, node: "Node", message: Any) -> None:
-        """Record a Chosen message that a member sent or received, to track the lock releases that it knows about."""
+        """Track which lock releases a member knows about, based on a ``Chosen`` message that it sent or received."""
         if type(message) is not Chosen:
             return
         ballot, term, nonce = node.heard.get(message.key, (ZERO, 0, ""))
@@ -328,7 +331,10 @@ class MemberJudge:
             self.counts["a renewal went on beside the holder's own new ballot"] += record.promised > ballot
 
     def handed(self, node: "Node", message: Prepare | Accept) -> None:
-        """Record a promise or a submitted value. If it is for another candidate, the member must stop renewing."""
+        """Record that a member has made a promise or submitted a value to its disk.
+
+        If the message is for a candidate other than the holder, the member must stop renewing the lease.
+        """
         if isinstance(message, Accept):
             self._handed.setdefault(node.member, {})[message.key] = message.ballot
         record = node.disk.records.get(message.key)
@@ -400,7 +406,7 @@ class MemberJudge:
         self._armed.setdefault((key, nonce), {})[member] = self.world.engine.now
 
     def _is_guarded(self, actor: "Actor", campaign: Campaign) -> None:
-        """Check that a client's validity starts no later than the timers of a majority (R6)."""
+        """Check that a client's validity period starts no later than the lease timers on a majority of members (R6)."""
         belief = campaign.belief
         assert belief is not None
         clock = actor.process.clock
@@ -432,7 +438,7 @@ class MemberJudge:
             self._count_adoption(key, ballot, value)
 
     def _follows(self, name: str, chosen: Value | None, later: Value, ballot: Ballot) -> None:
-        """Check that a value proposed under a higher ballot continues the chosen value."""
+        """Check that a value proposed under a higher ballot is a valid successor to the chosen value."""
         if chosen is not None and not _continues(chosen, later):
             self.violated(
                 f"agreement: {name}: term {chosen.term} of {chosen.nonce[:8]} was chosen, and {ballot} proposes "
@@ -459,16 +465,17 @@ class MemberJudge:
                 return
 
     def learns(self, node: "Node", learned: Learned) -> None:
-        """Check that a value stored below the member's promise was accepted by a majority (F8)."""
+        """Check that a member stores a value below its promised ballot only if a majority accepted the value (F8)."""
         self.counts["a member stored a chosen value that it had refused"] += 1
         acks = self._key(learned.key).acks.get((learned.ballot, node.driver.epoch), set())
         if not node.driver.quorum.is_met(acks):
             self.violated(f"agreement: {node.name} stores {learned.ballot} of {learned.key}, which is not chosen (F8)")
 
     def restarted(self, node: "Node") -> None:
-        """Count the records that a member starts with, because a crash may have hidden that they became durable.
+        """Register the records on a restarted member's disk, whose commits may have gone unreported in a crash.
 
-        A sealed member may have stored a copy for the next epoch. That copy is not a vote in its current epoch.
+        A member that has stopped voting in its epoch may have stored records copied for the next epoch. Those records
+        do not count as votes in its current epoch.
         """
         handed = self._handed.pop(node.member, {})
         for record in node.disk.records.values():
@@ -476,11 +483,12 @@ class MemberJudge:
             self.installed(node, record, is_vote=is_vote)
 
     def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
-        """Count a durable, installed record, and check agreement if its value is now chosen.
+        """Register a record that a member has stored durably, and check agreement if its value is now chosen.
 
         Args:
-            is_whole: Whether its timer runs for the full duration. This is not the case after a copy or a read.
-            is_vote: Whether it counts toward a majority of the member's epoch.
+            is_whole: Whether the lease timer runs for the full duration. False if the record was copied or read from
+                other members.
+            is_vote: Whether the record counts toward a majority in the member's epoch.
         """
         if record.value is None:
             return
@@ -540,7 +548,7 @@ class MemberJudge:
             self.counts[f"chosen: {message.reason}"] += 1
 
     def is_chosen(self, lease: str, term: int, nonce: str) -> bool:
-        """Return whether this nonce was ever chosen for this term."""
+        """Return whether the client with this nonce was ever chosen as the holder for this term."""
         return (term, nonce) in self._key(LEASE + lease).chosen
 
     # --- disks ---------------------------------------------------------------------------------------------------

@@ -53,7 +53,7 @@ class Op:
 
 
 def step(state: State, op: Op) -> State | None:
-    """Return the state after this operation, or None if it cannot take effect here."""
+    """Return the state after applying ``op``, or None if ``op`` cannot take effect in ``state``."""
     term, nonce = state
     match op.kind:
         case "acquire" | "tried":
@@ -73,7 +73,10 @@ def step(state: State, op: Op) -> State | None:
 
 
 def is_past(state: State, op: Op) -> bool:
-    """Return whether the reply's term is below the current one. Terms only increase, so no later state matches."""
+    """Return whether the term in the reply to ``op`` is lower than the term in ``state``.
+
+    Terms only increase, so no later state can match such a reply.
+    """
     return op.is_known and op.kind in ("acquire", "read") and op.term < state[0]
 
 

@@ -161,12 +161,12 @@ class Ports:
         return 1_700_000_000_000 + int(self._engine.now * self._node.wall_rate)
 
     def send(self, member: str, message: Any) -> None:
-        """Send a message to a peer after the referee has checked it."""
+        """Send a message to a peer after passing it to the safety checker."""
         self._node.sends(member, message)
         self._node.peers.send(member, message)
 
     def reply(self, member: str, message: Any) -> None:
-        """Send a reply to a peer after the referee has checked it."""
+        """Send a reply to a peer after passing it to the safety checker."""
         self._node.sends(member, message)
         self._node.peers.reply(member, message)
 
@@ -176,7 +176,7 @@ class Ports:
 
 
 class Node:
-    """One incarnation of a member."""
+    """A simulated node process, from startup until it exits or crashes."""
 
     def __init__(self, world: "World", configuration: Configuration, member: Member, disk: Rows) -> None:
         self.world = world
@@ -427,7 +427,7 @@ class Node:
         self.die(str(error))
 
     def _judge_when_alone(self) -> None:
-        """Pass the broadcasts of a single-member quorum to the referee, because they never go through ``Ports``."""
+        """Pass the broadcasts of a single-member quorum to the safety checker, because they bypass ``Ports``."""
         driver, broadcast = self.driver, self.driver.broadcast
 
         def judged(message: Any) -> None:

@@ -36,7 +36,7 @@ class Weather:
 
 
 class End:
-    """One side of a connection; it is the transport of the protocol on that side."""
+    """One end of a simulated connection, which acts as the transport for its protocol object."""
 
     def __init__(self, network: "Network", process: Process, protocol: Any) -> None:
         self.network = network
@@ -91,7 +91,7 @@ class End:
             self.protocol.data_received(data)
 
     def gone(self) -> None:
-        """Handle a close by the other side."""
+        """Handle the other side closing the connection."""
         if not self.is_over:
             self.is_over = True
             self.network.ends.pop(self, None)
@@ -144,7 +144,10 @@ class Network:
     def connect(
         self, process: Process, address: str, protocol: Any, on_result: Callable[[End | None, str], None]
     ) -> None:
-        """Connect, and call ``on_result`` with the local end or an error. It is never called if the link is blocked."""
+        """Open a connection, and call ``on_result`` with its local end or with an error.
+
+        If the link is blocked, ``on_result`` is never called.
+        """
         found = self.listening.get(address)
         target_host = address.partition("/")[0]
         there, back = (process.host, target_host), (target_host, process.host)
@@ -197,7 +200,7 @@ class Network:
             self._fly(end, data, is_ordered=True)
 
     def carry_end(self, end: End) -> None:
-        """Notify the other side of a close, with the same delays and partitions as for data."""
+        """Notify the other side that the connection has closed, subject to the same delays and partitions as data."""
         pair = (end.process.host, end.other.process.host)
         if pair in self.blocked:
             end.waiting.append((b"", True))

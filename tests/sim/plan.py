@@ -77,7 +77,7 @@ DURATIONS_MS = (100, 150, 300, 300, 500, 1_000, 1_000, 2_000, 3_000)
 
 @dataclass(frozen=True)
 class Lease:
-    """One lease of a run."""
+    """The parameters of one lease in a simulator run."""
 
     name: str
     duration_ms: int | None
@@ -110,7 +110,7 @@ class Cut:
     leases: tuple[str, ...] | None = None
 
     def variables(self) -> str:
-        """Format the cut as variables for ``make sim``."""
+        """Format these plan reductions as variables for ``make sim``."""
         parts = [
             f"WITHOUT={','.join(self.without)}" if self.without else "",
             f"ONLY={','.join(map(str, self.only)) or 0}" if self.only is not None else "",
@@ -168,7 +168,7 @@ class Plan:
         return [f"c{number}" for number in range(self.clients)]
 
     def describe(self) -> str:
-        """Return the plan in a few lines."""
+        """Return a short, human-readable summary of the plan."""
         leases = ", ".join(f"{one.name} {one.duration_ms or 'never'}" for one in self.leases[:4])
         weather = self.weather
         return (
@@ -226,7 +226,10 @@ def _rates(draw: random.Random, hosts: list[str], rho: float) -> dict[str, tuple
 
 
 def _is_on(deed: str, seed: int) -> bool:
-    """Return whether a seed enables an action. Each has its own generator, so adding one changes nothing else."""
+    """Return whether the given client action is enabled for ``seed``.
+
+    Each action has its own random generator, so adding an action does not affect the others.
+    """
     return random.Random(f"{deed} {seed}").random() < DEED_SHARE
 
 
@@ -247,7 +250,7 @@ def _add_changes(plan: Plan, cut: Cut) -> None:
 
 
 def _add_storms(plan: Plan, cut: Cut) -> None:
-    """Replace the faults, network conditions and load with ones under which holders must keep their leases."""
+    """Change the plan to use only faults, network conditions and load under which holders must keep their leases."""
     draw = random.Random(f"storms {plan.seed}")
     duration_ms = draw.choice([1_000, 3_000, 3_000])
     declared = draw.choice([(0, 0), (0, 0), (duration_ms * 2 // 3, duration_ms // 6)])

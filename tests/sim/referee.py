@@ -66,7 +66,7 @@ class Referee(MemberJudge):
         self.history.append(Event(self.world.engine.now, kind, lease, nonce, term, until_ms, node))
 
     def _until(self, actor: "Actor", campaign: Campaign) -> float:
-        """Return the true time at which the client's validity expires, unless its machine is suspended first.
+        """Return the simulated time at which the client's lease expires, assuming its machine is not suspended.
 
         Only one clock runs during a suspend, so ``suspended`` records a corrected time.
         """
@@ -100,7 +100,7 @@ class Referee(MemberJudge):
         self.operations.setdefault(campaign.name, []).append(op)
 
     def won(self, actor: "Actor", campaign: Campaign) -> None:
-        """Record that a client now believes that it holds a lease, and check exclusion, term order and durability."""
+        """Record that a client has acquired a lease, and check mutual exclusion, term order and durability."""
         now, name, nonce = self.world.engine.now, campaign.name, campaign.holder.nonce
         self.world.engine.say(actor.name, f"BELIEVES {name} term {campaign.term}, nonce {nonce[:8]}")
         for other, (owner, theirs) in self._believing.setdefault(name, {}).items():
@@ -148,13 +148,13 @@ class Referee(MemberJudge):
             counts["taken after a lock delay"] += 1
 
     def renewed(self, actor: "Actor", campaign: Campaign) -> None:
-        """Check and record an extension of a client's validity."""
+        """Check and record a client's lease renewal."""
         if campaign.duration_ms is not None:
             self._is_guarded(actor, campaign)
         self._event(Kind.RENEWED, campaign.name, campaign.holder.nonce, campaign.term, self._until(actor, campaign))
 
     def stopped(self, actor: "Actor", campaign: Campaign, how: str) -> None:
-        """Record that a client has stopped believing that it holds a lease."""
+        """Record that a client no longer considers itself the holder of a lease."""
         nonce = campaign.holder.nonce
         self.world.engine.say(actor.name, f"no longer believes {campaign.name} term {campaign.term}: {how}")
         if self._believing.get(campaign.name, {}).pop(nonce, None) is not None:
@@ -268,7 +268,7 @@ class Referee(MemberJudge):
             self.counts[f"read as {info.state}"] += 1
 
     def _guards(self, key: str) -> set[int]:
-        """Return the terms for which a member's timer is currently running."""
+        """Return the terms whose lease timer is still running on at least one member."""
         terms = set()
         for node in self.world.nodes.values():
             register = node.driver.acceptor.registers.get(key)
@@ -277,7 +277,7 @@ class Referee(MemberJudge):
         return terms
 
     def _verified(self, actor: "Actor", name: str, term: int, asked_ms: float, guards: set[int], answer: Any) -> None:
-        """Check that a token is reported as current only if a timer was running at some point during the request."""
+        """Check that a fencing token is reported as current only if its lease timer was running during the request."""
         if answer is None or not answer.is_current or term in guards or term in self._guards(LEASE + name):
             return
         key = LEASE + name
@@ -339,7 +339,7 @@ class Referee(MemberJudge):
         return actor is not None and campaign is not None and self.believes(actor, campaign)
 
     def believes_until(self, name: str, nonce: str) -> float:
-        """Return the true time at which this nonce's validity expires unless renewed, or 0 if it has already ended."""
+        """Return the simulated time at which this holder's lease will expire, or 0 if it is no longer held."""
         return self._until(*self._believing[name][nonce]) if self.is_believed(name, nonce) else 0.0
 
     def believes(self, actor: "Actor", campaign: Campaign) -> bool:

@@ -42,7 +42,7 @@ class Roster:
 
     @property
     def latest(self) -> Configuration:
-        """The last configuration that any node knows."""
+        """The latest configuration known to any node."""
         return self.configurations[-1]
 
     def chosen(self, configuration: Configuration) -> None:
@@ -54,11 +54,11 @@ class Roster:
             self._world.referee.violated(f"agreement: epoch {configuration.epoch} has two sets of members (K1)")
 
     def disks(self) -> list[Rows]:
-        """Return every disk that a member has or had."""
+        """Return all disks that members currently use or have used."""
         return [*self._world.honest_disks(), *self.gone]
 
     def opened(self, configuration: Configuration) -> set[str]:
-        """Return the members that have durably opened this configuration or a later one."""
+        """Return the members whose disks record that they have entered this configuration's epoch or a later epoch."""
         return {
             disk.member
             for disk in self.disks()
@@ -66,12 +66,12 @@ class Roster:
         } & configuration.quorum().members
 
     def deciding(self) -> Configuration:
-        """Return the last configuration that a majority of its members has opened."""
+        """Return the latest configuration whose epoch has been entered by a majority of its members."""
         latest = self.latest
         return latest if latest.epoch == 1 or latest.quorum().is_met(self.opened(latest)) else self.configurations[-2]
 
     def ask_peers(self, name: str) -> Configuration | None:
-        """Return the latest configuration among a blank node's reachable peers, as ``lifecycle.decision`` does."""
+        """Return the latest configuration known to an empty node's reachable peers, as ``lifecycle.decision`` does."""
         blocked = self._world.network.blocked
         found = [
             node.configuration
@@ -87,7 +87,7 @@ class Roster:
         return str(UUID(int=self._world.engine.random.getrandbits(128)))
 
     def take_disk(self, name: str) -> None:
-        """Stop the node of a machine and take its disk away, if it has one."""
+        """Stop the node on the named machine and remove its disk, if any."""
         world = self._world
         if name in world.nodes:
             world.nodes[name].die("has lost its disk", loses_write=True)
@@ -97,7 +97,7 @@ class Roster:
         world.refuses_to_start.discard(name)
 
     def start_blank(self, name: str) -> str:
-        """Start the node of a machine on an empty disk; return its uuid."""
+        """Start a node with an empty disk on the named machine, and return its UUID."""
         self.take_disk(name)
         disk = self._world.disks[name] = Rows(self._new_uuid(name))
         disk.format_blank()

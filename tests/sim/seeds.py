@@ -8,10 +8,10 @@ FOUND = {
     "rejected "
     "(rules/test_ends.py::test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attempt)",
     182: "a candidate whose guard blocked another client's repeated releases never got a turn between them "
-    "(rules/test_ends.py::test_blocked_releases_do_not_starve_candidate)",
+    "(rules/test_ends.py::test_blocked_release_requests_do_not_starve_candidate)",
     78: "a release that a guard blocked was retried repeatedly, ahead of the revocation that would have lifted the "
     "guard "
-    "(rules/test_ends.py::test_revocation_is_not_stuck_behind_blocked_release)",
+    "(rules/test_ends.py::test_revocation_does_not_wait_for_blocked_release_request)",
     404: "a late grant for an abandoned campaign was renewed although no client held it "
     "(client/core/test_session.py::test_stale_grant_is_released_when_campaign_is_abandoned)",
     387: "a holder's second request at another node was stuck behind a candidate whose attempts timed out "
@@ -24,16 +24,16 @@ FOUND = {
     268: "a permanent lock needed manual repair after a member was lost during its release "
     "(rules/test_regressions.py::test_r1_permanent_lock_becomes_available_although_one_node_missed_its_release)",
     828115313613: "a delayed request elected a candidate that had already held and released the lease at another node "
-    "(rules/test_regressions.py::test_h18_request_arriving_after_release_of_its_nonce_is_rejected)",
+    "(rules/test_regressions.py::test_h18_acquire_request_is_rejected_if_lease_with_same_nonce_was_already_released)",
     828115314137: "as seed 828115313613, at a node where the candidate had waited earlier "
-    "(rules/test_regressions.py::test_h18_stale_request_at_another_node_is_not_granted_after_release)",
+    "(rules/test_regressions.py::test_h18_stale_request_at_another_node_is_not_granted_after_lease_is_released)",
     107695917937: "a delayed hello from an earlier incarnation was treated as proof of a rolled-back disk "
     "(rules/test_regressions.py::test_h24_delayed_hello_from_old_incarnation_is_not_treated_as_rollback)",
     107695917467: "false alarm: the referee predicted a holder's deadline from the clock of a suspended machine",
     393953241349: "an incomplete release of a permanent lock, known to one of three members, was found only by chance "
-    "(rules/test_regressions.py::test_r1_node_waits_for_slow_member_that_accepted_lock_release)",
+    "(rules/test_regressions.py::test_r1_node_waits_for_slow_member_that_knows_lock_was_released)",
     309982587658: "each revocation postponed the check for an incomplete release of a permanent lock "
-    "(rules/test_regressions.py::test_r1_new_candidates_do_not_postpone_recheck_of_permanent_lock)",
+    "(rules/test_regressions.py::test_r1_new_candidates_do_not_postpone_periodic_check_for_release_of_permanent_lock)",
     243963935224: "false alarm: a member let a ballot pass and immediately promised its own, "
     "and the referee saw only the second",
     10815233378: "false alarm: the simulated network rounded timestamps, which reordered a stream "
@@ -47,10 +47,10 @@ FOUND = {
     224: "false alarm: a member promised for a register that a compaction had dropped, but not yet removed from its "
     "disk",
     338: "the release of a permanent lock was confirmed while only one disk had it "
-    "(rules/test_regressions.py::test_r7_permanent_lock_release_is_acknowledged_only_after_majority_accepts)",
+    "(rules/test_regressions.py::test_r7_release_of_permanent_lock_is_acknowledged_only_after_majority_accepts)",
     566033095347: "as seed 338, and a revocation then found the tombstone and left it incomplete",
     299: "new members that had not copied yet answered each other's read of the register of permanent locks "
-    "(node/engine/grants/test_locks.py::test_new_members_do_not_grant_locks_before_copying_data)",
+    "(node/engine/grants/test_locks.py::test_new_members_do_not_grant_locks_before_copying_state_from_old_members)",
     278: "a value that was never chosen was copied to a majority, beside a higher ballot: a limit in docs/protocol.md "
     "(rules/test_k.py::test_k5_only_one_of_two_partially_accepted_leases_is_granted_in_new_epoch)",
     340352091428: "false alarm: a revocation was sent before its term was granted, and arrived after it",

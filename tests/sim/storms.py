@@ -1,7 +1,7 @@
 """Combined faults that holders are guaranteed to survive, with one method for each kind in ``plan.STORMS``.
 
-The quiet period between storms is sometimes too short for the members to catch up. As in every run, the checker decides
-which losses violate the guarantee, so an excessive storm only reduces the covered time.
+The quiet period between faults is sometimes too short for the members to catch up. This causes no false failures,
+because the checker determines when the availability guarantee applies.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -129,7 +129,10 @@ class Storms(Faults):
             self._soon(partial(self._pause, actor.process, "is stopped", span_ms))
 
     def _restart_then_minority(self) -> None:
-        """Restart a minority, then fail others while the restarted members are ready but still reject older ballots."""
+        """Restart a minority of the members, then make other members fail.
+
+        The failures occur while the restarted members are ready but still reject older ballots.
+        """
         self._go_through(self._restart_then_fail(self._some_members()))
 
     def _restart_then_fail(self, names: list[str]) -> Iterator[float]:
@@ -140,7 +143,10 @@ class Storms(Faults):
         self._fail_minority(spared=names)
 
     def _missed_grants_then_minority(self) -> None:
-        """Stall some members' disks during handovers, then fail others so that holders may move to the stalled ones."""
+        """Stall some members' disks during handovers, then make other members fail.
+
+        As a result, holders may switch to the members whose disks were stalled.
+        """
         world, names = self.world, self._some_members()
         stall_ms = self._duration_ms * self.chance.choice([0.5, 2.0])
         for name in names:
@@ -164,7 +170,7 @@ class Storms(Faults):
             self._go_through(self._restarts(gap_ms, is_clean=self.chance.random() < 0.7))
 
     def _restarts(self, gap_ms: float, *, is_clean: bool) -> Iterator[float]:
-        """Restart each member when the one before is ready, as the operator does."""
+        """Perform a rolling restart, waiting for each member to become ready, as the operator does."""
         world = self.world
         held = world.referee.held()
         for name in self._members():

@@ -1,4 +1,4 @@
-"""Run the simulator with one traced seed, a range of seeds, or new seeds for a set time on all cores.
+"""Run the simulator on one seed with tracing, on a range of seeds, or on new seeds for a given time.
 
     python tests/sim/swarm.py --seed 51                 print the message trace and the result
     python tests/sim/swarm.py --seeds 0:500             run a range of seeds
@@ -37,7 +37,7 @@ TAIL_LINES_MAX = 400
 
 
 def run_seed(seed: int, cut: Cut = NOTHING, trace: Callable[[str], None] | None = None) -> Result:
-    """Run one seed."""
+    """Run the simulation for one seed."""
     return World(make_plan(seed, cut), trace).run()
 
 
@@ -79,7 +79,7 @@ class Shrinker:
         self._kind = failed.violation.partition(":")[0]
 
     def run(self) -> Cut:
-        """Return the cut for the smallest failing run found within ``SHRINKS_MAX`` runs."""
+        """Return the plan reductions (a ``Cut``) that give the smallest failing run within ``SHRINKS_MAX`` attempts."""
         self._end_sooner()
         leases = make_plan(self.seed).leases
         named = tuple(lease.name for lease in leases if re.search(rf"{lease.name}\b", self.result.violation))
@@ -207,7 +207,7 @@ class Tally:
             self.failed.append(result)
 
     def missing(self) -> list[str]:
-        """Return the events that never happened."""
+        """Return the expected events that did not occur in any run."""
         return [event for event in EVENTS if not self.counts[event]]
 
     def report(self) -> str:

@@ -71,8 +71,8 @@ def test_checker_detects_renewal_by_member_that_stopped_voting_in_old_epoch(monk
     assert any("has ended for it" in result.violation for result in _runs("move", interruptions=0.2))
 
 
-def test_checker_detects_epoch_copied_from_minority(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Copying from a minority would let two epochs choose values at the same time."""
+def test_checker_detects_new_epoch_whose_state_was_copied_from_minority(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Copying the state from only a minority would let two epochs choose values at the same time."""
     monkeypatch.setattr(reconfiguration, "quorum_of", lambda members: quorum_of({min(members)}))
     assert any("can still decide" in result.violation for result in _runs("compact", interruptions=0.2))
 

@@ -78,7 +78,7 @@ def test_new_random_seeds_violate_no_invariant() -> None:
 @pytest.mark.thorough
 @pytest.mark.longer
 def test_fixed_seeds_trigger_every_expected_event(fixed: Tally) -> None:
-    """If no seed reaches a state, the simulator does not test it."""
+    """The simulator tests only the states that at least one seed reaches."""
     assert len(EVENTS) >= 40
     assert set(EVENTS) >= RARE
     assert set(fixed.missing()) <= (RARE if SEEDS < RARE_FROM_SEEDS else set())
@@ -116,7 +116,7 @@ def test_tracing_logs_messages_without_changing_the_run() -> None:
 
 
 def test_removing_one_fault_leaves_rest_of_plan_unchanged() -> None:
-    """Shrinking relies on this to remove one fault at a time."""
+    """Shrinking a failing run depends on being able to remove one fault at a time."""
     plan = make_plan(3)
     smaller = make_plan(3, Cut(without=plan.faults[:1], active_ms=1_000))
     assert smaller.faults == plan.faults[1:]

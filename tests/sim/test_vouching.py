@@ -1,4 +1,4 @@
-"""The checker of keepalive replies, which detects a node that confirms a failed renewal."""
+"""Tests for the checker that detects when a node's keepalive reply confirms a failed renewal."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from sim.swarm import run_seed
 
 
 def test_checker_detects_keepalive_reply_that_omits_failed_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
-    """S1: the client would keep a lease that a majority has not renewed.
+    """Such a reply would let the client keep a lease that a majority has not renewed (S1).
 
     The checker must detect this bug even if no second holder is elected.
     """

@@ -1,4 +1,4 @@
-"""Checks the timers with which members open an epoch (F10), against the simulator's true time.
+"""Checks the members' lease timers at the start of each epoch against the simulated time (F10).
 
 Rule 1: no timer expires while the holder still considers its lease valid. Only a member that opens the epoch late is
         exempt, because the others may have renewed the lease.
@@ -21,7 +21,7 @@ ROUNDING_MS = 4.0
 
 
 class TimerChecker:
-    """Checks the timers of one run."""
+    """Checks the lease timers at each epoch change in a simulator run."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
@@ -30,7 +30,7 @@ class TimerChecker:
         self._chosen_ms: dict[tuple[str, int], float] = {}
 
     def sent(self, node: "Node", message: Any) -> None:
-        """Record when a membership change began, or the timers of a member that sends them."""
+        """Inspect an outgoing message, and record the start of a membership change or the sender's lease timers."""
         if type(message) is Moved:
             chosen = message.configuration
             self._chosen_ms.setdefault((chosen.cluster, chosen.epoch), self._world.engine.now)
@@ -38,13 +38,13 @@ class TimerChecker:
             self.note(node)
 
     def note(self, node: "Node") -> None:
-        """Record the timers of a member that others may copy from."""
+        """Record when a member's lease timers expire, because other members may copy those timers."""
         now, slowest = self._world.engine.now, 1 - self._world.plan.rho_ppm / 1e6
         for key, nonce, left_ms in _timers(node):
             self._latest_ms[key, nonce] = max(self._latest_ms.get((key, nonce), 0.0), now + left_ms / slowest)
 
     def opened(self, node: "Node", configuration: Configuration) -> None:
-        """Check both timer rules when a node opens an epoch."""
+        """Check that no lease timer expires too early or too late when a node opens an epoch."""
         world, rate = self._world, node.process.clock.rates[0]
         now, referee = world.engine.now, world.referee
         is_late = node.driver.quorum.is_met(world.roster.opened(configuration) - {node.member})
@@ -59,7 +59,7 @@ class TimerChecker:
 
 
 def _timers(node: "Node") -> Iterator[tuple[str, str, int]]:
-    """Yield lease, nonce and remaining time of each value with a duration that was not released."""
+    """Yield the key, holder nonce and remaining time of each timed lease that has not been released."""
     now_ms = node.ports.now_ms()
     for key, register in node.driver.acceptor.registers.items():
         value, left_ms = register.value, register.remaining_ms(now_ms)

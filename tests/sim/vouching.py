@@ -1,10 +1,10 @@
-"""Checks each renewal reply against the members' timers at that moment.
+"""Checks each renewal reply against the members' lease timers at the time of the reply.
 
-Rule 1: the leases that a reply confirms are derived from the messages alone, as ``wire/session/`` specifies: from the
-        ordinal of each change and from the mark. No client or node state is used.
-Rule 2: a reply extends the lease by one duration, counted from when the keepalive was sent. A majority must guard the
-        lease for that long. A member counts if its timer is running, or if it is down and has the lease on disk,
-        because it waits a full duration after a restart (R5).
+- Rule 1: the set of leases that a reply confirms is derived only from the ``ordinal`` and ``mark`` fields of the
+  messages, as ``wire/session/`` specifies. No client or node state is used.
+- Rule 2: a reply extends the lease by one duration, measured from when the keepalive was sent. A majority must reject
+  other candidates for that long. A member counts toward this majority if its timer is running. It also counts if it is
+  down and has the lease on disk, because it waits a full duration after a restart (R5).
 """
 
 from dataclasses import dataclass
@@ -27,7 +27,7 @@ def _mark(nonce: str) -> int:
 
 @dataclass
 class _Span:
-    """The range of change ordinals in which the node renews a lease for this connection."""
+    """The period in which a node renews a lease for one connection, as a range of ``ordinal`` values."""
 
     name: str
     nonce: str

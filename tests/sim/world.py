@@ -173,7 +173,7 @@ class World:
             self.engine.run(self.engine.now + LOOK_MS)
 
     def _run_until_held(self, healed_ms: float, until_ms: float) -> None:
-        """Run until every lease is held, or until ``until_ms``. Running longer would prove nothing more."""
+        """Run the simulation until every lease is held or until ``until_ms``, whichever comes first."""
         while self.engine.now < until_ms:
             self.engine.run(min(until_ms, self.engine.now + CHECKED_EVERY_MS))
             believing = self.referee._believing
@@ -204,7 +204,10 @@ class World:
                 self.referee.violated(f"linearizability: no order explains the answers about {name}")
 
     def _patience_ms(self, lease: Lease) -> float:
-        """Return the time allowed for a lease beyond ``PROGRESS_MS``. The loss of a permanent lock is detected late."""
+        """Return how much time, in addition to ``PROGRESS_MS``, the lease is given to find a new holder.
+
+        For a permanent lock, this includes the time needed to detect that the lock was lost.
+        """
         own_ms = max(lease.duration_ms or 0, IDLE_PERIOD_MS + RECHECK_MS if lease.name in self.endless else 0)
         return float(own_ms + lease.lock_delay_ms)
 
@@ -247,7 +250,7 @@ class World:
         return self.engine.now
 
     def _look_for_dead_locks(self) -> None:
-        """After the faults, make the operator poll every permanent lock, so that it revokes those of dead holders."""
+        """Make the operator poll all permanent locks after the faults, and revoke any whose holder has died."""
         for lease in self.plan.leases:
             if lease.name in self.endless and lease.name not in self.operator.is_asking:
                 self.operator.ask(wire.GetRequest(0, lease.name))
@@ -352,7 +355,7 @@ class World:
         return Actor(self, "op", self.plan.node_names, is_admin=True)
 
     def declare_all(self) -> None:
-        """Declare every lease as planned, in a run that declares them."""
+        """Declare every lease in the plan, if the plan uses declarations."""
         for lease in self.plan.leases if self.plan.is_declared else ():
             self.declare(lease, lease.spec(lease.duration_ms))
 
@@ -424,7 +427,7 @@ class World:
         self._want_in(actor, campaign.owner, 1 + self.engine.random.expovariate(1 / (1 + self.plan.hold_ms / 2)))
 
     def plans_for(self, actor: Actor, campaign: Campaign) -> None:
-        """Schedule the work under a newly acquired lease, and possibly its release."""
+        """Schedule the client's work under a newly acquired lease, and sometimes the release of the lease."""
         chance, lease = self.engine.random, campaign.owner
         actor.process.later(0.0, lambda: self._work(actor, campaign))
         if self.is_healed:
@@ -485,7 +488,7 @@ class World:
         self._plan_reads()
 
     def _declare(self, lease: Lease) -> None:
-        """Redeclare a lease under load, with its original duration or twice that."""
+        """Redeclare a lease under load, with either its original duration or twice that duration."""
         if not self.plan.is_declared or self.is_healed:
             return
         duration_ms = lease.duration_ms

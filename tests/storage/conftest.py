@@ -30,7 +30,7 @@ def storage(owner: Owner, directory: Path) -> Iterator[SqliteStorage]:
 
 @pytest.fixture
 def filled(owner: Owner, directory: Path) -> Path:
-    """A closed data directory that contains a configuration, 40 registers, a ballot ceiling and one known peer."""
+    """A closed data directory with a configuration, 40 registers, a reserved ballot range and one known peer."""
     storage = owner.open(directory)
     done: list[int] = []
     storage.configure(configuration(), lambda: done.append(1))

@@ -1,4 +1,7 @@
-"""Bit flips and torn writes in the database and its WAL: corruption is detected, and a crash is not mistaken for it."""
+"""Tests for bit flips and torn writes in the database and its WAL.
+
+Corruption must be detected, and a crash must not be mistaken for corruption.
+"""
 
 import contextlib
 import itertools
@@ -91,7 +94,7 @@ def test_bit_flip_in_wal_is_detected_or_loses_only_the_latest_writes(
     assert read_image(crashed).records == [samples[-1]]
 
 
-def test_bit_flip_in_header_of_second_last_commit_is_detected(
+def test_bit_flip_in_header_of_second_to_last_commit_is_detected(
     storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
 ) -> None:
     """H25: if the flip hid the commit, the last two transactions would look like one torn write."""
@@ -128,7 +131,7 @@ def test_torn_frame_anywhere_in_last_transaction_is_not_reported_as_damage(tmp_p
 def test_corrupt_wal_is_rejected_and_left_unchanged(
     storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
 ) -> None:
-    """A failed start must not repair the WAL, so that the next start fails too."""
+    """A failed startup must not repair the WAL, because the next startup must fail too."""
     owner.store(storage, *(record("l/0", number) for number in range(1, 6)))
     crashed = _crashed_copy(directory, tmp_path / "crashed")
     log = wal_of(crashed / DATABASE)

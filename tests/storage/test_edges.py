@@ -1,4 +1,4 @@
-"""Data that must be rejected even if its checksums are valid, and the durability of formatting (R9, H24, H25)."""
+"""Tests that invalid data is rejected despite valid checksums, and that initialization is durable (R9, H24, H25)."""
 
 import sqlite3
 from pathlib import Path
@@ -50,17 +50,17 @@ def test_h25_row_of_unknown_kind_prevents_startup(tmp_path: Path) -> None:
 
 
 def test_h25_database_without_format_version_is_rejected(tmp_path: Path) -> None:
-    """R9: none of the database's contents can be trusted."""
+    """Without a format version, none of the database's contents can be trusted (R9)."""
     database = _closed(tmp_path / "data")
     _change(database, ("PRAGMA user_version=0", ()))
     with pytest.raises(CorruptRecord, match=said.NO_FORMAT):
         Owner().open(tmp_path / "data")
 
 
-def test_h25_open_fails_if_sqlite_recovery_differs_from_verified_data(
+def test_h25_open_fails_if_data_recovered_by_sqlite_differs_from_verified_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """R9: if the storage's own reader computes a different checksum than SQLite's data has, nothing is written."""
+    """Nothing is written if the storage layer's file reader and SQLite return data with different checksums (R9)."""
     _closed(tmp_path / "data")
 
     def read_other(path: Path) -> object:
@@ -88,7 +88,7 @@ def _log(tmp_path: Path, transactions: int) -> bytes:
 
 @pytest.mark.parametrize("transactions", [1, 2])
 def test_h25_corrupt_wal_header_is_not_mistaken_for_empty_wal(tmp_path: Path, transactions: int) -> None:
-    """R9: a header that is followed by frames was once valid, so any flipped bit in it means lost durable data."""
+    """If frames follow the header, the header was once valid, so a flipped bit means that durable data is lost (R9)."""
     data = _log(tmp_path, transactions)
     path = tmp_path / "copy-wal"
     path.write_bytes(data)
@@ -119,7 +119,10 @@ def test_r9_wal_reader_ignores_pages_of_incomplete_transaction(tmp_path: Path) -
 
 
 def test_h24_formatting_syncs_data_directory_and_its_parents(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """R8: otherwise a power loss could erase the member and its promises, and the directory would be reformatted."""
+    """Without the sync, a power loss could erase the member's identity and promises (R8).
+
+    The directory would then be initialized again.
+    """
     synced: list[tuple[Path, bool]] = []
     place = tmp_path / "new" / "also-new" / "data"
     monkeypatch.setattr(

@@ -1,4 +1,4 @@
-"""The format version of a database that stores a minimum term."""
+"""Tests for the format version of a database that stores a minimum term."""
 
 import contextlib
 import sqlite3
@@ -12,7 +12,7 @@ from support.disks import Owner, configuration
 
 @pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
 def test_format_version_increases_only_if_minimum_term_is_stored(tmp_path: Path, floor: int, version: int) -> None:
-    """K9: a release that ignores the minimum term would reuse terms, so it must reject databases that store one."""
+    """An older version would ignore the minimum term and reuse terms, so it must reject such a database (K9)."""
     following = configuration().next(configuration().members, floor)
     with contextlib.closing(Owner().open(tmp_path)) as storage:
         storage.configure(following, lambda: None)

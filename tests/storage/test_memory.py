@@ -1,4 +1,4 @@
-"""Features of the in-memory storage that only the simulator uses."""
+"""Tests for the features of the in-memory storage that only the simulator uses."""
 
 from collections.abc import Callable
 
@@ -23,7 +23,7 @@ def test_crash_loses_unflushed_records(disk: MemoryDisk) -> None:
 
 
 def test_crash_after_commit_keeps_record_but_skips_callback(disk: MemoryDisk) -> None:
-    """The test covers both ways to reach this state: ``commit()`` before the crash, and ``crash(batches=1)``."""
+    """The record is committed either by calling ``commit()`` before the crash or by ``crash(batches=1)``."""
     first = MemoryStorage(disk)
     first.append(record("l/a", 1), lambda: pytest.fail("announced"))
     first.commit()
@@ -44,8 +44,8 @@ def test_crash_keeps_only_whole_batches(disk: MemoryDisk) -> None:
     assert len(MemoryStorage(disk).load().records) == BATCH_MAX
 
 
-def test_closing_crashed_storage_does_not_release_successors_lock(disk: MemoryDisk) -> None:
-    """Otherwise a third instance could open the disk while the second is using it."""
+def test_closing_crashed_storage_does_not_release_lock_held_by_new_instance(disk: MemoryDisk) -> None:
+    """If the lock were released, a third instance could open the disk while the second was using it."""
     first = MemoryStorage(disk)
     first.crash()
     MemoryStorage(disk)

@@ -1,4 +1,4 @@
-"""Detection of a missing WAL, a volume that moved to another machine, and a disk that is lost while in use."""
+"""Tests for detecting a missing WAL, a volume that has moved to another machine, and a disk lost while in use."""
 
 import itertools
 import shutil
@@ -60,10 +60,10 @@ def test_empty_wal_after_crash_is_not_treated_as_corruption(
     assert owner.open(crashed).identity.member == storage.identity.member
 
 
-def test_stale_marker_file_left_by_older_version_is_not_corruption(owner: Owner, directory: Path) -> None:
-    """An older version ignores the marker file of a crashed boot, and removes its own WAL at shutdown.
+def test_stale_marker_file_left_by_older_version_is_not_treated_as_corruption(owner: Owner, directory: Path) -> None:
+    """An older version ignores the marker file left by a crash, and removes its own WAL at shutdown.
 
-    The database then has a later boot than the marker, so the missing WAL is not an error.
+    The database then has a higher restart counter than the marker file, so the missing WAL is not an error.
     """
     storage = owner.open(directory)
     crashed = _crashed(directory)
@@ -90,7 +90,7 @@ def test_storage_opens_after_external_sqlite_client_reads_crashed_database(
 def test_wal_deleted_after_checkpoint_is_detected(
     owner: Owner, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """R9: the database is intact and belongs to this boot, but it lacks acknowledged writes."""
+    """The database is intact and has the expected restart counter, but lacks acknowledged writes (R9)."""
     monkeypatch.setattr(writer, "CHECKPOINT_ROWS", 3)
     storage = owner.open(directory)
     owner.store(storage, *(record("l/a", counter) for counter in range(1, 12)))
@@ -158,7 +158,7 @@ def test_startup_waits_only_if_volume_moved_to_another_machine_after_crash(
     assert owner.open(moved).wait_s == 0
 
 
-def test_new_process_waits_until_previous_disk_ownership_proof_expires() -> None:
+def test_new_process_waits_until_previous_process_no_longer_owns_disk() -> None:
     """R9: the wait must be long enough regardless of when the volume was detached or the last write was confirmed."""
     steps = [0.0, 0.4, 1.0, PROOF_S - 0.01, PROOF_S, PROOF_S + 0.01, 60.0]
     for write_s, report_s, pause_s in itertools.product(steps, repeat=3):
@@ -175,7 +175,7 @@ def test_new_process_waits_until_previous_disk_ownership_proof_expires() -> None
         assert not proof.holds() or at[0] < taken_away_s + heir_wait_s(PROOF_S)
 
 
-def test_write_after_pause_does_not_renew_expired_ownership_proof() -> None:
+def test_write_after_process_pause_does_not_renew_expired_disk_ownership() -> None:
     """R9: another process may have used the disk during the pause, and the writer may resume before any check runs."""
     at = [0.0]
     proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)
@@ -187,8 +187,8 @@ def test_write_after_pause_does_not_renew_expired_ownership_proof() -> None:
     assert not proof.holds()
 
 
-def test_ownership_proof_expires_while_machine_is_suspended() -> None:
-    """One of the two clocks stops during a suspend, so the other must be enough to expire the proof."""
+def test_disk_ownership_expires_while_machine_is_suspended() -> None:
+    """One of the two clocks stops during a suspend, so disk ownership must expire based on the other clock alone."""
     at = [0, 0]
     proof = Proof(lambda: tuple(at), timeout_s=PROOF_S)
     at[0] = int(PROOF_S * 1e9)
@@ -214,10 +214,10 @@ def test_idle_storage_writes_heartbeats(directory: Path, owner: Owner, monkeypat
 
 
 @pytest.mark.parametrize("what", [".", LOCK, DATABASE, f"{DATABASE}-wal"])
-def test_removing_data_directory_or_its_files_reports_disk_failure(
+def test_disk_failure_is_reported_when_data_directory_or_its_files_are_removed(
     directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch, what: str
 ) -> None:
-    """Otherwise the node would still count as a healthy member, although it would restart without its data."""
+    """If the removal went undetected, the node would appear healthy even though it would restart without its data."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     storage = owner.open(directory)
     if what == ".":
@@ -232,7 +232,7 @@ def test_removing_data_directory_or_its_files_reports_disk_failure(
 
 
 def test_replaced_lock_file_is_detected(directory: Path, owner: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise a second process could lock the new file and use the directory at the same time."""
+    """If the replacement went undetected, a second process could lock the new file and use the same directory."""
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     storage = owner.open(directory)
     (directory / LOCK).rename(directory / "old")
@@ -245,7 +245,7 @@ def test_replaced_lock_file_is_detected(directory: Path, owner: Owner, monkeypat
 # --- what a disk needs -----------------------------------------------------------------------------------------
 
 
-def test_unsupported_sqlite_error_includes_installed_and_required_versions(
+def test_error_for_unsupported_sqlite_includes_installed_and_required_versions(
     directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Enterprise distributions ship SQLite versions that lack features the storage needs."""

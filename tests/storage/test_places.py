@@ -1,4 +1,4 @@
-"""Data directories in unusual locations: under an unreadable parent, or on a file system that restricts locks."""
+"""Tests for data directories under an unreadable parent or on a file system that restricts locks."""
 
 import ctypes
 import os

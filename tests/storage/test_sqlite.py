@@ -1,4 +1,4 @@
-"""The SQLite storage: rejection of unusable directories, detection of corruption, and crash recovery."""
+"""Tests for the SQLite storage: rejection of unusable directories, detection of corruption, and crash recovery."""
 
 import random
 import shutil
@@ -53,7 +53,7 @@ def test_unconfigured_directory_can_be_opened_for_any_cluster(owner: Owner, dire
 
 
 def test_database_with_newer_format_is_rejected_and_left_unchanged(owner: Owner, filled: Path) -> None:
-    """After a downgrade, the incarnation must stay unchanged for the version that can read the database."""
+    """An older version must not change the restart counter in a database that only a newer version can read."""
     _edit(filled, f"PRAGMA user_version={FORMAT + 1}")
     before = (filled / DATABASE).read_bytes()
     with raises(WrongDirectory, f"format {FORMAT + 1}", f"up to {FORMAT}"):
@@ -219,7 +219,7 @@ def test_inspection_reports_all_contents_without_modifying_files(filled: Path) -
 
 @pytest.mark.parametrize("is_there", [True, False], ids=["empty", "missing"])
 def test_inspection_rejects_empty_or_missing_directory(directory: Path, is_there: bool) -> None:
-    """A mistyped path must not look like a new node, and must not create one."""
+    """A mistyped path must not be reported as a new node's data directory, or be initialized as one."""
     if is_there:
         directory.mkdir()
     with pytest.raises(WrongDirectory, match=f"{directory} {said.NO_DATA}"):
@@ -283,7 +283,7 @@ def _note(acknowledged: dict[str, int], line: str) -> None:
 
 
 def _live_as_an_earlier_version(directory: Path) -> None:
-    """Simulate a boot of an older version that ignores release markers and writes only its identity."""
+    """Simulate starting an older version, which ignores lease release markers and writes only its identity."""
     contents = read_image(directory)
     boot = contents.identity.boot.next("earlier")
     mine = Self(contents.identity.member, boot.incarnation, boot.boot_nonce, boot.earlier)
@@ -292,8 +292,8 @@ def _live_as_an_earlier_version(directory: Path) -> None:
         connection.executemany("INSERT OR REPLACE INTO entry VALUES (?,?,?,?)", rows)
 
 
-def test_s7_release_markers_are_discarded_after_older_version_used_disk(owner: Owner, filled: Path) -> None:
-    """A version that ignores the markers may have renewed a lease without recording that on disk."""
+def test_s7_leases_are_no_longer_marked_as_released_after_older_version_used_disk(owner: Owner, filled: Path) -> None:
+    """An older version ignores release markers, so it may have renewed a lease without clearing the marker."""
     storage = owner.open(filled)
     owner.store(storage, replace(record("l/a", 100), released=True), replace(record("l/b", 101), released=True))
     storage.close()

@@ -1,4 +1,4 @@
-"""A node writes only to its data directory: in Kubernetes, every other folder is read-only."""
+"""Tests that a node writes only to its data directory, because all other directories are read-only in Kubernetes."""
 
 import os
 import subprocess

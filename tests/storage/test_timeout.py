@@ -1,4 +1,4 @@
-"""The disk timeout: what is stored, how long the next process waits, and when the disk has format 3 (R9)."""
+"""Tests for how the disk timeout is stored, and how it affects the next startup and the format version (R9)."""
 
 import contextlib
 import itertools
@@ -147,7 +147,7 @@ def test_stored_timeout_applies_even_if_marker_file_is_missing_or_corrupt(volume
 
 
 @pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
-def test_disk_uses_format_3_until_clean_shutdown(volume: Volume, floor: int, version: int) -> None:
+def test_database_has_format_version_3_until_clean_shutdown(volume: Volume, floor: int, version: int) -> None:
     volume.fill(floor)
     assert (inspect(volume.copy()).format, volume.opened[0].wait_s) == (3, 0)
     volume.detach()
@@ -225,7 +225,7 @@ def test_disk_operation_counts_as_stall_as_soon_as_it_exceeds_2_s() -> None:
         assert (stalls.present_s(), stalls.total_s()) == (0, before_s + 8)
 
 
-def test_stalled_heartbeat_counts_as_a_stall(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_heartbeat_write_counts_as_disk_stall(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     monkeypatch.setattr("leaderlease.storage.stalls.STALL_S", 0.05)
     with contextlib.closing(Owner().open(directory)) as storage, storage._writer.mutex:

@@ -1,4 +1,4 @@
-"""A single acceptor with given registers, whose disk completes each write at once."""
+"""Helpers for testing a single acceptor whose disk writes complete immediately."""
 
 from leaderlease.paxos.acceptor import Acceptor, Persist
 from leaderlease.paxos.ballot import Ballot
@@ -17,12 +17,12 @@ SECOND = FIRST.next(FIRST.members[:2])
 
 
 def holding(*keys: str) -> Acceptor:
-    """Return an acceptor of epoch 1 that starts at time 0 with ``VALUE`` under ``BALLOT`` in these registers."""
+    """Return an acceptor that starts in epoch 1 at time 0, with ``VALUE`` accepted under ``BALLOT`` for each key."""
     return Acceptor(1, [Record(key, BALLOT, BALLOT, VALUE) for key in keys], 0, 0, first_change=1)
 
 
 def accept(acceptor: Acceptor, key: str, ballot: Ballot, value: Value = VALUE) -> None:
-    """Accept a value durably at time 0."""
+    """Make the acceptor accept and persist a value at time 0."""
     (effect,) = acceptor.handle(ballot.member, Accept(acceptor.epoch, key, ballot, value), 0)
     assert isinstance(effect, Persist)
     acceptor.persisted(effect.record, 0)
@@ -36,7 +36,7 @@ def having_accepted(value: Value = VALUE, ballot: Ballot = BALLOT, *, epoch: int
 
 
 def release(acceptor: Acceptor, key: str, ballot: Ballot = BALLOT) -> None:
-    """Release ``VALUE``."""
+    """Send the acceptor a ``Release`` message for ``VALUE``."""
     acceptor.release(Release(acceptor.epoch, key, ballot, digest(VALUE)))
 
 
@@ -47,5 +47,5 @@ def renews(acceptor: Acceptor, key: str, now_ms: int) -> bool:
 
 
 def changed_since(acceptor: Acceptor, cursor: int) -> list[str]:
-    """Return the keys that a follower with this cursor gets next."""
+    """Return the keys of the registers that have changed since ``cursor``."""
     return [key for key, _ in acceptor.changes.after(cursor)]

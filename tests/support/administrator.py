@@ -16,7 +16,10 @@ from support.waiting import PATIENCE_S, until
 
 
 class Site(Quorum):
-    """A set of machines that each run one node, with the settings of its last ``boot``. Leases must be declared."""
+    """A set of machines that each run one node.
+
+    Each node uses the settings from the last call to ``boot``. Leases must be declared before use.
+    """
 
     def boot(self, nodes: Sequence[Node], peers: Sequence[Node], *flags: str) -> None:
         """Start nodes without waiting for them."""
@@ -42,7 +45,7 @@ class Site(Quorum):
         return Ran(done.returncode, done.stdout, done.stderr)
 
     def succeed(self, line: str, nodes: Sequence[Node] = ()) -> Ran:
-        """Run a command that must exit with 0."""
+        """Run a ``leaderlease`` command and assert that it exits with code 0."""
         ran = self.type_in(line, nodes)
         assert ran.code == 0, ran
         return ran
@@ -67,7 +70,7 @@ class Site(Quorum):
         return json.loads(self.type_in("leaderlease status -o json", nodes).out or '{"nodes": []}')
 
     def wait_for_state(self, state: str, nodes: Sequence[Node]) -> None:
-        """Wait until ``status`` shows all these nodes in one state."""
+        """Wait until ``leaderlease status`` shows all the given nodes in ``state``."""
 
         def states() -> list[str]:
             return [node["state"] for node in self.status(nodes)["nodes"] if node["endpoint"]]

@@ -40,7 +40,7 @@ def change(*operations: dict[str, Any]) -> Policy:
 
 
 class Admission:
-    """The webhook. It sees only the writes of users whose names begin with ``operator-``."""
+    """A test admission webhook that intercepts only writes by users whose names start with ``operator-``."""
 
     def __init__(self, api: ApiServer) -> None:
         self._api = api
@@ -64,7 +64,7 @@ class Admission:
                 self.wfile.write(body)
 
             def log_message(self, *_: Any) -> None:
-                """Log nothing."""
+                """Suppress request logging."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
@@ -99,7 +99,7 @@ class Admission:
 
     @contextmanager
     def applying(self, policy: Policy, matches: Callable[[Request], bool]) -> Iterator[list[Request]]:
-        """Apply a policy to matching requests, and yield the list that collects them."""
+        """Apply a policy to matching requests, and yield a list in which those requests are recorded."""
         rule = (matches, policy, [])
         self._rules = [*self._rules, rule]
         try:
@@ -123,7 +123,7 @@ class Admission:
             released.set()
 
     def decide(self, request: Request) -> dict[str, Any]:
-        """Return the response to a request."""
+        """Return the webhook's response to an admission request."""
         if request.get("name") == "admission-probe":
             self._is_called.set()
         for matches, policy, matched in self._rules:

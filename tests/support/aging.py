@@ -1,4 +1,4 @@
-"""Simulates aging of an installation's Secrets, with certificates from the real CAs that expire soon."""
+"""Helpers that age an installation's Secrets by issuing nearly expired certificates from its real CAs."""
 
 import base64
 import datetime
@@ -18,12 +18,12 @@ YEAR_DAYS = 365
 
 
 def entry(secret: Mapping[str, Any], key: str) -> bytes:
-    """Return an entry of a Secret."""
+    """Return the value stored under ``key`` in a Secret."""
     return base64.b64decode(secret["data"][key])
 
 
 def certificate(secret: Mapping[str, Any]) -> x509.Certificate:
-    """Return the certificate of a Secret."""
+    """Return the certificate stored in a Secret."""
     return x509.load_pem_x509_certificate(entry(secret, "tls.crt"))
 
 
@@ -38,7 +38,7 @@ def aged(kind: str, secret: Mapping[str, Any], ca: Mapping[str, Any], *, left_s:
 
 
 def replaced(secret: Mapping[str, Any], pair: Pair, *, ends_s: float) -> dict[str, Any]:
-    """Return the merge patch that puts another certificate into a Secret."""
+    """Return a merge patch that replaces the certificate in a Secret."""
     changed_at = int(secret["metadata"]["annotations"].get("leaderlease.dev/changed-at", 0)) + 1
     annotations = {"leaderlease.dev/changed-at": str(changed_at), "leaderlease.dev/ends-at": str(int(ends_s))}
     data = {"tls.crt": base64.b64encode(pair.certificate).decode(), "tls.key": base64.b64encode(pair.key).decode()}
@@ -46,5 +46,5 @@ def replaced(secret: Mapping[str, Any], pair: Pair, *, ends_s: float) -> dict[st
 
 
 def overlap_over() -> dict[str, Any]:
-    """Return a merge patch that makes a CA's current overlap period expire."""
+    """Return a merge patch that backdates a CA rotation, so that its overlap period has expired."""
     return {"metadata": {"annotations": {"leaderlease.dev/since": str(int(time.time()) - OVERLAP_S - 1)}}}

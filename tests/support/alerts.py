@@ -44,7 +44,7 @@ def named(name: str, labels: Mapping[str, str], **more: str) -> str:
 
 
 def buckets(name: str, labels: Mapping[str, str], above: str, up_to: str) -> Series:
-    """Return a histogram all of whose values lie between two bounds."""
+    """Return the bucket series of a histogram whose observations all lie between ``above`` and ``up_to``."""
     return {
         named(f"{name}_bucket", labels, le=above): "0x100",
         named(f"{name}_bucket", labels, le=up_to): "0+1x100",

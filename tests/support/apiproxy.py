@@ -25,7 +25,7 @@ _HEADERS = ("Content-Type", "Accept", "User-Agent")
 
 @dataclass(frozen=True)
 class Seen:
-    """A request that was answered. A watch is recorded when it starts."""
+    """A request to which the proxy has responded. A watch is recorded when it starts."""
 
     method: str
     path: str

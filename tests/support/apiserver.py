@@ -1,4 +1,4 @@
-"""A real kube-apiserver with its etcd, on loopback: for tests that need an API and no pods."""
+"""Runs a real kube-apiserver and etcd on loopback, for tests that need the Kubernetes API but no running pods."""
 
 import base64
 import contextlib
@@ -26,7 +26,7 @@ TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
 def binary(name: str) -> str | None:
-    """Return the path of one of the control plane's binaries: from KUBEBUILDER_ASSETS, else from PATH."""
+    """Return the path of a control plane binary, searching KUBEBUILDER_ASSETS first and then PATH."""
     folder = os.environ.get(ASSETS_VARIABLE)
     return shutil.which(name, path=folder) if folder else shutil.which(name)
 
@@ -91,7 +91,7 @@ class ApiServer:
         self.start_api()
 
     def start_api(self, etcd: Sequence[str] = (), *, is_audited: bool = True) -> None:
-        """Start the API server, on its own etcd or on the one at these URLs, and wait until it is ready."""
+        """Start the API server and wait until it is ready. If ``etcd`` is given, use the etcd at those URLs."""
         home = self.home
         audit = (f"--audit-policy-file={home}/audit-policy.json", f"--audit-log-path={self.audit_log}")
         self._run(
@@ -127,7 +127,7 @@ class ApiServer:
             self._end(name)
 
     def log_tail(self, name: str, lines: int = 20) -> str:
-        """Return the end of a process's log."""
+        """Return the last lines of the named process's log."""
         return self.processes[name].tail(lines)
 
     # --- requests --------------------------------------------------------------------------------------------
@@ -156,7 +156,7 @@ class ApiServer:
             raise ApiError(0, str(error)) from None
 
     def get(self, path: str) -> Any:
-        """Return one object, or None when there is none."""
+        """Return the object at ``path``, or None if it does not exist."""
         try:
             return self.request("GET", path)
         except ApiError as error:

@@ -18,7 +18,7 @@ CHUNK = b"\0" * (1 << 20)
 
 @contextlib.contextmanager
 def tmpfs(point: Path, size: str) -> Iterator[None]:
-    """Mount a file system of a bounded size."""
+    """Mount a tmpfs file system of the given size."""
     require("process", os.geteuid() == 0, "not root")
     point.mkdir()
     mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", str(point)], capture_output=True)
@@ -31,7 +31,7 @@ def tmpfs(point: Path, size: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def ext4(point: Path, size: str) -> Iterator[None]:
-    """Mount a new file system that can be frozen, from a file beside the mount point."""
+    """Create and mount an ext4 file system that can be frozen, backed by a file next to the mount point."""
     require("process", os.geteuid() == 0, "not root")
     require("process", shutil.which("mkfs.ext4"), "no mkfs.ext4 (Debian: e2fsprogs)")
     point.mkdir()
@@ -48,7 +48,10 @@ def ext4(point: Path, size: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def frozen(point: Path) -> Iterator[None]:
-    """Freeze a file system from ``ext4``, so that all writes block. It is unfrozen even if the test is killed."""
+    """Freeze a file system created by ``ext4()``, so that all writes block.
+
+    The file system is unfrozen even if the test is killed.
+    """
     assert point.is_mount(), "that would freeze the machine's own file system"
     command = ["sh", "-c", 'fsfreeze --freeze "$0" && { echo frozen; read -r _; fsfreeze --unfreeze "$0"; }', point]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as shell:
@@ -148,7 +151,7 @@ class WallClock:
         }
 
     def set(self, step: str) -> None:
-        """Set the offset, including for running processes: ``+400d``, ``-3s``, or ``+0`` for the real time."""
+        """Set the clock offset, such as ``+400d``, ``-3s`` or ``+0``. Running processes are also affected."""
         new = self._file.with_suffix(".new")
         new.write_text(f"{step}\n")
         new.rename(self._file)

@@ -12,7 +12,7 @@ WAIT_S = 20.0
 
 
 class Caller:
-    """The owner of a connection (``node/connection.py``).
+    """A connection handler that queues received messages for the test to read (see ``node/connection.py``).
 
     Attributes:
         connection: The test's end of the connection.
@@ -37,7 +37,7 @@ class Caller:
         self._heard.put_nowait(message)
 
     def on_closed(self, connection: Connection, reason: str) -> None:
-        """Queue the reason for closing."""
+        """Queue the reason why the connection was closed."""
         self._heard.put_nowait(reason)
 
 

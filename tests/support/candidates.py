@@ -1,4 +1,4 @@
-"""A sidecar's candidate with its real client and state directory, in virtual time."""
+"""Runs a sidecar's ``Candidate`` with a real client and state directory, in virtual time."""
 
 import asyncio
 import contextlib
@@ -25,12 +25,12 @@ NAME, ME = "shop/billing", "pod-a"
 
 
 def records(directory: Path) -> list[Record]:
-    """Return the records that were saved for the next process."""
+    """Return the lease records that the sidecar has saved in ``directory`` for use after a restart."""
     return [msgspec.json.decode(path.read_bytes(), type=Record) for path in directory.glob("*.nonce")]
 
 
 def save(state: StateDir, lease: str, identity: str, nonce: str, number: int, left_ms: float, now: Instant) -> None:
-    """Write the record of a term without a lock delay."""
+    """Save a record of a held lease, without a lock delay, in the state directory."""
     term = Term(nonce=nonce, number=number, is_permanent=math.isinf(left_ms), has_lock_delay=False)
     state.save(
         lease, identity, term=term, application=Application(), remaining_ms=left_ms, horizon_ms=math.inf, now=now
@@ -38,7 +38,11 @@ def save(state: StateDir, lease: str, identity: str, nonce: str, number: int, le
 
 
 class Boot:
-    """One candidate and the events it published: the kind, whether it was leader, and whether it could resume."""
+    """A running sidecar candidate and the events that it has published.
+
+    Each event is recorded with its kind, whether the sidecar was the leader, and whether a restarted sidecar could have
+    resumed the lease.
+    """
 
     def __init__(self, client: leaderlease.Client, directory: Path, config: SidecarConfig) -> None:
         self.directory = directory
@@ -94,7 +98,7 @@ async def living(
     grace_s: float = 0.05,
     **settings: Any,
 ) -> AsyncIterator[Boot]:
-    """Run a candidate, and simulate a crash of its process on exit."""
+    """Run a candidate, and simulate a crash of its process when the context exits."""
     async with leaderlease.connect([quorum.nodes[0].endpoint]) as client:
         gate = GateConfig("tcp", "127.0.0.1", 1) if is_checked else None
         config = SidecarConfig((NAME,), ME, duration=duration, step_down_grace_s=grace_s, gate=gate, **settings)

@@ -63,5 +63,5 @@ SPECS: dict[str, dict[str, Any]] = {
 
 
 def schema(kind: str) -> dict[str, Any]:
-    """Return the schema of a kind."""
+    """Return the schema for the given cert-manager resource kind."""
     return {"openAPIV3Schema": {"type": "object", "required": ["spec"], "properties": {"spec": SPECS[kind]}}}

@@ -114,7 +114,7 @@ class Node:
         self.boot()
 
     def boot(self) -> None:
-        """Start a new incarnation. Its number is made durable first, and the machine's clock restarts near zero."""
+        """Start the node with a new incarnation number, which is persisted first. The clock restarts near zero."""
         self.disk.incarnation += 1
         self.disk.queue.clear()
         self.booted_ms = self.world.now_ms
@@ -186,7 +186,7 @@ class World:
         key: str = KEY,
         duration_ms: int | None = -1,
     ) -> Attempt:
-        """Start an attempt at a member and send its Prepares. By default, it acquires the lease for ``who``."""
+        """Start a Paxos round at a member by sending Prepare messages. By default, acquire the lease for ``who``."""
         wanted = self.duration_ms if duration_ms == -1 else duration_ms
         return self.begin(member, who.nonce, intent or Acquire(who, wanted), key)
 
@@ -195,7 +195,7 @@ class World:
         return self.begin(member, "", None, key)
 
     def begin(self, member: int | str, nonce: str, intent: Intent | None, key: str = KEY) -> Attempt:
-        """Start an attempt under a fresh ballot of this member."""
+        """Start a Paxos round at the given member, using a new ballot."""
         node = self[member]
         attempt = Attempt(key, node.proposer.next_ballot(), self.epoch, self.quorum, nonce, intent)
         self.started_ms[attempt.ballot] = self.now_ms
@@ -203,7 +203,7 @@ class World:
         return attempt
 
     def propose(self, member: int | str, attempt: Attempt, intent: Intent) -> None:
-        """Start phase 2 of an attempt that was prepared in advance. The holder's validity counts from now."""
+        """Start phase 2 of an attempt that was prepared in advance. The lease's validity is measured from now."""
         self.started_ms[attempt.ballot] = self.now_ms
         self._run(self[member], attempt, attempt.propose(intent), 0)
 
@@ -230,7 +230,7 @@ class World:
             self.send(self[member].member, target, chosen)
 
     def renew(self, member: int | str, attempt: Attempt) -> Round:
-        """Send one Renew for the value that ``attempt`` had chosen."""
+        """Send all members a ``Renew`` message for the value that was chosen in ``attempt``."""
         self._next_round += 1
         node, ballot = self[member], attempt.ballot
         item = RenewItem(attempt.key, ballot.counter, attempt.digest)
@@ -248,7 +248,7 @@ class World:
             self.send(self[member].member, target, message)
 
     def believe(self, who: Holder, attempt: Attempt, sent_ms: int | None = None, rate: float = 1.0) -> bool:
-        """Report to the referee that a holder received a grant or renewal. Return False if it arrived too late."""
+        """Report a holder's grant or renewal to the safety checker. Return False if the reply arrived too late."""
         assert attempt.decision is not None
         sent = self.started_ms[attempt.ballot] if sent_ms is None else sent_ms
         return self.referee.believe(who.nonce, attempt.key, attempt.decision.value, sent, self.now_ms, rate)
@@ -256,7 +256,7 @@ class World:
     # --- messages and disks -------------------------------------------------------------------------------
 
     def send(self, source: str, target: str, message: Any, hops: int = 0) -> None:
-        """Put a message on the wire."""
+        """Queue a message for delivery."""
         self.sent[type(message)] += 1
         self.wire.append(Envelope(source, target, message, hops + 1))
 
@@ -274,7 +274,7 @@ class World:
         return len(chosen)
 
     def deliver_one(self, envelope: Envelope, *, keep: bool = False) -> None:
-        """Deliver one message; with ``keep`` it stays on the wire as a duplicate."""
+        """Deliver one message. If ``keep`` is true, a duplicate stays in flight."""
         if not keep:
             self.wire = [other for other in self.wire if other is not envelope]
         node = self.nodes.get(envelope.target)
@@ -330,7 +330,7 @@ class World:
     # --- faults and time ----------------------------------------------------------------------------------
 
     def advance(self, elapsed_ms: int) -> None:
-        """Advance the true time."""
+        """Advance the simulated time."""
         self.now_ms += elapsed_ms
 
     def crash(self, *members: int | str) -> None:

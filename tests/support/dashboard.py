@@ -13,7 +13,7 @@ METRIC = re.compile(r"\b(leaderlease[_:][a-z0-9_:]+|process_[a-z_]+|ALERTS)\b")
 
 
 def dashboard() -> dict[str, Any]:
-    """Return the dashboard."""
+    """Return the chart's Grafana dashboard definition."""
     found: dict[str, Any] = json.loads((CHART_FILES / "dashboard.json").read_text())
     return found
 

@@ -32,7 +32,7 @@ def configuration(cluster: str = CLUSTER) -> Configuration:
 
 
 class Owner:
-    """Replaces the thread and event loop that own a storage. It runs callbacks only on request."""
+    """A stand-in for the thread and event loop that own a storage instance. It runs callbacks only on request."""
 
     def __init__(self) -> None:
         self.closures: SimpleQueue[Callable[[], None]] = SimpleQueue()
@@ -45,7 +45,7 @@ class Owner:
         )
 
     def until(self, condition: Callable[[], object]) -> None:
-        """Run closures in order until the condition holds."""
+        """Run the queued callbacks in order until ``condition`` is true."""
         while not condition():
             self.closures.get(timeout=PATIENCE_SECONDS)()
 
@@ -61,7 +61,7 @@ class Owner:
         self.until(lambda: done)
 
     def store(self, storage: SqliteStorage, *records: Record) -> None:
-        """Make each record durable in a batch of its own."""
+        """Persist each record in a separate batch."""
         for one in records:
             done: list[str] = []
             storage.append(one, lambda done=done, key=one.key: done.append(key))

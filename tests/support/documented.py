@@ -20,7 +20,7 @@ _END = "trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n"
 
 
 def shown(page: str, having: str) -> str:
-    """Return, as a script, the commands of the first section of ``page`` with a command that contains ``having``."""
+    """Find the first section of ``page`` with a command containing ``having``, and return its commands as a script."""
     for section in re.split(r"^##+ ", (DOCS / page).read_text(), flags=re.MULTILINE):
         lines = [line for line in _lines(section) if not _NOT_HERE.search(line)]
         if any(having in line for line in lines):
@@ -29,7 +29,7 @@ def shown(page: str, having: str) -> str:
 
 
 def commands(pages: Iterable[Path]) -> list[str]:
-    """Return the distinct commands of some pages, without comments and watch flags.
+    """Return the distinct commands on the given documentation pages, without comments and watch flags.
 
     A background command is joined with the next line, which depends on it.
     """
@@ -39,7 +39,10 @@ def commands(pages: Iterable[Path]) -> list[str]:
 
 
 def printed(page: str, words: str, *, for_kubernetes: bool = False) -> str:
-    """Return the only command of a page that contains ``words``. ``for_kubernetes`` selects kubectl and helm."""
+    """Return the only command on ``page`` that contains ``words``.
+
+    If ``for_kubernetes`` is true, search the kubectl and helm commands.
+    """
     found = [line for line in commands([DOCS / page]) if words in line]
     (command,) = [line for line in found if line.startswith(("kubectl", "helm")) == for_kubernetes]
     return command

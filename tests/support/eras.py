@@ -14,8 +14,8 @@ def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = ""
     """Stop all nodes, and bootstrap the next era on new disks.
 
     Args:
-        survivors: The members whose disks are left.
-        without_records: Founders that store only the configuration, as earlier releases do.
+        survivors: The members whose disks have survived.
+        without_records: The founding members that store only the configuration, as earlier versions do.
     """
     era, names = cluster.configuration.era, list(cluster.nodes)
     for name in names:
@@ -35,14 +35,14 @@ def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = ""
 
 
 def client_at(cluster: Cluster, member: int, level: int = wire.LEVEL) -> Client:
-    """Return a client of this protocol level."""
+    """Return a client that is connected to ``member`` and uses the given protocol level."""
     client = cluster[member].client()
     client.session.level = level
     return client
 
 
 def confirm(cluster: Cluster, member: int = 1, era: int = 1, run_ms: int = 100) -> list[Any]:
-    """Ask a node to confirm the permanent locks of a recovery era, and return the node's responses."""
+    """Send a ``confirm-locks`` request for the given era to a node, and return the node's responses."""
     client = client_at(cluster, member)
     client.tell(wire.ConfirmLocksRequest(1, era))
     cluster.run(run_ms)

@@ -30,14 +30,14 @@ class Tenures:
         self.nonces: list[str] = []
 
     def add(self, nonce: str) -> int:
-        """Start renewing a lease, and return the ordinal of the latest change."""
+        """Start renewing a lease, and return the current value of the change counter."""
         if nonce not in self.nonces:
             self.nonces.append(nonce)
             self.ordinal += 1
         return self.ordinal
 
     def remove(self, nonce: str) -> int:
-        """Stop renewing a lease. Return the ordinal of that change, or 0 if the lease was not being renewed."""
+        """Stop renewing a lease. Return the updated change counter, or 0 if the lease was not being renewed."""
         if nonce not in self.nonces:
             return 0
         self.nonces.remove(nonce)
@@ -73,7 +73,7 @@ class FakeQuorum:
         self._changed = asyncio.Event()
 
     async def node(self) -> "FakeNode":
-        """Start one more node, on a port of its own."""
+        """Start an additional fake node on a separate port."""
         node = FakeNode(self)
         await node.start()
         self.nodes.append(node)
@@ -94,7 +94,10 @@ class FakeQuorum:
         self._changed.set()
 
     async def received(self, kind: type[Any], count: int = 1, node: "FakeNode | None" = None) -> Any:
-        """Wait until ``count`` messages of a kind have arrived, at one node or any; return the last of them."""
+        """Wait until ``count`` messages of type ``kind`` have arrived, and return the last one.
+
+        If ``node`` is given, only the messages sent to that node count.
+        """
         while True:
             found = [m for n, m in self.log if isinstance(m, kind) and node in (None, n)]
             if len(found) >= count:
@@ -149,7 +152,7 @@ class FakeNode:
         return f"127.0.0.1:{self.port}"
 
     async def start(self) -> None:
-        """Listen, on the same port as before if there was one."""
+        """Start listening for connections, reusing the previous port after a restart."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(lambda: FakeConnection(self), "127.0.0.1", self.port, ssl=self.tls)
         self.port = self._server.sockets[0].getsockname()[1]
@@ -176,7 +179,7 @@ class FakeNode:
 
 
 class FakeConnection(asyncio.Protocol):
-    """One client's connection."""
+    """The fake node's side of a client connection."""
 
     def __init__(self, node: FakeNode) -> None:
         self.node = node
@@ -211,7 +214,7 @@ class FakeConnection(asyncio.Protocol):
             self.quorum.note(self.node, message)
 
     def push(self, message: Any) -> None:
-        """Send one message."""
+        """Send a message to the client."""
         if not self.is_closed:
             self.transport.write(NODE.encode([message]))
 

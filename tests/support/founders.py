@@ -11,7 +11,10 @@ from leaderlease.wire.session import Hello
 
 
 def decision_after(config: NodeConfig, member: str, hellos: dict[str, Hello]) -> Decision:
-    """Return what a node with an empty disk decides after all waits, if only the nodes in ``hellos`` responded."""
+    """Return the startup decision of a node with an empty disk, once all its waiting periods have elapsed.
+
+    Only the nodes in ``hellos`` have responded.
+    """
     answers = tuple(Answer(dict(config.peers)[name], standing_in(hello)) for name, hello in hellos.items())
     silent = tuple(Answer(at, None, "silent") for name, at in config.peers if name not in (config.name, *hellos))
     facts = Facts(settings=config, disk=Disk(member=member), answers=answers + silent)

@@ -1,4 +1,4 @@
-"""A file whose next writer hangs in the kernel, as on a frozen disk, and then continues."""
+"""A file that blocks its next writer in the kernel, as a frozen disk would, until the test unblocks it."""
 
 import fcntl
 import os
@@ -33,7 +33,7 @@ class HangingFile:
         until("a writer hangs", lambda: fcntl.fcntl(self._handle, fcntl.F_GETLEASE) == fcntl.F_UNLCK)
 
     def close(self) -> None:
-        """Let the writer continue."""
+        """Unblock the process that is waiting to write the file."""
         if self._handle >= 0:
             os.close(self._handle)
             self._handle = -1

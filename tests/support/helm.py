@@ -1,6 +1,6 @@
-"""Helm from PATH, and the value sets that every check of the chart runs over.
+"""A runner for the Helm binary on PATH, and the sets of values with which the chart is tested.
 
-A level that needs Helm imports the fixture into its ``conftest.py``.
+A test directory that needs Helm imports the fixture into its ``conftest.py``.
 """
 
 import json
@@ -123,7 +123,7 @@ def read(text: str) -> list[dict[str, Any]]:
 
 
 class Helm:
-    """Runs Helm on our chart."""
+    """Runs Helm commands against the LeaderLease chart."""
 
     def __init__(self, home: Path) -> None:
         self._home = home
@@ -144,7 +144,7 @@ class Helm:
         return subprocess.run(command, capture_output=True, text=True, timeout=120, env=environ)
 
     def upgrade(self, api: ApiServer, name: str, namespace: str, values: Mapping[str, Any]) -> str:
-        """Install or upgrade a release on an API server, and return Helm's output. No pods are started."""
+        """Install or upgrade a Helm release on an API server, and return Helm's output. No pods are started."""
         where = ("--namespace", namespace, "--kubeconfig", str(api.kubeconfig))
         found = self.run("upgrade", "--install", name, str(CHART), *where, values=values)
         assert found.returncode == 0, found.stderr
@@ -169,7 +169,7 @@ class Helm:
         return self._rendered[title]
 
     def error(self, values: Mapping[str, Any], release: str = "leaderlease") -> str:
-        """Return Helm's error message for values or a release name that it must reject."""
+        """Run Helm with invalid values or an invalid release name, and return its error message."""
         found = self._template(values, release=release)
         assert found.returncode != 0, "these values were accepted"
         return found.stderr
@@ -183,7 +183,10 @@ def helm(tmp_path_factory: pytest.TempPathFactory) -> Helm:
 
 
 def pick(objects: list[dict[str, Any]], kind: str, name: str = "") -> dict[str, Any]:
-    """Return the only object of a kind whose name ends in ``name``. The default Deployment is the operator's."""
+    """Return the only object of the given kind whose name ends with ``name``.
+
+    If there are several Deployments and no name is given, return the operator's Deployment.
+    """
     if kind == "Deployment" and not name and sum(one["kind"] == kind for one in objects) > 1:
         name = "-operator"
     found = [one for one in objects if one["kind"] == kind and one["metadata"]["name"].endswith(name)]

@@ -30,7 +30,7 @@ def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
 
 @pytest.fixture(scope="session")
 def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    """Three nodes that a test may pause until it ends."""
+    """Three nodes that a test may pause. They must be resumed by the end of the test."""
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
 
@@ -48,7 +48,7 @@ def runs(own_nodes: LocalQuorum, request: pytest.FixtureRequest, tmp_path: Path)
 
 @pytest.fixture
 async def virtual_time(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[VirtualTime]:
-    """Run the test in virtual time. An exception in a callback or a background task fails it."""
+    """Run the test in virtual time. An exception in a callback or background task fails the test."""
     made = VirtualTime(monkeypatch)
     yield made
     assert made.errors == []
@@ -56,7 +56,7 @@ async def virtual_time(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Virtual
 
 @pytest.fixture
 async def quorum(virtual_time: VirtualTime) -> AsyncIterator[FakeQuorum]:
-    """One scripted node, in virtual time."""
+    """A fake quorum with a single scripted node, running in virtual time."""
     made = FakeQuorum()
     await made.node()
     yield made

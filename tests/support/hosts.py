@@ -21,7 +21,7 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 
 
 class Host(Program):
-    """One node with its disk. Its ports can be changed between two starts."""
+    """A node process and its data directory. The node's ports can be changed between restarts."""
 
     def __init__(self, name: str, home: Path) -> None:
         self.client_port = free_ports()
@@ -31,7 +31,10 @@ class Host(Program):
 
 
 class Hosts:
-    """The nodes of one cluster. With TLS, they are called ``localhost``, and their certificate has only that name."""
+    """The nodes of one cluster.
+
+    With TLS, the nodes are addressed as ``localhost``, which is the only name in their certificate.
+    """
 
     def __init__(self, home: Path, *, has_tls: bool = False) -> None:
         self._home = home
@@ -50,7 +53,7 @@ class Hosts:
             program.kill()
 
     def host(self, name: str) -> Host:
-        """Return a new host that runs nothing yet."""
+        """Create a host without starting its node."""
         made = Host(name, self._home)
         self.programs.append(made)
         return made

@@ -34,7 +34,7 @@ def _namespaces() -> list[str]:
 
 
 def can_have_hosts() -> bool:
-    """Return whether this machine lets a process have its own hosts file."""
+    """Return whether a process on this machine can be given its own hosts file."""
     return subprocess.run([*_namespaces(), "true"], capture_output=True, check=False).returncode == 0
 
 
@@ -90,12 +90,12 @@ class Process(Program):
             return ""
 
     def metric(self, port: int, name: str) -> float:
-        """Return the value of a series."""
+        """Return the current value of the named metric."""
         return series(self.get(port, "/metrics"), name)
 
 
 class Installation:
-    """The nodes and one operator replica.
+    """A local installation of the chart, consisting of the nodes and one operator replica.
 
     Args:
         api: The API server that stores the Secrets.

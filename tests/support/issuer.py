@@ -32,7 +32,7 @@ class Authority:
         return self._certificate.public_bytes(PEM)
 
     def issue(self, spec: Mapping[str, Any], *, age_days: int = 0) -> tuple[bytes, bytes]:
-        """Return certificate and key for the ``spec`` of a Certificate, as issued ``age_days`` ago."""
+        """Return a certificate and key matching a Certificate's ``spec``, issued ``age_days`` days ago."""
         assert spec["privateKey"]["algorithm"] == "ECDSA"
         key = ec.generate_private_key(ec.SECP256R1())
         names: list[x509.GeneralName] = [x509.DNSName(name) for name in spec["dnsNames"]]

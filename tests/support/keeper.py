@@ -42,7 +42,7 @@ class Plan(msgspec.Struct):
 
 
 class Term(msgspec.Struct):
-    """One term of one lease. ``lost_ms`` is when the holder noticed the loss, and 0 while it holds."""
+    """One term in which a lease was held. ``lost_ms`` is when the holder detected the loss, or 0 if still held."""
 
     lease: str
     since_ms: float
@@ -52,7 +52,7 @@ class Term(msgspec.Struct):
 
 
 class Report(msgspec.Struct):
-    """All terms so far.
+    """A report of all terms in which the process has held a lease so far.
 
     Attributes:
         least_ms: The lowest remaining validity at any renewal since the previous report. None if there was no renewal.

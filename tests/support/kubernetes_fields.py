@@ -39,13 +39,13 @@ Types = dict[str, dict[str, str]]
 
 
 def load(path: Path) -> Types:
-    """Load the API types of a release, each as a mapping from field name to field type."""
+    """Load the API types of a Kubernetes version, each as a mapping from field name to field type."""
     types: Types = json.loads(path.read_text())
     return types
 
 
 def problems(types: Types, body: Any, kind: str, where: str = "") -> Iterator[str]:
-    """Yield a message for each field of an object that is unknown to this release or has the wrong type."""
+    """Yield a message for each field in ``body`` that is unknown to this Kubernetes version or has the wrong type."""
     part = re.fullmatch(r"(?:list\[|dict\(str, )(.*)[\])]", kind)
     if body is None or kind == "object":
         return

@@ -38,10 +38,10 @@ HOW_TO_ENABLE: Mapping[str, str] = {
 
 
 def required_levels(environ: Mapping[str, str] = os.environ) -> frozenset[str]:
-    """Return the levels that must not be skipped.
+    """Return the test levels that must not be skipped, as listed in ``LEADERLEASE_REQUIRE``.
 
     Raises:
-        ValueError: the variable names a level that does not exist. A typing error must not weaken CI.
+        ValueError: The variable names an unknown level. Ignoring a typo could silently skip tests in CI.
     """
     names = frozenset(name.strip() for name in environ.get(REQUIRE_VARIABLE, "").split(",") if name.strip())
     if unknown := names - HOW_TO_ENABLE.keys():
@@ -50,17 +50,22 @@ def required_levels(environ: Mapping[str, str] = os.environ) -> frozenset[str]:
 
 
 def level_of(item: pytest.Item) -> str:
-    """Return the first level that the test is marked with, or ``FAST``. Tool levels precede duration levels."""
+    """Return the test level with which ``item`` is marked, or ``FAST`` if it has none.
+
+    Levels that require a tool take precedence over levels that only take extra time.
+    """
     return next((level for level in HOW_TO_ENABLE if item.get_closest_marker(level)), FAST)
 
 
 def require(level: str, condition: object, why: str) -> None:
-    """Skip the calling test, fixture or module unless ``condition`` holds; fail if the level is required.
+    """Skip the calling test, fixture or module unless ``condition`` is true.
+
+    If the test level is required, fail instead of skipping.
 
     Args:
-        level: a key of ``HOW_TO_ENABLE``.
-        condition: truthy if this machine has what the test needs.
-        why: what is missing, for the skip line: "not root", "no iptables".
+        level: The test level, which must be a key of ``HOW_TO_ENABLE``.
+        condition: Whether this machine meets the prerequisite.
+        why: The reason to show in the skip message, such as "not root" or "no iptables".
     """
     if level not in HOW_TO_ENABLE:
         raise ValueError(f"no such level: {level}")

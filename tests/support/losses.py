@@ -23,12 +23,12 @@ WRITE_MS = 25.0
 
 @dataclass(frozen=True)
 class Losses:
-    """The result of checking a run against the availability promise.
+    """The result of checking a run against the availability guarantee.
 
     Attributes:
-        broken: The losses that violate the promise.
-        excused: The other losses.
-        covered: The share of the held time in which a loss would have violated the promise.
+        broken: The lease losses that violate the guarantee.
+        excused: The lease losses that occurred while the guarantee did not apply.
+        covered: The fraction of the total holding time during which the guarantee applied.
         longest_pause_ms: The longest pause of any holder or node.
     """
 
@@ -66,7 +66,7 @@ def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
 
 
 class Cover:
-    """Decides whether the availability promise rules out a loss, considering only the relevant delays."""
+    """Determines whether the availability guarantee applies to a holder, considering only the relevant delays."""
 
     def __init__(self, around: Surroundings) -> None:
         self._around = around

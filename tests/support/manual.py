@@ -1,4 +1,4 @@
-"""The code blocks of the manual, for tests that run them."""
+"""Extracts code blocks from the manual so that tests can run them."""
 
 import re
 from pathlib import Path

@@ -59,7 +59,7 @@ class MemoryDisk:
         return Loaded(records, self.ceiling, self.configuration)
 
     def begin(self, boot_nonce: str) -> None:
-        """Store the next incarnation. If the nonce is empty, derive one from the member and the incarnation."""
+        """Record a new node incarnation. If ``boot_nonce`` is empty, derive it from the member and the incarnation."""
         self.boot = self.boot.next(boot_nonce or f"{self.member}/{self.boot.incarnation + 1}")
 
     def write(self, batch: Sequence[tuple[str, Body]]) -> None:
@@ -121,7 +121,7 @@ class MemoryStorage:
         self._is_over = self._has_ended = False
 
     def load(self) -> Loaded:
-        """Return everything that is durable."""
+        """Return all durably stored state."""
         return self._disk.read()
 
     def append(self, record: Record | Ceiling, on_durable: Durable) -> None:
@@ -129,7 +129,7 @@ class MemoryStorage:
         self._enqueue(record.key if type(record) is Record else "", record, on_durable)
 
     def drop(self, keys: Sequence[str], on_durable: Durable) -> None:
-        """Queue the removal of one or more records, in order with ``append``."""
+        """Queue the removal of one or more records, preserving the order relative to ``append`` calls."""
         for key in keys[:-1]:
             self.append(removal(key), lambda: None)
         self.append(removal(keys[-1]), on_durable)
@@ -176,7 +176,7 @@ class MemoryStorage:
         return self._now_ms() - self._queue[0][3] if self._queue else 0.0
 
     def flush(self) -> None:
-        """Commit one batch and run its callbacks; schedule the next if more is queued."""
+        """Commit one batch and run its callbacks. If more entries are queued, schedule another flush."""
         self._is_scheduled = False
         self.commit()
         self.deliver()
@@ -184,7 +184,7 @@ class MemoryStorage:
             self._ask()
 
     def commit(self, entries: int = BATCH_MAX) -> None:
-        """Make the next batch of up to ``entries`` entries durable. Its callbacks wait for ``deliver`` (rule 3)."""
+        """Persist the next batch of up to ``entries`` entries, deferring its callbacks until ``deliver`` (rule 3)."""
         if self._is_over or not self._queue:
             return
         batch = [self._queue.popleft() for _ in range(min(len(self._queue), entries, BATCH_MAX))]

@@ -1,4 +1,4 @@
-"""Helpers to modify and inspect a namespace of a real API server, into which an operator mirrors a quorum."""
+"""Helpers to modify and inspect the objects that the operator manages in one namespace of a real API server."""
 
 import urllib.request
 from collections.abc import Iterator
@@ -79,12 +79,12 @@ class World:
         return [address for one in (found or {}).get("endpoints") or () for address in one["addresses"]]
 
     def reasons(self) -> list[str]:
-        """Return the reasons of all Events of the namespace, oldest first."""
+        """Return the reasons of all Events in the namespace, oldest first."""
         found = self.api.request("GET", f"/apis/events.k8s.io/v1/namespaces/{self.namespace}/events")["items"]
         return [event["reason"] for event in sorted(found, key=lambda event: str(event["eventTime"]))]
 
     def mirror(self, name: str = "billing") -> dict[str, Any]:
-        """Return the mirror Lease's spec."""
+        """Return the spec of the Kubernetes Lease that mirrors the named LeaderLease."""
         found = self.api.get(f"{LEASES.format(self.namespace)}/{name}")
         return dict((found or {}).get("spec") or {})
 
@@ -95,7 +95,7 @@ def holder(world: World, name: str = "billing") -> str:
 
 
 def declared(world: World, name: str = "billing") -> bool:
-    """Return whether the status reports that the current spec is declared at the quorum."""
+    """Return whether the LeaderLease status reports that the quorum has stored the current spec."""
     body = world.lease(name)
     return bool(body) and (body.get("status") or {}).get("observedGeneration") == body["metadata"]["generation"]
 
@@ -131,7 +131,7 @@ def start(
     quorum: str = QUORUM,
     kubeconfig: Path | None = None,
 ) -> Replica:
-    """Start one more replica and wait until it is ready."""
+    """Start an additional operator replica and wait until it is ready."""
     name = f"{home.name.replace('_', '-')[-20:]}-{len(replicas)}".strip("-")
     replica = Replica(api, home, name, ("--lease-quorum", quorum, *options), kubeconfig)
     replicas.append(replica)

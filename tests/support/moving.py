@@ -1,4 +1,4 @@
-"""A client's connections (``Links``) to the real engines of a ``Cluster``, in virtual time."""
+"""Connects a client's ``Links`` to the production node logic in a simulated ``Cluster``, in virtual time."""
 
 from typing import Any
 
@@ -35,7 +35,7 @@ class Cable:
         self.client.through(self.node, lambda: self.is_open and self._arrive(message))
 
     def end(self) -> None:
-        """Close both sides."""
+        """Close both ends of the connection."""
         if self.is_open and self.session is not None:
             self.client.cluster[self.node].sessions.close(self.session)
         self.is_open = False
@@ -64,7 +64,7 @@ class Cable:
 
 
 class Mover:
-    """One client. With ``turns``, it keeps a spare connection, as it does with TLS.
+    """A simulated client that can switch nodes. If ``turns`` is given, it keeps a spare connection, as with TLS.
 
     Attributes:
         hung: Nodes that accept connections but neither read nor respond.
@@ -99,7 +99,7 @@ class Mover:
 
     @property
     def node(self) -> str:
-        """The node of the current connection."""
+        """The name of the node to which the client is currently connected."""
         return self.links.current.owner.node if self.links.current is not None else ""
 
     @property
@@ -112,7 +112,7 @@ class Mover:
         return [cable.node for cable in self.cables if cable.is_open]
 
     def sent(self, kind: type[Any], node: str) -> list[Any]:
-        """Return the messages of one kind that went to a node."""
+        """Return the messages of the given type that were sent to ``node``."""
         return [one for cable in self.cables if cable.node == node for one in cable.sent if isinstance(one, kind)]
 
     def hold(self, count: int = 1, duration_ms: int | None = 3_000) -> "Mover":
@@ -139,7 +139,7 @@ class Mover:
         self.cluster.at(LATENCY_MS, lambda: self._waiting.append((node, call)))
 
     def run(self, elapsed_ms: int) -> None:
-        """Advance the time. The client ticks only at the times that it requests."""
+        """Advance virtual time, waking the client only at the times that it has requested."""
         for _ in range(elapsed_ms):
             self.cluster.run(1)
             due = [call for node, call in self._waiting if node not in self.hung]

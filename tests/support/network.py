@@ -123,17 +123,17 @@ class Network:
         _ip("-n", self._hub, "link", "set", f"v{machine}", "up")
 
     def unplugged(self, machine: int) -> int:
-        """Return how often the machine saw its link go down."""
+        """Return the number of times that the machine's link has gone down."""
         path = "/sys/class/net/eth0/carrier_down_count"
         return int(_run("ip", "netns", "exec", self._names[machine], "cat", path))
 
     def slow_down(self, machine: int) -> None:
-        """Make a machine's link slow in both directions, see ``SLOW_LINK``."""
+        """Throttle a machine's link in both directions, using the settings in ``SLOW_LINK``."""
         for namespace, device in self._ends(machine):
             _run("tc", "-n", namespace, "qdisc", "replace", "dev", device, "root", "tbf", *SLOW_LINK)
 
     def speed_up(self, machine: int) -> int:
-        """Undo ``slow_down``; return how often a packet had to wait."""
+        """Undo ``slow_down``, and return the number of times that a packet was delayed."""
         waits = 0
         for namespace, device in self._ends(machine):
             listed = _run("tc", "-n", namespace, "-s", "qdisc", "show", "dev", device)

@@ -48,12 +48,12 @@ def held(name: str = "billing-0", term: int = 1, *older: Term) -> LeaseHistory:
 
 
 def ended(reason: str = "Released", name: str = "billing-0", term: int = 1) -> LeaseHistory:
-    """Return the history of a lease whose last term is over."""
+    """Return the history of a lease whose last term has ended."""
     return LeaseHistory((Term(term, holder(name), AT_MS, AT_MS + 5000, reason),))
 
 
 def observed(history: LeaseHistory = EMPTY, spec: Any = None, **changes: Any) -> Observed:
-    """Return an observation in which everything is declared and nothing was written yet."""
+    """Return an observation of a LeaderLease that is declared, but for which no objects have been written yet."""
     body = {
         "apiVersion": "leaderlease.dev/v1alpha1",
         "kind": "LeaderLease",
@@ -69,7 +69,7 @@ def observed(history: LeaseHistory = EMPTY, spec: Any = None, **changes: Any) ->
 
 
 def served(seen: Observed, *families: str) -> Observed:
-    """Return an observation in which the wanted Service exists, with the address families that the API server chose."""
+    """Return an observation in which the desired Service exists, with IP families assigned by the API server."""
     (action,) = plan(seen)
     assert isinstance(action, Apply)
     spec = {**action.body["spec"], "ipFamilies": list(families or ("IPv4",))}
@@ -99,14 +99,14 @@ def done(seen: Observed) -> Observed:
 
 
 def of(kind: type[Action] | Kind, actions: list[Action]) -> list[Any]:
-    """Return the actions of a type, or those that apply a kind of object."""
+    """Filter ``actions`` by action type, or by the kind of Kubernetes object that they apply."""
     if isinstance(kind, Kind):
         return [action for action in actions if isinstance(action, Apply) and action.kind is kind]
     return [action for action in actions if isinstance(action, kind)]  # type: ignore[arg-type]
 
 
 def status(seen: Observed) -> dict[str, Any]:
-    """Return the planned status."""
+    """Return the LeaderLease status that the operator plans to write."""
     (patch,) = of(PatchStatus, plan(seen))
     return dict(patch.status)
 

@@ -1,4 +1,4 @@
-"""Operator replicas as real processes, and their writes in the audit log."""
+"""Runs operator replicas as real processes, and reads their write requests from the audit log."""
 
 import os
 import sys
@@ -47,7 +47,7 @@ class Replica(Program):
         return f"role: {said.WRITES}" in self.http("/readyz?verbose")
 
     def count(self, metric: str, label: str = "") -> float:
-        """Return the sum of a metric's series that have this text in their labels."""
+        """Return the sum of all series of ``metric`` whose labels contain the text ``label``."""
         lines = (line for line in self.http("/metrics").splitlines() if line.startswith(f"{metric}{{"))
         return sum(float(line.split()[-1]) for line in lines if label in line)
 

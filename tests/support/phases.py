@@ -1,4 +1,4 @@
-"""Checks the steps of a lease against the state table in ``node/engine/lease/phases.py``."""
+"""Checks the lease state machine's transitions against the table in ``node/engine/lease/phases.py``."""
 
 from msgspec.structs import replace
 
@@ -19,7 +19,10 @@ TABLE = {
 
 
 def transitions(before: Lease, event: Event, context: StepContext, *, after: Lease) -> set[Transition]:
-    """Return the phase changes of a step. The event's handler runs again alone, to get the phase in between."""
+    """Return the phase transitions that occurred in one step of the state machine.
+
+    The event handler is run again in isolation to determine the intermediate phase.
+    """
     step = Step(lease=replace(before), context=context, now_ms=context.now_ms, effects=[])
     HANDLERS[type(event)](step, event)
     between = phase_of(step.lease)

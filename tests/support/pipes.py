@@ -30,7 +30,7 @@ class Pipe:
         return [line for line in self._text.split("\n")[:-1] if line]
 
     def until(self, text: str) -> str:
-        """Read until a line contains a text, and return that line."""
+        """Read until a line contains ``text``, and return that line."""
         return until(f"a line with {text!r}", lambda: next((line for line in self.lines() if text in line), ""))
 
     def close(self) -> None:

@@ -23,13 +23,13 @@ def make(label: str | None = "billing", spec: Any = None, /, **annotations: str)
 
 
 def sidecar(pod: Pod) -> dict[str, Any]:
-    """Return the first init container."""
+    """Return the pod's sidecar, which is its first init container."""
     found: dict[str, Any] = pod["spec"]["initContainers"][0]
     return found
 
 
 def flags(pod: Pod) -> dict[str, list[str]]:
-    """Return the sidecar's arguments by flag."""
+    """Return the sidecar's command-line arguments, keyed by flag."""
     first, *rest = sidecar(pod)["args"]
     assert first == "sidecar"
     found: dict[str, list[str]] = {}
@@ -39,5 +39,5 @@ def flags(pod: Pod) -> dict[str, list[str]]:
 
 
 def variables(pod: Pod) -> dict[str, str]:
-    """Return the sidecar's variables: the value of each, or its field in the downward API."""
+    """Return the sidecar's environment variables, each mapped to its value or its downward API field."""
     return {one["name"]: one.get("value") or one["valueFrom"]["fieldRef"]["fieldPath"] for one in sidecar(pod)["env"]}

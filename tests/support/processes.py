@@ -43,14 +43,14 @@ def boot_ms() -> float:
 
 @dataclass
 class Place:
-    """Where processes run: this machine's loopback, or a network namespace.
+    """A network location in which processes run: either the loopback interface or a network namespace.
 
     Attributes:
-        host: The IP address of the place.
-        prefix: The command prefix that runs a program there.
-        enter: Moves the calling thread there permanently.
-        thread: A worker thread that runs there.
-        environment: Environment variables for every process there.
+        host: The IP address of the location.
+        prefix: The command prefix that runs a program in this location.
+        enter: A function that permanently moves the calling thread to this location.
+        thread: A worker thread that runs in this location.
+        environment: Environment variables for every process in this location.
     """
 
     host: str = "127.0.0.1"
@@ -60,7 +60,7 @@ class Place:
     environment: dict[str, str] = field(default_factory=dict)
 
     def call(self, function: Callable[[], T]) -> T:
-        """Run a function in this place's network namespace."""
+        """Run a function in this network namespace."""
         return function() if self.thread is None else self.thread.submit(function).result()
 
 
@@ -80,7 +80,7 @@ class Process(Program):
     def launch(
         self, command: Sequence[str], environment: Mapping[str, str] | None = None, cwd: Path | None = TESTS
     ) -> None:
-        """Start the process without waiting. ``environment`` overrides the variables of the test and the place."""
+        """Start the process without waiting. ``environment`` overrides inherited environment variables."""
         variables = {**os.environ, **self.place.environment, **(environment or {})}
         super().launch([*self.place.prefix, *command], variables, cwd)
 
@@ -122,12 +122,12 @@ class Process(Program):
 
 
 class Node(Process):
-    """The process of one member.
+    """A real node process.
 
     Attributes:
-        wrapper: A command prefix, applied from the next start.
-        environment: Extra environment variables, applied from the next start.
-        host_name: The name by which clients and other members reach its machine.
+        wrapper: A command prefix, which takes effect the next time the node starts.
+        environment: Extra environment variables, which take effect the next time the node starts.
+        host_name: The hostname that clients and other members use to reach the node.
     """
 
     def __init__(self, name: str, data: Path, place: Place, ports: tuple[int, int, int]) -> None:
@@ -189,7 +189,7 @@ class Node(Process):
 
 
 class Holder(Process):
-    """A candidate in a process of its own; see ``support.holder``."""
+    """A candidate that runs in a separate process (see ``support.holder``)."""
 
     def __init__(self, place: Place, folder: Path, number: int) -> None:
         super().__init__(place, folder / f"holder-{number}.log")
@@ -200,7 +200,7 @@ class Holder(Process):
         return read_history([self.events]) if self.events.exists() else []
 
     def wait(self, kind: Kind, since_ms: float = 0.0, what: str = "") -> Event:
-        """Wait for the first event of a kind from ``since_ms`` on."""
+        """Wait for the first event of the given kind that occurs at or after ``since_ms``."""
 
         def found() -> Event | None:
             is_running = self.is_running
@@ -223,11 +223,11 @@ class Holder(Process):
 
 @dataclass
 class Quorum:
-    """A set of nodes, their holders, and the place from which the test queries them.
+    """A set of real node processes, together with the lease holders that use them.
 
     Attributes:
-        places: One place for each node.
-        own: Where the test's own client runs.
+        places: The network location of each node.
+        own: The network location of the test's own client.
         environment: Environment variables for every process.
         options: Command-line flags for every node.
         folder: The directory for data and logs.
@@ -283,7 +283,10 @@ class Quorum:
             until(f"{node.name} is ready", node.is_ready)
 
     def hold(self, lease: str, *options: str, at: int = 0, others: bool = True) -> Holder:
-        """Start a holder next to node ``at``. It tries that node first, and the rest only if ``others`` is set."""
+        """Start a holder process on the same machine as node ``at``.
+
+        The holder tries that node first, and tries the other nodes only if ``others`` is true.
+        """
         holder = Holder(self.places[at], self.folder, next(self._numbers))
         endpoints = self.endpoints(at) if others else self.nodes[at].endpoint
         command = [
@@ -295,7 +298,7 @@ class Quorum:
         return holder
 
     def ask(self, question: Callable[[leaderlease.Client], Awaitable[T]], *first: int) -> T:
-        """Run ``question`` with a new client, and return its result."""
+        """Call the function ``question`` with a new client, and return its result."""
 
         async def ask() -> T:
             async with leaderlease.connect(self.endpoints(*first), wait=PATIENCE_S) as client:
@@ -304,11 +307,11 @@ class Quorum:
         return self.own.call(lambda: asyncio.run(ask()))
 
     def verify(self, lease: str, term: int) -> bool:
-        """Ask a majority whether a token is current."""
+        """Check with a majority of nodes whether ``term`` is the lease's current term."""
         return bool(self.ask(lambda client: client.verify(lease, term)))
 
     def serving(self, holder: Holder) -> Node:
-        """Return the node that serves a holder. After a move, wait until it has closed its spare connections."""
+        """Wait until the holder is connected to exactly one node, and return that node."""
         return until("the holder has one connection", lambda: len(nodes := self._connected(holder)) == 1 and nodes[0])
 
     def _connected(self, holder: Holder) -> list[Node]:

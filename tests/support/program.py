@@ -62,7 +62,7 @@ class Program:
         return "\n".join(self.output.splitlines()[-lines:])
 
     def signal(self, number: int) -> None:
-        """Send a signal."""
+        """Send a signal to the process."""
         assert self.process is not None
         self.process.send_signal(number)
 

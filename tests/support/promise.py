@@ -1,6 +1,6 @@
-"""A pure checker for the availability promise: a healthy holder keeps its lease (docs/failures.md).
+"""A pure checker for the availability guarantee that a healthy holder keeps its lease (docs/failures.md).
 
-A test records who held what, and what happened around the holders. All times are milliseconds on one clock::
+A test records when each lease was held and which disruptions occurred. All times are in milliseconds on one clock::
 
     around = Surroundings(
         members=[Members(("n0", "n1", "n2"))],
@@ -11,7 +11,7 @@ A test records who held what, and what happened around the holders. All times ar
     assert not verdict.broken, verdict
     assert verdict.covered_ms > 0.9 * verdict.held_ms, verdict
 
-A slow name server is not a trouble, because it excuses no loss.
+Slow DNS does not count as a disruption, because holders must keep their leases despite it.
 """
 
 import math
@@ -48,7 +48,7 @@ SAMPLE_MS = 250.0
 
 @dataclass(frozen=True)
 class Timing:
-    """The timing of a lease. ``renew_deadline_ms`` and ``retry_period_ms`` are 0 unless declared."""
+    """A lease's timing settings. ``renew_deadline_ms`` and ``retry_period_ms`` are 0 unless declared."""
 
     duration_ms: float
     renew_deadline_ms: float = 0.0
@@ -72,7 +72,7 @@ class Timing:
 
 @dataclass(frozen=True)
 class Holding:
-    """One term of one holder. It lasts until a loss, a release, the holder's death or the end of the test.
+    """A period in which one process holds a lease, until it loses or releases the lease, dies, or the test ends.
 
     Attributes:
         holder: The name of the process, as used in ``Trouble`` records.
@@ -88,7 +88,10 @@ class Holding:
 
 @dataclass(frozen=True)
 class Members:
-    """The members during a period. From the request of a change until its completion, both sets apply."""
+    """The cluster members during a period.
+
+    While a membership change is in progress, both the old and the new set of members apply.
+    """
 
     names: tuple[str, ...]
     since_ms: float = -math.inf
@@ -132,7 +135,7 @@ class Late(_Between):
 
 @dataclass(frozen=True)
 class Revoked:
-    """A period in which a client other than the holder terminated a lease, or requested that."""
+    """A period in which a client other than the holder revoked a lease or tried to revoke it."""
 
     lease: str
     since_ms: float
@@ -161,12 +164,12 @@ class Surroundings:
 
 @dataclass(frozen=True)
 class Verdict:
-    """The result of checking a run against the availability promise.
+    """The result of checking a run against the availability guarantee.
 
     Attributes:
-        broken: The losses that violate the promise.
-        excused: The other losses.
-        covered_ms: The part of ``held_ms`` in which a loss would have violated the promise.
+        broken: The lease losses that violate the guarantee.
+        excused: The lease losses that occurred while the guarantee did not apply.
+        covered_ms: The part of ``held_ms`` during which the guarantee applied.
     """
 
     broken: tuple[Holding, ...]
@@ -239,7 +242,7 @@ def _move_ms(timing: Timing, useless: int, nodes: int) -> float:
 
 
 def _majorities(running: list[str], sets: list[tuple[str, ...]]) -> Iterator[tuple[str, ...]]:
-    """Yield the groups that have a majority of each set of members, the largest first."""
+    """Yield the groups of running nodes that contain a majority of each member set, largest first."""
     for size in range(len(running), 0, -1):
         for group in combinations(running, size):
             if all(2 * len(set(names).intersection(group)) > len(names) for names in sets):

@@ -29,7 +29,7 @@ class Recipes:
         return path
 
     def start(self, line: list[str], command: str, *before: str, identity: str = "alice") -> Program:
-        """Start a command line, prefixed with ``before``, with a script in place of everything after ``--``."""
+        """Start a documented command line, prefixed with ``before``. A script replaces everything after ``--``."""
         job = self._script(f"job-{len(self._started)}", command)
         words = [*line[: line.index("--")], "--", str(job)]
         words[words.index("--lease") + 1] = self._lease

@@ -1,4 +1,4 @@
-"""The referee, which checks the safety properties of the Paxos core from outside (testing, "what is checked").
+"""An external checker for the safety properties of the Paxos core (see "what is checked" in the testing docs).
 
 It has access to the true time and every disk, and is notified of each durable record, reply and grant. It never reads
 an acceptor's state, so the core cannot hide a bug by misreporting that state.
@@ -65,7 +65,7 @@ class Referee:
                 raise Violation(f"agreement: two holders chosen for term {record.value.term}")
 
     def answered(self, member: str, reply: Any, disk: Any) -> None:
-        """Check durability when an acceptor replies: the state behind the reply must already be on its disk."""
+        """Check that the state on which an acceptor's reply is based is already on its disk."""
         if isinstance(reply, Promise):
             record = disk.records.get(reply.key)
             if disk.ceiling < reply.ballot.counter and (record is None or record.promised < reply.ballot):
@@ -84,7 +84,7 @@ class Referee:
             raise Violation(f"honesty: {ballot} was reported as chosen, but {sorted(members)} accepted it")
 
     def believe(self, nonce: str, key: str, value: Value, sent_ms: float, now_ms: float, rate: float) -> bool:
-        """Check a grant that a holder receives: there is no other holder now, and a new holder has a higher term.
+        """Check that a grant does not overlap with another holder's lease, and that a new holder has a higher term.
 
         Args:
             sent_ms: The true time just before the holder sent this attempt.

@@ -22,7 +22,7 @@ class Reply(Protocol):
 
     @property
     def json(self) -> dict[str, object]:
-        """The body."""
+        """The response body, parsed as JSON."""
 
 
 Refusal = Ran | Failed | LeaderLeaseError | ApiError | Reply

@@ -1,4 +1,4 @@
-"""Unpacks earlier releases from their commits and runs them with the currently installed dependencies."""
+"""Unpacks earlier LeaderLease versions from Git and runs them with the currently installed dependencies."""
 
 import io
 import os
@@ -20,7 +20,7 @@ SETTINGS = ("LEADERLEASE_", "LEASE_", "POD_", "KUBE", "PYTHONPATH")
 
 @dataclass(frozen=True)
 class Release:
-    """One earlier release.
+    """An earlier released version of LeaderLease.
 
     Attributes:
         name: Its name in the changelog.
@@ -59,7 +59,7 @@ class Code:
 
     @property
     def python(self) -> list[str]:
-        """The interpreter. With ``-P`` it imports nothing from the current directory."""
+        """The Python interpreter command. Its ``-P`` flag prevents imports from the current directory."""
         return [sys.executable, "-P"]
 
     @property
@@ -79,9 +79,10 @@ CURRENT = Code(ROOT)
 
 
 def unpack(release: Release, cache: Path = CACHE) -> Code:
-    """Return the code of a release. The first call unpacks it; several processes may call at the same time.
+    """Return the source tree of an earlier version, unpacking it on first use.
 
-    Without the commit, as in a shallow clone or an sdist, the calling test is skipped. ``make compat`` fails then.
+    Several processes may call this function concurrently. If the commit is unavailable, as in a shallow clone or an
+    sdist, the calling test is skipped. Under ``make compat``, it fails instead.
     """
     tree = cache / release.commit
     if not tree.exists():

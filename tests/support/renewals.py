@@ -1,4 +1,4 @@
-"""A hook that reports the new end of a lease's validity after each renewal.
+"""A hook that reports a lease's new expiry time after each renewal.
 
 ``e2e/harness/many.py`` copies this file into pods, so it must not import other test modules.
 """
@@ -13,9 +13,9 @@ Renewed = Callable[[Campaign, float, float], None]
 
 
 def tell_renewals(on_renewed: Renewed) -> None:
-    """Call ``on_renewed`` whenever a validity changes, with the clock reading at which the renewal was accepted.
+    """Call ``on_renewed`` after each renewal with the campaign, the new expiry time and the time of the renewal.
 
-    On a busy machine, the call may come noticeably later than that reading.
+    On a busy machine, the callback may run noticeably later than the renewal.
     """
     renewed = Campaign.renewed
 

@@ -1,4 +1,4 @@
-"""A name server for the names ``*.test``, in place of the system's resolver."""
+"""A fake DNS resolver that replaces the system resolver for ``*.test`` names."""
 
 import socket
 import threading
@@ -10,12 +10,12 @@ from leaderlease.wire.names import Names
 
 
 class Resolver:
-    """Resolves every name to 127.0.0.1, unless ``answers`` has another address or an error number for it.
+    """Resolves every name to 127.0.0.1, unless ``answers`` maps the name to another address or an error number.
 
     Attributes:
-        answering: Lookups hang while this is clear.
+        answering: An event that blocks all lookups while it is not set.
         delay_s: The time that each lookup takes.
-        asked: The names of all lookups that have begun.
+        asked: The hostnames of all lookups started so far.
     """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:

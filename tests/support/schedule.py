@@ -1,7 +1,7 @@
-"""The pytest plugin that keeps ``make test`` short: what each worker collects, and which tests it gets.
+"""A pytest plugin that speeds up ``make test`` by controlling how workers collect and order tests.
 
-Tests of real processes mostly wait, so there are more workers than cores. These tests start first, and the tests that
-only compute use the cores meanwhile.
+Tests with real processes spend most of their time waiting, so there are more workers than cores. Those tests start
+first, and CPU-bound tests use the cores in the meantime.
 """
 
 import gc
@@ -47,7 +47,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadFil
 
 
 def pytest_ignore_collect(collection_path: Path) -> bool | None:
-    """Do not import a file whose tests all belong to another level."""
+    """Skip importing a file whose tests all belong to a test level that is not being run."""
     if not collection_path.match("test_*.py"):
         return None
     mark = MODULE_MARK.search(collection_path.read_text(encoding="utf-8"))
@@ -56,7 +56,7 @@ def pytest_ignore_collect(collection_path: Path) -> bool | None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Hide the modules and collected tests from the garbage collector, because they live until the end."""
+    """Exclude modules and collected tests from garbage collection, because they live for the whole test session."""
     gc.disable()
     try:
         return (yield)
@@ -69,7 +69,10 @@ def pytest_collection() -> Generator[None, object, object]:
 def pytest_make_collect_report(
     collector: pytest.Collector,
 ) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    """Let each worker start at another file of a folder. In a new checkout, only one of them then compiles a file."""
+    """Make each worker start collecting a directory at a different file.
+
+    This prevents several workers from compiling the same file in a fresh checkout.
+    """
     report = yield
     worker = getattr(collector.config, "workerinput", None)
     if worker and isinstance(collector, pytest.Directory):
@@ -79,6 +82,6 @@ def pytest_make_collect_report(
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Give all workers the same order, with the slow tests first."""
+    """Sort the tests identically on all workers, with the slow tests first."""
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: (_group_of(item.nodeid), item.path))

@@ -38,7 +38,7 @@ class World:
         return messages
 
     def kept(self, keepalive: wire.KeepAlive) -> wire.KeptAlive:
-        """Return a reply to a connection's first keepalive, like an older node that does not report its leases."""
+        """Return the reply that an older node sends to the first keepalive. It does not list the renewed leases."""
         return wire.KeptAlive(keepalive.seq, 0)
 
     def cut(self) -> None:
@@ -59,7 +59,7 @@ class World:
         return self.sent()
 
     def pause(self, milliseconds: float) -> None:
-        """Advance the clocks without ticking the core."""
+        """Advance the clocks without running the client core, to simulate a process pause."""
         self.now = Instant(self.now.boot_ms + milliseconds, self.now.raw_ms + milliseconds)
 
     def after(self, milliseconds: float) -> list[Any]:
@@ -83,16 +83,19 @@ class World:
         return campaign
 
     def told(self, kind: type[Any]) -> list[Any]:
-        """Return the events of one kind."""
+        """Return the emitted events of the given type."""
         return of(self.events, kind)
 
 
 def of(messages: list[Any], kind: type[Any]) -> list[Any]:
-    """Return the messages of one type."""
+    """Return the messages of the given type."""
     return [message for message in messages if isinstance(message, kind)]
 
 
 def granted(asked: Any, seq: int = 0, *, term: int = 1, ordinal: int = 1, duration_ms: int | None = -1) -> wire.Granted:
-    """Return the grant for a request. Its validity counts from that request, or from the message ``seq``."""
+    """Return a ``Granted`` response to the request ``asked``.
+
+    The lease's validity is measured from that request, or from the message numbered ``seq`` if ``seq`` is given.
+    """
     duration = asked.duration_ms if duration_ms == -1 else duration_ms
     return wire.Granted(asked.request, asked.name, asked.holder.nonce, term, duration, seq or asked.seq, ordinal)

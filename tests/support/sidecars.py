@@ -23,12 +23,12 @@ class Reply:
 
     @property
     def json(self) -> Any:
-        """The body, as JSON."""
+        """The response body, parsed as JSON."""
         return json.loads(self.body)
 
 
 def ask(port: int, method: str, path: str, body: str | bytes | None = None, **headers: str) -> Reply:
-    """Send one request on a connection of its own."""
+    """Send an HTTP request over a new connection."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     try:
         connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
@@ -99,7 +99,7 @@ class Sidecar(Program):
 
 
 class Sidecars:
-    """All sidecars of a test."""
+    """Creates and cleans up the sidecar processes used by a test."""
 
     def __init__(self, directory: Path, endpoints: Sequence[str]) -> None:
         self.directory = directory

@@ -13,7 +13,10 @@ BACKGROUND = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
 
 @contextlib.contextmanager
 def heard() -> Iterator[None]:
-    """Give processes started in this block default signal handling. This process still ignores the same signals."""
+    """Restore default signal handling for child processes started in this block.
+
+    Signals that the current process ignores stay ignored in this process.
+    """
     ignored = [number for number in BACKGROUND if signal.getsignal(number) is signal.SIG_IGN]
     for number in ignored:
         # Unlike SIG_IGN, a handler is not inherited, so the child starts with the default action.

@@ -34,7 +34,7 @@ class Controller:
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     def start(self) -> None:
-        """Create the StatefulSet, and its pods."""
+        """Create the StatefulSet and its pods."""
         template = {"metadata": {"labels": LABELS}, "spec": {"containers": [{"name": "node", "image": "node"}]}}
         spec = {
             "replicas": 3,

@@ -47,7 +47,7 @@ VACANT = Value(TERM, None)
 
 
 def tenure(value: Value = HELD, ballot: Ballot = BALLOT, who: Candidate = ALICE, **fields: Any) -> Tenure:
-    """Return a lease that was granted just now."""
+    """Return a node's record (``Tenure``) of a lease that has just been granted."""
     item = RenewItem(KEY, ballot.counter, digest(value))
     return Tenure(who.session, who.request, value, ballot, item, who.info, NOW, **fields)
 
@@ -58,7 +58,10 @@ def lease(*queue: Candidate, **fields: Any) -> Lease:
 
 
 def reading(*queue: Candidate, **fields: Any) -> Lease:
-    """Return a state whose queue waits for a read, so that a step shows only what its event does."""
+    """Return a lease state whose candidates are waiting for a quorum read.
+
+    The queue cannot advance in this state, so a step shows only the effects of the event itself.
+    """
     return lease(*queue, is_reading=True, **fields)
 
 
@@ -68,7 +71,7 @@ def stepped(before: Lease, event: Event, **context: Any) -> tuple[Lease, list[Ef
 
 
 def on(before: Lease, event: Event, **context: Any) -> Result:
-    """Return the effects of a step and all fields that it changes, except ``wake_ms``, which follows from the rest."""
+    """Apply ``event`` and return its effects and the changed fields, except the derived field ``wake_ms``."""
     after, effects = stepped(before, event, **context)
     fields = asdict(replace(after, wake_ms=before.wake_ms))
     changed = {name: value for name, value in fields.items() if value != getattr(before, name)}
@@ -76,12 +79,12 @@ def on(before: Lease, event: Event, **context: Any) -> Result:
 
 
 def gives(*effects: Effect, **changed: Any) -> Result:
-    """Return an expected result of ``on``."""
+    """Build the expected return value of ``on()`` from the given effects and changed fields."""
     return list(effects), changed
 
 
 def waits(why: Pause, delay_ms: float, *effects: Effect, **changed: Any) -> Result:
-    """Return the result of a step that pauses the queue."""
+    """Return the expected result of a state machine step that pauses the candidate queue."""
     return gives(*effects, pause=why, check_ms=NOW + delay_ms, **changed)
 
 
@@ -93,7 +96,7 @@ def start(who: Candidate, **fields: Any) -> StartBallot:
 
 
 def tries(who: Candidate, **changed: Any) -> Result:
-    """Return the result of a step that starts a ballot for a candidate."""
+    """Return the expected result of a state machine step that starts a ballot for the candidate ``who``."""
     return gives(start(who), attempt=Acquiring(who), **changed)
 
 

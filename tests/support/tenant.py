@@ -19,10 +19,10 @@ POLL_S = 0.05
 
 
 class Tenant(World):
-    """The lease ``billing``, with a leader Service.
+    """A LeaderLease named ``billing``, with two candidate pods and a leader Service.
 
     Attributes:
-        leader: The pod that holds the lease; empty if none does.
+        leader: The name of the pod that holds the lease, or an empty string if the lease is vacant.
     """
 
     leader = ""
@@ -30,7 +30,7 @@ class Tenant(World):
 
     @contextmanager
     def running(self, endpoints: list[str], **options: Any) -> Iterator["Tenant"]:
-        """Create the pods and connect them. The LeaderLease is deleted at the end."""
+        """Create the pods and connect a client for each. Delete the LeaderLease and the pods on exit."""
         with ExitStack() as stack:
             self.clients = {
                 name: stack.enter_context(connect(endpoints, pod_uid=self.pod(name, address), **options))
@@ -45,7 +45,7 @@ class Tenant(World):
         self.apply(**{"leaseDuration": "60s", "leaderService": SERVICE, **spec})
 
     def elect(self) -> None:
-        """Make the other pod the leader."""
+        """Give the lease to whichever pod is not the current leader."""
         name = "billing-1" if self.leader == "billing-0" else "billing-0"
         if self.leader:
             self.release()
@@ -70,11 +70,14 @@ class Tenant(World):
         }[copy]
 
     def patch(self, copy: str, body: dict[str, Any]) -> None:
-        """Change an object as another field manager."""
+        """Patch an object using a field manager other than the operator."""
         self.api.request("PATCH", f"{self.path(copy)}?fieldManager=another", body, content=MERGE)
 
     def restore(self, copy: str, backup: dict[str, Any], *, owner_uid: str = "") -> None:
-        """Create an object from a backup, as Velero does: without its owner, or with the uid of an earlier one."""
+        """Restore an object from a backup, as Velero does.
+
+        The object has no owner reference, unless ``owner_uid`` gives the UID of a former owner.
+        """
         metadata = backup["metadata"]
         kept = {key: metadata[key] for key in ("name", "labels", "annotations") if key in metadata}
         if owner_uid:
@@ -85,7 +88,7 @@ class Tenant(World):
         self.api.request("POST", f"{self.path(copy).rpartition('/')[0]}?fieldManager=velero", body)
 
     def events(self) -> list[dict[str, Any]]:
-        """Return the Events of the namespace."""
+        """Return the Events in the namespace."""
         return list(self.api.get(f"/apis/events.k8s.io/v1/namespaces/{self.namespace}/events")["items"])
 
     def problem(self) -> str:
@@ -149,7 +152,7 @@ class Tenant(World):
 
 
 def _writes(operator: Replica) -> list[str]:
-    """Return the series that count writes to LeaderLeases, their children and pods."""
+    """Return the operator's metrics that count writes to LeaderLeases, their child objects and pods."""
     series = [
         line for line in operator.http("/metrics").splitlines() if re.search(r'verb="(apply|patch|delete)"', line)
     ]

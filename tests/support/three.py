@@ -51,7 +51,7 @@ class Three:
                 await self.ended(number)
 
     async def waits(self, number: int, words: str) -> None:
-        """Wait until the node's reason for not serving clients contains ``words``."""
+        """Wait until the reason that the node reports for not serving clients contains ``words``."""
         await until_async(lambda: words in self.nodes[number].standing().reason)
 
     async def joined(self) -> None:
@@ -77,9 +77,10 @@ class Three:
 
 
 def running(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Run a test on a quorum whose last node is stopped.
+    """Decorate an async test to run against a three-node quorum whose last node has been stopped.
 
-    It uses uvloop, as nodes do: asyncio's own loop leaks a connection that arrives while its server closes.
+    The test runs on uvloop, as nodes do. The default asyncio loop leaks connections that arrive while a server is
+    closing.
     """
 
     async def run(three: Three, **fixtures: Any) -> None:

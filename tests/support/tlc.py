@@ -1,6 +1,6 @@
-"""Run TLC, the model checker of TLA+, on the modules in ``spec/``.
+"""Runs TLC, the TLA+ model checker, on the modules in ``spec/``.
 
-By hand: ``python tests/model/by_hand.py NAME`` runs one check of ``tests/model/configurations.py``.
+To run one check from ``tests/model/configurations.py`` manually, use ``python tests/model/by_hand.py NAME``.
 """
 
 import os
@@ -22,7 +22,7 @@ REPORT_CHARS = 3_000
 
 
 def jar() -> Path | None:
-    """Return the path of tla2tools.jar: TLA2TOOLS_JAR, else build/tla2tools.jar, else the newest in ~/.m2."""
+    """Return the path of tla2tools.jar, trying TLA2TOOLS_JAR, then build/, then the newest version in ~/.m2."""
     if named := os.environ.get("TLA2TOOLS_JAR"):
         return Path(named) if Path(named).is_file() else None
     if (fetched := ROOT / "build" / "tla2tools.jar").is_file():
@@ -32,7 +32,7 @@ def jar() -> Path | None:
 
 
 def missing() -> str:
-    """Return the prerequisite that this machine lacks for TLC, or an empty string."""
+    """Return the missing prerequisite for running TLC, or an empty string if there is none."""
     if shutil.which("java") is None:
         return "no java"
     return "" if jar() is not None else "no tla2tools.jar (make model fetches it, or set TLA2TOOLS_JAR)"
@@ -40,16 +40,16 @@ def missing() -> str:
 
 @dataclass(frozen=True)
 class Configuration:
-    """The constants of ``Lease.tla``, and the properties to check. Time is measured in Ticks.
+    """The constants for ``Lease.tla``, and the properties to check. Time is measured in ticks.
 
     Attributes:
         owner: The name of a definition in MC.tla that assigns each ballot to a client.
-        duration: With ``Skew = 1`` and ``Margin = 2``, the acceptors' wait and the holder's validity are both
-            ``duration - 1``.
+        duration: The lease duration. With ``Skew = 1`` and ``Margin = 2``, both the acceptors' waiting time and the
+            holder's validity are ``duration - 1``.
         steps: The actions that are enabled in addition to Paxos.
-        old, mid, new: The members of each epoch. Setting ``new`` gives one change, and adding ``mid`` gives two.
-        floor: The term floor of a compaction in the first change.
-        holders: The clients that renew and release.
+        old, mid, new: The members of each epoch. Set ``new`` for one membership change, and also ``mid`` for two.
+        floor: The minimum term set by a compaction during the first membership change.
+        holders: The clients that renew and release the lease.
     """
 
     owner: str
@@ -88,7 +88,7 @@ class Configuration:
 
     @property
     def module(self) -> str:
-        """The module that is checked."""
+        """The name of the TLA+ module to check."""
         return "Progress" if self.is_liveness else "MC"
 
 

@@ -1,6 +1,6 @@
-"""Virtual time for a test's event loop and its clients: when every task waits, the clock jumps to the next timer.
+"""Virtual time for a test's event loop and clients. When all tasks are waiting, the clock jumps to the next timer.
 
-Connections are socket pairs, because these deliver at once. Over TCP, the clock could jump while data is on its way.
+Connections use socket pairs, which deliver data immediately. With TCP, the clock could jump while data was in transit.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ TURN_S = 1e-7
 
 
 def clock() -> Instant:
-    """Return the event loop's time as a reading of both holder clocks."""
+    """Return an ``Instant`` in which both clocks show the event loop's current time."""
     now_ms = asyncio.get_running_loop().time() * 1000
     return Instant(now_ms, now_ms)
 
@@ -44,8 +44,8 @@ class VirtualTime:
     """Replaces the running event loop's clock with virtual time until the loop is closed.
 
     Attributes:
-        now_s: The time. Add to it to imitate a pause of the process.
-        errors: Exceptions of callbacks and tasks that nothing has handled.
+        now_s: The current virtual time. Increase it to simulate a process pause.
+        errors: The unhandled exceptions from callbacks and tasks.
     """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:

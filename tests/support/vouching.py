@@ -1,6 +1,7 @@
-"""A client core harness whose fake node reports the renewed leases, as hashes, in its keepalive responses.
+"""A harness for the client core, with a fake node whose keepalive responses include hashes of the renewed leases.
 
-The node computes ordinals and marks as the protocol specifies. A test can make it drop leases or add unknown ones.
+The node computes the ``ordinal`` and ``mark`` fields as the protocol specifies. A test can make the node drop leases or
+add unknown ones.
 """
 
 from typing import Any
@@ -33,7 +34,7 @@ class World(session.World):
         return super().connect()
 
     def kept(self, keepalive: wire.KeepAlive) -> wire.KeptAlive:
-        """Answer a keepalive."""
+        """Return the fake node's response to a keepalive."""
         return self.node.kept(keepalive)
 
     def keepalive(self, milliseconds: float) -> Any:
@@ -42,7 +43,7 @@ class World(session.World):
         return keepalive
 
     def want(self, letter: str) -> tuple[Campaign, wire.AcquireRequest]:
-        """Ask for a lease."""
+        """Request the lease named by ``letter``."""
         campaign = self.core.campaign(f"shop/{letter}", Holder(letter, "", letter * 32), 3_000, False, self.now)
         (asked,) = self.sent()
         return campaign, asked

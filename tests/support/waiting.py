@@ -1,4 +1,4 @@
-"""Helpers for all waiting in tests. They poll for a condition, and time out only if the test has already failed."""
+"""Helpers that poll until a condition is true. Their timeouts expire only if the test has already failed."""
 
 import asyncio
 import time
@@ -39,7 +39,10 @@ async def until_async(look: Callable[[], T], timeout_s: float = PATIENCE_S) -> T
 async def until_answer(
     ask: Callable[[], Awaitable[T]], is_wanted: Callable[[T], bool], timeout_s: float = PATIENCE_S
 ) -> T:
-    """Repeat a request until ``is_wanted`` accepts the reply, and return it. The timeout also covers a hung request."""
+    """Repeat a request until ``is_wanted`` accepts the reply, and return that reply.
+
+    The timeout also applies to a request that hangs.
+    """
     answer = None
     try:
         async with asyncio.timeout(timeout_s):
@@ -53,7 +56,7 @@ async def until_answer(
 
 
 async def until_candidate(client: Client, name: str, identity: str) -> LeaseInfo:
-    """Return the state of a lease as soon as the client's node lists this candidate."""
+    """Wait until the client's node lists ``identity`` as a candidate, and return the state of the lease."""
     info = await until_answer(lambda: client.get(name), lambda info: info is not None and identity in info.candidates)
     assert info is not None
     return info

@@ -1,4 +1,7 @@
-"""Removes the features that Python lacks on Windows. Import it after the standard library and before the product."""
+"""Simulates Windows by removing the Python features that are unavailable there.
+
+Import this module after the standard library and before ``leaderlease``.
+"""
 
 import asyncio
 import os

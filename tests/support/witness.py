@@ -1,7 +1,7 @@
-"""Measures the inputs of the availability promise from outside: CPU starvation of processes, and node readiness.
+"""Measures CPU starvation and node readiness from outside the processes, to check the availability guarantee.
 
-A pause is time in which a thread waited for a CPU, or in which the hypervisor took a CPU away. If a process blocks its
-own event loop, by computation or a system call, that is not a pause and does not excuse a loss.
+A pause is a period in which a thread waited for a CPU, or in which the hypervisor withheld a CPU. A process that blocks
+its own event loop, by computation or in a system call, is not paused, so the guarantee still applies.
 """
 
 import contextlib
@@ -28,7 +28,7 @@ TICK_MS = 1000 / os.sysconf("SC_CLK_TCK")
 
 
 class Repeating:
-    """Calls ``look`` in a thread of its own during a ``with`` block, and once more at its end."""
+    """Calls ``look`` repeatedly in a background thread during a ``with`` block, and once more when the block exits."""
 
     def __init__(self, period_s: float) -> None:
         self._period_s = period_s
@@ -71,7 +71,7 @@ class Watched:
 
 @dataclass
 class _Counters:
-    """Wait-time counters that run in parallel, such as those of a process's threads."""
+    """A set of wait-time counters that advance concurrently, such as one for each thread of a process."""
 
     last_ms: dict[str, float] = field(default_factory=dict)
     pending_ms: float = 0.0
@@ -107,7 +107,7 @@ class Witness(Repeating):
         self._looked_ms = boot_ms()
 
     def look(self) -> None:
-        """Record what has happened since the last sample. The kernel adds a wait to its counter when the wait ends."""
+        """Record the pauses and disk stalls since the last sample. The kernel counts a wait only after it ends."""
         before_ms, self._looked_ms = self._looked_ms, boot_ms()
         busy_ms, stolen_ms = _machine_ms()
         foreign_ms, self._busy_ms = busy_ms - self._busy_ms, busy_ms
@@ -160,7 +160,7 @@ def _threads(pid: int) -> Iterator[_Thread]:
 
 
 def _read(path: str) -> bytes:
-    """Read a short file. This runs a thousand times a second, and pathlib would take several times as long."""
+    """Read a short file without pathlib, which is several times slower. This runs a thousand times per second."""
     file = os.open(path, os.O_RDONLY)
     try:
         return os.read(file, 1024)
@@ -198,6 +198,6 @@ class Readiness(Repeating):
             self._lives[pid] = (first_ms, max(first_ms, asked_ms))
 
     def downs(self) -> list[Down]:
-        """Return the periods before, between and after those in which the node was running."""
+        """Return the periods in which the node was not running."""
         edges = [-math.inf, *(edge for life in sorted(self._lives.values()) for edge in life), math.inf]
         return [Down(self._name, since, until) for since, until in zip(edges[::2], edges[1::2], strict=True)]

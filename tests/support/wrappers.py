@@ -21,7 +21,7 @@ SHELL = ("bash", "-c")
 
 
 def worked(path: Path, term: int | None = None) -> list[tuple[int, float]]:
-    """Return the (term, time) lines that workers have completed, of one term or of all."""
+    """Return the (term, time) pairs that worker processes have logged, optionally filtered by ``term``."""
     lines = path.read_text().split("\n")[:-1] if path.exists() else []
     found = [(int(a), float(b)) for a, b in (line.split() for line in lines if line.count(" ") == 1)]
     return [line for line in found if term in (None, line[0])]

@@ -1,6 +1,7 @@
-"""The matrix of the operator's writes and the obstacles that can affect each.
+"""A test matrix of the operator's API writes and the obstacles, such as quotas, that can affect each write.
 
-``apiserver/test_obstacles.py`` runs the rows of a tenant, and ``test_obstacles_nodes.py`` those of the installation.
+``apiserver/test_obstacles.py`` tests the writes for a tenant's objects, and ``test_obstacles_nodes.py`` tests those for
+the installation's objects.
 """
 
 from typing import NamedTuple
@@ -11,7 +12,7 @@ ALL = (QUOTA, POLICY, MUTATION, MANAGER, DELETION, RESTORE)
 
 
 class Row(NamedTuple):
-    """One kind of write.
+    """One kind of write that the operator sends to the API server.
 
     Attributes:
         resource: The resource, in RBAC notation.

@@ -1,4 +1,4 @@
-"""The frame codec: round trips of all message types, arbitrary chunking of the stream, and size limits."""
+"""Tests for the frame codec: round trips of all message types, arbitrary chunking of the stream, and size limits."""
 
 import struct
 import types
@@ -51,7 +51,7 @@ SCALARS: dict[Any, st.SearchStrategy[Any]] = {
 
 
 def test_every_message_class_is_registered_with_a_codec() -> None:
-    """No receiver could decode a message whose class is missing from the unions."""
+    """A receiver cannot decode a message whose class is missing from the codecs' union types."""
     known = {kind for _, _, union in DIRECTIONS.values() for kind in get_args(union)}
     written = {
         kind
@@ -64,7 +64,7 @@ def test_every_message_class_is_registered_with_a_codec() -> None:
 
 @cache
 def anything(kind: Any) -> st.SearchStrategy[Any]:
-    """Build any value that the annotation allows and msgpack can hold."""
+    """Generate arbitrary values that match the type annotation ``kind`` and can be encoded with MessagePack."""
     if kind in SCALARS:
         return SCALARS[kind]
     if get_origin(kind) in (types.UnionType, Union):
@@ -84,7 +84,7 @@ def pings(count: int) -> list[PeerMessage]:
 
 
 def frame_sizes(data: bytes) -> list[int]:
-    """Walk the headers and return the size of each frame, header included."""
+    """Return the size of each frame in ``data``, including its header."""
     sizes, start = [], 0
     while start < len(data):
         sizes.append(HEADER_BYTES + int.from_bytes(data[start : start + 4], "big"))

@@ -1,4 +1,4 @@
-"""Decoding of untrusted bytes: the decoder returns the sent messages, waits, or raises ``RemoteProtocolError``."""
+"""Tests that, for any input, the decoder returns the sent messages, waits, or raises ``RemoteProtocolError``."""
 
 import struct
 import tracemalloc
@@ -40,12 +40,12 @@ def framed(body: bytes, version: int = 1) -> bytes:
 
 
 def with_extra_field(rest: bytes) -> bytes:
-    """Return a body with one DigestRequest, whose two fields are followed by an unknown third."""
+    """Return a frame body containing a ``DigestRequest`` with ``rest`` appended as an unknown third field."""
     return b"\x91\x94\xa1g\x01\x02" + rest
 
 
 def renew_with(items: bytes) -> bytes:
-    """Return the body of one Renew, with the raw bytes ``items`` as its items."""
+    """Return a frame body containing a ``Renew`` message whose item list is the raw bytes ``items``."""
     return b"\x91\x96\xa1r\x01\x02\xa1m\x03" + items
 
 
@@ -72,7 +72,7 @@ def single_bytes(data: bytes) -> list[bytes]:
 
 
 def assert_refused(data: bytes, what: str) -> None:
-    """Assert that decoding fails with this message, whether the data is fed all at once or byte by byte."""
+    """Assert that decoding fails with the error ``what``, whether the data is fed all at once or byte by byte."""
     for chunks in ([data], single_bytes(data)):
         decoder = PEER.decoder()
         with pytest.raises(RemoteProtocolError, match=what):

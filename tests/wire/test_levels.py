@@ -1,7 +1,7 @@
-"""The protocol level: every protocol change increments it, and each side announces its level in its Hello.
+"""Tests for the protocol level, which increases with every protocol change and is announced in each ``Hello``.
 
-``levels/N.txt`` lists the messages of level N. Never change the file of a released level: raise ``LEVEL``, and add the
-output of ``python -P tests/support/wire_schema.py`` as the next file.
+``levels/N.txt`` lists the messages of level N. Never edit the file for a released level. Instead, increase ``LEVEL``
+and save the output of ``python -P tests/support/wire_schema.py`` as the next file.
 """
 
 import asyncio

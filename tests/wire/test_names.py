@@ -1,4 +1,4 @@
-"""Connections to host names while name servers are slow or wrong (``wire/names.py``)."""
+"""Tests for connecting by hostname when DNS is slow or returns wrong results (``wire/names.py``)."""
 
 import asyncio
 import socket
@@ -132,7 +132,7 @@ async def test_first_lookup_has_timeout_separate_from_connect_timeout(
         await Names().connect("other.test", port, LIMIT_S)
 
 
-async def test_registered_names_are_refreshed_periodically_until_close(
+async def test_registered_hostnames_are_refreshed_periodically_until_cache_is_closed(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(names, "REFRESH_S", 0.01)

@@ -1,4 +1,4 @@
-"""Certificates that are renewed while a process runs (``wire/reload.py``)."""
+"""Tests for reloading certificates that are renewed while a process is running (``wire/reload.py``)."""
 
 import asyncio
 import logging

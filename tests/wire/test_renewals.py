@@ -1,4 +1,4 @@
-"""Validation of renewed certificates (``wire/tls_trial.py``), and certificate files whose reads hang."""
+"""Tests for validating renewed certificates (``wire/tls_trial.py``), and for hung reads of certificate files."""
 
 import asyncio
 import contextlib
@@ -136,7 +136,7 @@ def test_renewed_certificate_may_omit_dns_name_only_if_no_client_used_it(node: M
     assert node.reloader.poll()
 
 
-async def test_node_requires_server_usage_client_usage_and_own_name_in_renewed_certificate(
+async def test_renewed_node_certificate_must_allow_server_and_client_auth_and_include_node_hostname(
     node: Member, authority: trustme.CA, tmp_path: Path
 ) -> None:
     files = dict(zip(("tls_cert", "tls_key", "tls_ca"), node.files, strict=True))
@@ -147,7 +147,7 @@ async def test_node_requires_server_usage_client_usage_and_own_name_in_renewed_c
     listeners.close()
 
 
-def test_own_names_excludes_ip_addresses_and_empty_hosts() -> None:
+def test_list_of_node_hostnames_excludes_ip_addresses_and_empty_hosts() -> None:
     assert own_names("a.test:1", ":2", "[::]:3", "10.0.0.1:4") == ["a.test"]
 
 
@@ -158,7 +158,7 @@ async def test_not_yet_valid_certificate_is_loaded_once_it_becomes_valid(node: M
 
 
 def test_renewed_certificate_is_accepted_if_old_one_had_same_defect(tmp_path: Path, authority: trustme.CA) -> None:
-    """For example, a single-node quorum never connects to peers, so it does not need the client usage."""
+    """For example, a single node never connects to peers, so its certificate need not allow client authentication."""
     node = Member(tmp_path, authority, usages=(SERVER,), names=(SERVICE,))
     node.issue(authority, usages=(SERVER,), names=(SERVICE,))
     assert node.reloader.poll()
@@ -197,13 +197,15 @@ def test_new_ca_is_trusted_even_if_renewed_certificate_is_rejected(
     assert node.shown_to(other) == node.first
 
 
-def test_ca_file_missing_nodes_own_ca_is_reported_as_rejected(node: Member) -> None:
+def test_new_ca_file_is_rejected_if_it_lacks_issuer_of_node_certificate(node: Member) -> None:
     node.trust(trustme.CA())
     assert (node.reloader.poll(), node.reloader.is_refused) == (False, True)
     assert node.shown_to(node) == node.first
 
 
-def test_client_validates_renewed_certificate_only_for_client_usage(tmp_path: Path, authority: trustme.CA) -> None:
+def test_client_requires_only_client_auth_usage_in_its_renewed_certificate(
+    tmp_path: Path, authority: trustme.CA
+) -> None:
     """The client's certificate may come from a different CA than the nodes' certificates."""
     secret = Secret(tmp_path)
     secret.trust(authority)

@@ -1,4 +1,4 @@
-"""The CRD and the SDK agree with the fields that ``wire/spec.py`` defines."""
+"""Tests that the CRD and the SDK match the field definitions in ``wire/spec.py``."""
 
 import inspect
 import re
@@ -54,14 +54,14 @@ def crd_bounds(schema: dict[str, Any]) -> dict[str, str]:
     return bounds
 
 
-def test_crd_lease_duration_bounds_and_default_match_python_constants() -> None:
+def test_bounds_and_default_of_lease_duration_in_crd_match_python_constants() -> None:
     schema = crd_schema(["leaseDuration"])
     assert crd_bounds(schema) == {">=": format_duration(DURATION_MIN_MS), "<=": format_duration(DURATION_MAX_MS)}
     assert schema["default"] == format_duration(DURATION_DEFAULT_MS)
 
 
 @pytest.mark.parametrize("field", TIMES)
-def test_crd_time_field_bounds_and_defaults_match_field_definitions(field: TimeField) -> None:
+def test_bounds_and_defaults_of_time_fields_in_crd_match_field_definitions(field: TimeField) -> None:
     schema = crd_schema(crd_path(field))
     implied = {">=": "1ms"}
     if field in SHORTER_THAN_DURATION:

@@ -1,4 +1,4 @@
-"""Mutual TLS over real loopback connections, and error messages for invalid TLS files."""
+"""Tests for mutual TLS over real loopback connections, and for the error messages about invalid TLS files."""
 
 import asyncio
 import datetime
@@ -29,7 +29,7 @@ LOOPBACK = "127.0.0.1"
 
 
 class Pair(NamedTuple):
-    """Files of a certificate and its key."""
+    """The paths of a certificate file and its private key file."""
 
     cert: Path
     key: Path
@@ -47,7 +47,7 @@ class Authority:
         self.ca.write_bytes(self._sign(builder))
 
     def issue(self, name: str, *dns_names: str, usages: tuple[x509.ObjectIdentifier, ...] = (SERVER, CLIENT)) -> Pair:
-        """Write a certificate for these DNS names and its key."""
+        """Issue a certificate for the given DNS names, and write the certificate and its key to files."""
         key = ec.generate_private_key(ec.SECP256R1())
         builder = self._builder(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]), key)
         builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -100,7 +100,10 @@ def client(authority: Authority) -> Pair:
 
 @asynccontextmanager
 async def listening(context: ssl.SSLContext) -> AsyncIterator[tuple[int, asyncio.Queue[dict[str, object] | None]]]:
-    """Send one frame to each client. Yield the port, and a queue of the certificates that clients presented."""
+    """Run a TLS server that sends one frame to each client.
+
+    Yield the port, and a queue of the certificates that clients presented.
+    """
     shown: asyncio.Queue[dict[str, object] | None] = asyncio.Queue()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -116,7 +119,7 @@ async def listening(context: ssl.SSLContext) -> AsyncIterator[tuple[int, asyncio
 
 
 async def received(port: int, context: ssl.SSLContext | None, host: str = LOOPBACK) -> list[object]:
-    """Connect as if to ``host`` and return the messages until the end of the stream."""
+    """Connect using ``host`` as the server name, and return all messages received until the stream ends."""
     reader, writer = await asyncio.open_connection(LOOPBACK, port, **dial_options(context, host))
     decoder, messages = PEER.decoder(), []
     try:

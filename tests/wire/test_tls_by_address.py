@@ -1,7 +1,7 @@
-"""Real nodes and clients that connect by IP address, with certificates that contain no IP addresses.
+"""Tests that real nodes and clients can connect by IP address using certificates that contain no IP addresses.
 
-Recent Python releases reject a context with hostname checking if no hostname is given, so CI runs these tests on each
-release.
+Recent Python versions reject an SSL context with hostname checking if no hostname is given, so CI runs these tests on
+each Python version.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from support.certificates import issue_files
 
 
 class Secured(NamedTuple):
-    """Three nodes that require client certificates, and the files for a client."""
+    """Three nodes that require client certificates, together with the TLS files for a client."""
 
     endpoints: list[str]
     cert: Path

@@ -1,4 +1,4 @@
-"""SIGHUP handling: instead of exiting, a service checks its certificate files immediately."""
+"""SIGHUP handling. On SIGHUP, a long-running command checks its certificate files immediately instead of exiting."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Calls the application's log handlers in a thread, so that a blocked handler cannot stop renewals.
+"""Calls the application's log handlers in a thread, so that a blocked handler cannot stall lease renewals.
 
 Rule 1: records keep their order, fields and context variables. A fast handler receives the record before the
         logging call returns.
@@ -19,7 +19,7 @@ _backlog: Final = Backlog(
 
 
 def relay(*names: str) -> None:
-    """Route the records of these loggers through the logging thread."""
+    """Route log records from the named loggers through the background logging thread."""
     for name in names:
         # Insert this filter first, so that the application's filters run only in the thread.
         logging.getLogger(name).filters.insert(0, _divert)

@@ -36,7 +36,11 @@ Job = Callable[[], object]
 
 
 def allowance_s(repaid_at_s: float, now_s: float) -> float:
-    """Return the seconds left in the wait budget, which will be fully refilled at ``repaid_at_s`` (rule 2)."""
+    """Return how many seconds callers may still spend waiting for background jobs (rule 2).
+
+    All waits in a process share a time budget that refills gradually. ``repaid_at_s`` is the time at which the budget
+    will be full again.
+    """
     return max(0.0, BRIEF_S - max(0.0, repaid_at_s - now_s) * BRIEF_SHARE)
 
 
@@ -84,7 +88,7 @@ class Worker:
 
     @property
     def busy_s(self) -> float:
-        """How long the current job has been running; 0 if there is none."""
+        """How many seconds the current job has been running, or 0 if the worker is idle."""
         began_s = self._began_s
         return 0.0 if began_s is None else time.monotonic() - began_s
 
@@ -109,7 +113,7 @@ class Worker:
                     self._thread = None
 
     def wait_briefly(self) -> None:
-        """Wait for all jobs to finish, within the time budget for brief waits (rule 2)."""
+        """Wait for all jobs to finish, but only until the process-wide wait budget is used up (rule 2)."""
         if not self.backlog or self._is_behind or self.is_this_thread:
             return
         began_s = time.monotonic()

@@ -1,4 +1,4 @@
-"""``leaderlease bench``: measures a quorum and compares the results with the targets."""
+"""``leaderlease bench``: benchmarks a quorum and compares the results with the performance targets."""
 
 import json
 import os

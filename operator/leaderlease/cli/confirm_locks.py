@@ -1,4 +1,4 @@
-"""``leaderlease quorum confirm-locks``: lets a recovered quorum grant permanent locks again (F8)."""
+"""``leaderlease quorum confirm-locks``: re-enables permanent locks after a disaster recovery (F8)."""
 
 import click
 

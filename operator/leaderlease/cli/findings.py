@@ -87,12 +87,15 @@ def without_majority(nodes: Sequence[Seen]) -> str:
 
 
 def settings_warnings(standings: Iterable[Standing | None]) -> list[str]:
-    """Return the configuration warnings reported by the nodes, sorted and without duplicates."""
+    """Return the configuration warnings reported by the nodes, sorted and deduplicated."""
     return sorted({warning for standing in standings if standing is not None for warning in standing.warnings})
 
 
 def locks_warnings(nodes: Sequence[Seen]) -> list[str]:
-    """Return a warning for each recovery whose permanent locks are blocked until ``confirm-locks`` is run (F8)."""
+    """Return warnings if permanent locks are disabled after a disaster recovery (F8).
+
+    The warnings ask the administrator to run ``confirm-locks``. There is one for each affected era (recovery count).
+    """
     eras = {node.status.era for node in nodes if node.status is not None and node.status.locks_wait}
     return [
         f"era {era} grants no permanent lock yet. When all holders from before the recovery have stopped, run "

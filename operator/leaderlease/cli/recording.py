@@ -28,7 +28,10 @@ def console() -> Console:
 
 
 def draw(recorded: Console) -> str:
-    """Export the recorded output as SVG, without external fonts, which the pages that embed the image would block."""
+    """Export the recorded console output as an SVG image.
+
+    References to external fonts are removed, because web pages that embed the image would block those fonts.
+    """
     style = re.sub(r"\n *@font-face \{\{.*?\n *\}\}", "", CONSOLE_SVG_FORMAT, flags=re.DOTALL)
     fonts = "'DejaVu Sans Mono', 'Cascadia Mono', Menlo, Consolas, monospace"
     style = style.replace("Fira Code, monospace", fonts).replace("font-family: arial", "font-family: sans-serif")

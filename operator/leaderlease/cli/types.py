@@ -55,7 +55,7 @@ class _SecuritySwitch(click.types.BoolParamType):
 
 
 class _Seconds(float):
-    """A float number of seconds that ``--help`` displays as a human-readable duration."""
+    """A duration in seconds that ``--help`` displays in human-readable form."""
 
     def __str__(self) -> str:
         return format_duration(round(self * 1_000))
@@ -93,7 +93,10 @@ def seconds(least_s: float, most_s: float = math.inf) -> Parsed:
 
 
 def _term(value: Any, field: str) -> int:
-    """Parse a term, accepting any positive integer that fits in a request. The nodes decide whether it is current."""
+    """Parse a lease term, which may be any positive integer that the wire protocol can encode.
+
+    Only the nodes can check whether the term is current.
+    """
     with contextlib.suppress(ValueError):
         if 1 <= (term := int(value)) <= WIRE_INTEGER_MAX:
             return term

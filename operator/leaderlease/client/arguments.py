@@ -53,7 +53,7 @@ def line(value: object, field: str, most: int = ARGUMENT_CHARS_MAX) -> str:
 
 
 def lines(values: object, field: str) -> tuple[str, ...]:
-    """Apply :func:`line` to each item of a list, keeping empty items (rule 2)."""
+    """Validate each string in a list and remove its control characters. Empty strings are preserved (rule 2)."""
     return tuple(line(value, field) for value in parse_items(values, field))
 
 
@@ -143,14 +143,14 @@ def patience(value: object, field: str = "timeout") -> float | None:
 
 
 def keys(value: object) -> bytes:
-    """Validate a JSON Web Key Set without showing it in errors (rule 3)."""
+    """Validate a JSON Web Key Set. Error messages never include the keys (rule 3)."""
     if not isinstance(value, bytes | bytearray | memoryview) or len(value) > KEYS_BYTES_MAX:
         refuse_secret("jwks", value, f"at most {KEYS_BYTES_MAX} bytes")
     return bytes(value)
 
 
 def functions(**values: object) -> None:
-    """Raise ``ConfigError`` unless each value is callable or None."""
+    """Raise ``ConfigError`` unless every keyword argument is callable or None."""
     for field, value in values.items():
         if value is not None and not callable(value):
             refuse(field, value, "a function")

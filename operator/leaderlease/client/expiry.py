@@ -30,9 +30,10 @@ class Expiry(NamedTuple):
 async def read_expiry(
     read: Callable[[str], Awaitable[LeaseInfo | None]], name: str, term: int, timeout_s: float
 ) -> Expiry | None:
-    """Look up when a lease will expire after a confirmed release. Return None if ``term`` is already over.
+    """Look up when a lease will expire after it was released on behalf of another process.
 
-    Read errors are suppressed, because the release itself has succeeded.
+    Return None if the lease is no longer held under ``term``. Read errors are suppressed, because the release itself
+    has succeeded.
 
     Args:
         read: A function that reads a lease from a majority of nodes.

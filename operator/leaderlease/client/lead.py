@@ -74,7 +74,10 @@ class _Block:
         worker.add_done_callback(self._worker_ended)
 
     async def leave(self, kind: type[BaseException] | None, error: BaseException | None) -> None:
-        """Release the lease. Raise ``LeaseLost`` if it was lost, or if a step-down cancelled the work."""
+        """Release the lease on exit from the ``async with`` block.
+
+        Raise ``LeaseLost`` if the lease was lost, or if the block was cancelled because of a step-down request.
+        """
         lease = self._lease
         worker = self.worker
         if elsewhere(lease._process):

@@ -158,7 +158,7 @@ def difference(observed: Any, wanted: Any, path: str = "") -> str | None:
 
 
 def changed_field(action: Action, answer: Json | None) -> str | None:
-    """Return a field whose value, as stored by the API server, differs from the value written."""
+    """Return the path of a field that the API server stored with a different value than requested, or None."""
     match action:
         case Apply(kind, body) if answer is not None:
             wanted = {**body, "metadata": without(body["metadata"], "resourceVersion")}

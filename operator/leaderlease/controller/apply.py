@@ -56,14 +56,14 @@ logger = logging.getLogger("leaderlease.operator.apply")
 
 
 class NotLeading(LeaderLeaseError):
-    """This replica is not the leader, so it may not write."""
+    """Raised when an operator replica that is not the leader attempts a write."""
 
 
 def is_report(action: Action) -> bool:
-    """Return whether an action is allowed while no operator replica can become the leader.
+    """Return whether an action may be executed without leadership when no operator replica can be elected.
 
-    Such an action reports that the leader is unknown, starts a stopped node that the quorum may need, or provides the
-    configuration that nodes need to start.
+    These actions report that the leader is unknown, start a stopped node that the quorum may need, or provide the
+    configuration that nodes need at startup.
     """
     if isinstance(action, Apply | Merge):
         return action.kind in (CONFIG_MAP, LEADER_QUORUM)

@@ -45,7 +45,7 @@ async def configure(settings: kopf.OperatorSettings, memo: kopf.Memo, **_: Any) 
 
 @kopf.on.startup()
 async def start(memo: kopf.Memo, **_: Any) -> None:
-    """Start the manager. If it fails, kopf stops."""
+    """Start the operator's ``Manager``, and stop kopf if the manager fails."""
     memo.running = asyncio.create_task(memo.manager.run(memo.stop))
     memo.running.add_done_callback(lambda _: memo.stop.set())
 

@@ -134,7 +134,10 @@ class KeyCourier:
                 due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self._api.pause_s)
 
     def _reachable(self) -> list[QuorumLink]:
-        """Return the quorums that can currently accept keys. Unavailable quorums are reported by another condition."""
+        """Return the quorums that are available to receive token verification keys.
+
+        Unavailable quorums are skipped because a separate status condition already reports them.
+        """
         if not self._audience or not self._is_active():
             return []
         return [link for link in self._links.values() if link.view.is_available and link.is_history_known]

@@ -64,7 +64,7 @@ class Metrics:
         self.registry.register(_Gauges(read))
 
     def certificates(self, found: Sequence[ReadCertificate]) -> None:
-        """Register gauges for the certificates that this process uses. The caller may append to ``found`` later."""
+        """Register gauges for this process's TLS certificates. Certificates added to ``found`` later are included."""
         self.registry.register(_Certificates(found))
 
 

@@ -255,7 +255,7 @@ class Reconciler:
         await self._write(("role", namespace, name), actions)
 
     async def _check_handover(self, key: Key, seen: Observed) -> None:
-        """Ask the holder to step down if its pod should not lead, and schedule the next check."""
+        """Ask the lease holder to step down if its pod should no longer be the leader, and schedule the next check."""
         if not self._leadership.is_held:
             return
         try:
@@ -286,7 +286,7 @@ class Reconciler:
     async def _report(self, subject: QueueKey, actions: Sequence[Action]) -> bool:
         """Execute low-priority writes, such as Events and status updates (rule 1).
 
-        If another lease has urgent writes pending, requeue ``subject`` and return False.
+        If another lease has urgent writes pending, put the key ``subject`` back on the work queue and return False.
         """
         is_between = False
         for action in actions:
@@ -299,7 +299,7 @@ class Reconciler:
         return True
 
     def _find_status_object(self, subject: QueueKey) -> QueueKey:
-        """Return the key of the object whose status reports the failed writes of ``subject`` (rule 4)."""
+        """Return the key of the object whose status should report write failures for queue key ``subject`` (rule 4)."""
         kind, namespace, name = subject
         if kind == "pod":
             pod = self._cache.pod(namespace, name)

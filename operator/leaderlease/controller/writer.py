@@ -49,7 +49,7 @@ logger = logging.getLogger("leaderlease.operator.apply")
 
 
 class WriteFailed(LeaderLeaseError):
-    """A write that later steps depend on has failed or is waiting to be retried."""
+    """Raised when a prerequisite write has failed or is waiting to be retried."""
 
 
 class _Running(msgspec.Struct):
@@ -171,7 +171,7 @@ class Writer:
         await self.repeat_events(subject)
 
     async def repeat_events(self, subject: QueueKey) -> None:
-        """Retry the rejected Events for ``subject`` whose retry delay has elapsed (rule 3).
+        """Retry posting the rejected Events for the queue key ``subject`` once their retry delay is over (rule 3).
 
         Raises:
             NotLeading: Another operator replica is the leader.
@@ -182,7 +182,7 @@ class Writer:
     # --- failures --------------------------------------------------------------------------------------------
 
     def keep(self, subject: QueueKey, wanted: Iterable[Target]) -> None:
-        """Clear the recorded failures of writes for ``subject`` that are not in ``wanted`` (rule 3)."""
+        """Clear the failures recorded for the queue key ``subject``, except for the writes in ``wanted`` (rule 3)."""
         wanted = set(wanted)
         now_s = time.monotonic()
         for target, known in list(self._known.get(subject, {}).items()):
@@ -221,7 +221,7 @@ class Writer:
         return bool(self._ending) and any(self._ending.get(uid, 0.0) > now_s for uid in self._uids(namespace))
 
     def next_s(self, subject: QueueKey) -> float | None:
-        """Return the seconds until the failed writes for ``subject`` should be rechecked, or None if there are none."""
+        """Return the seconds until a queue key's failed writes should be rechecked, or None if it has none."""
         now_s = time.monotonic()
         times = [at_s for at_s in self._check_times(subject, now_s) if at_s < float("inf")]
         return max(0.0, min(times) - now_s) if times else None
@@ -358,7 +358,7 @@ class Writer:
         ]
 
     def _unanswered_at_s(self, target: Target) -> float:
-        """Return the time at which a waiting write is reported as unanswered."""
+        """Return the time at which a slow write to ``target`` is reported as failed if there is still no response."""
         began_s = min(
             (one.began_s for one in self._find_slow_writes(target.namespace, target.kind)), default=float("inf")
         )
@@ -382,7 +382,10 @@ class Writer:
 
 
 def _owner_uid(action: Action) -> str:
-    """Return the UID of the object that an Event refers to, or of an applied object's owner; otherwise ""."""
+    """Return the UID of the object that an Event is about, or the UID of an applied object's owner.
+
+    Return an empty string in all other cases.
+    """
     if isinstance(action, Post):
         return str(action.body["regarding"]["uid"])
     owners = action.body["metadata"].get("ownerReferences") if isinstance(action, Apply) else None

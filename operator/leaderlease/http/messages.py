@@ -23,7 +23,10 @@ class Request:
 
 @dataclass(slots=True)
 class Response:
-    """One response, JSON by default. A HEAD response has a Content-Length only if the GET response has one."""
+    """An HTTP response. The content type defaults to JSON.
+
+    A response to a HEAD request includes Content-Length only if the corresponding GET response would.
+    """
 
     status: int
     body: bytes
@@ -53,14 +56,14 @@ class HttpError(Exception):
         self.headers = headers or []
 
     def response(self) -> Response:
-        """Return the response that reports this error."""
+        """Convert this error to an HTTP response."""
         response = error_response(self.status, str(self))
         response.headers += self.headers
         return response
 
 
 def text_response(status: int, text: str) -> Response:
-    """Return a response in plain text."""
+    """Return a plain-text HTTP response."""
     return Response(status, text.encode(), content_type=b"text/plain; charset=utf-8")
 
 

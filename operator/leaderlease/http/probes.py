@@ -11,7 +11,10 @@ OK: Final = "ok"
 
 
 class Verdict(Enum):
-    """The result of a check, with its symbol in ``/readyz?verbose``. Only ``FAILED`` makes a process unready."""
+    """The outcome of a readiness check. Only ``FAILED`` makes the process unready.
+
+    Each value is the symbol that ``/readyz?verbose`` displays for the outcome.
+    """
 
     PASSED = "+"
     FAILED = "-"
@@ -28,7 +31,7 @@ class Check(NamedTuple):
 
 
 def required(texts: Mapping[str, str]) -> list[Check]:
-    """Convert a mapping of check names to messages into checks. A check passes only if its message is ``OK``."""
+    """Build a readiness check from each name and message in ``texts``. A check passes only if its message is ``OK``."""
     return [Check(name, Verdict.PASSED if text == OK else Verdict.FAILED, text) for name, text in texts.items()]
 
 

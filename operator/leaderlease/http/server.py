@@ -171,7 +171,7 @@ class _Connection(asyncio.BufferedProtocol):
         return self._server.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Handle received bytes. Ignore them during a stream or after an error."""
+        """Process received bytes. Input is ignored during a streaming response or after an error."""
         if self._stream is not None or not self._is_open or self._http.our_state is h11.ERROR:
             return
         self._http.receive_data(bytes(memoryview(self._server.buffer)[:nbytes]))
@@ -181,7 +181,7 @@ class _Connection(asyncio.BufferedProtocol):
             self._take_turn()
 
     def eof_received(self) -> bool:
-        """Keep a half-closed connection open for its pending responses, unless it carries a stream."""
+        """Keep a half-closed connection open until its pending responses are sent. Streaming connections are closed."""
         if self._stream is not None or not self._is_open:
             return False
         self._has_eof = True
@@ -200,7 +200,7 @@ class _Connection(asyncio.BufferedProtocol):
         self._go_on()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Unregister the connection, and stop its stream or task."""
+        """Unregister the connection, and stop its streaming response or running request handler."""
         self._transport = None
         self._server.connections.discard(self)
         self._end_stream()
@@ -208,7 +208,7 @@ class _Connection(asyncio.BufferedProtocol):
             self._task.cancel()
 
     def sweep(self, now: float) -> None:
-        """Close the connection if it has timed out, or send a keepalive comment if it carries an idle stream."""
+        """Close the connection if it has timed out, or send a keepalive comment if its event stream is idle."""
         if self._transport is None or self._task is not None or self._is_in_turn or now < self._deadline:
             return
         if self._stream is not None:
@@ -231,7 +231,7 @@ class _Connection(asyncio.BufferedProtocol):
     # --- one request after the other -------------------------------------------------------------------------
 
     def _go_on(self) -> None:
-        """Continue with the next request. Data that has already arrived is handled in a later iteration."""
+        """Proceed to the next request. Input that is already buffered is parsed in a later event loop iteration."""
         if self._is_free:
             if self._has_eof or self._http.trailing_data[0]:
                 self._take_turn()

@@ -1,4 +1,4 @@
-"""``leaderlease bench`` scenarios that change the membership or require a large number of registers."""
+"""``leaderlease bench`` scenarios that change the quorum's membership or need a large number of stored leases."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ FILL_BATCH: Final = 10_000
 
 
 def change(bench: Bench) -> dict[str, float]:
-    """Measure the impact on clients of adding and removing a member while many short leases are held."""
+    """Measure how adding and removing a member affects clients that hold many short leases."""
     learner = _caught_up(bench)
     with connect(bench.endpoints) as client, _measure_clients(bench) as measured:
         client.quorum.add(learner.name)
@@ -34,7 +34,7 @@ def change(bench: Bench) -> dict[str, float]:
 
 
 def catch_up(bench: Bench) -> dict[str, float]:
-    """Measure how long a learner takes to copy all registers, and how much that slows clients."""
+    """Measure how long a joining node takes to copy the quorum's data, and how much the copying slows clients."""
     _fill(bench, bench.sizes.catch_up_registers)
     _, before = _rate_during(bench, lambda: time.sleep(bench.sizes.cycle_s))
     seconds, during = _rate_during(bench, lambda: _caught_up(bench))
@@ -42,7 +42,7 @@ def catch_up(bench: Bench) -> dict[str, float]:
 
 
 def start(bench: Bench) -> dict[str, float]:
-    """Measure how long a node with many registers takes to become ready after it is killed and restarted."""
+    """Measure how long a node that stores many leases takes to become ready after it is killed and restarted."""
     quorum = _fill(bench, bench.sizes.start_registers)
     quorum.kill(quorum.nodes[0])
     started = time.monotonic()
@@ -83,7 +83,7 @@ def _start_steady_load(bench: Bench) -> Load:
 
 @contextlib.contextmanager
 def _measure_clients(bench: Bench) -> Iterator[dict[str, float]]:
-    """Run a client workload during the block, and store its measurements in the yielded dictionary on exit."""
+    """Run a client workload during the ``with`` block, and store its results in the yielded dictionary on exit."""
     sizes = bench.sizes
     measured: dict[str, float] = {}
     with contextlib.ExitStack() as stack:
@@ -106,7 +106,7 @@ def _measure_clients(bench: Bench) -> Iterator[dict[str, float]]:
 
 
 def _rate_during(bench: Bench, work: Callable[[], object]) -> tuple[float, float]:
-    """Return how long ``work`` takes, and the clients' acquires per second during that time."""
+    """Return how long ``work`` takes, and how many leases the clients acquire per second while it runs."""
     load = _start_steady_load(bench)
     started = time.monotonic()
     try:
@@ -118,7 +118,7 @@ def _rate_during(bench: Bench, work: Callable[[], object]) -> tuple[float, float
 
 
 def _caught_up(bench: Bench) -> LocalNode:
-    """Start a learner, and wait until it has copied all registers."""
+    """Start a new node as a non-voting learner, and wait until it has copied all of the quorum's data."""
     assert bench.quorum is not None
     learner = bench.quorum.start_learner()
     deadline = time.monotonic() + WAIT_S

@@ -200,11 +200,11 @@ class Bench:
         return [node for node in self.quorum.nodes if node.is_running] if self.quorum is not None else []
 
     def start(self, kind: str, **arguments: Argument) -> Load:
-        """Start one load process, by default against all endpoints."""
+        """Start a load generator process. By default, it sends requests to all endpoints."""
         return Load(kind, self.generator, **{"endpoints": self.endpoints, **arguments})
 
     def run(self, kind: str, **arguments: Argument) -> Any:
-        """Run one load process against the endpoints and return its result."""
+        """Run a load generator process to completion and return its measurements."""
         return self.start(kind, **arguments).result()
 
 
@@ -215,7 +215,7 @@ def acquire(bench: Bench) -> dict[str, float]:
 
 
 def prepared(bench: Bench) -> dict[str, float]:
-    """Measure the acquire latency of one client when its node has already completed phase 1."""
+    """Measure a single client's acquire latency when the node has completed Paxos phase 1 in advance."""
     result = bench.run("prepared", prefix=fresh("prepared"), count=bench.sizes.acquires)
     return {"p50": result["p50_ms"], "p99": result["p99_ms"]}
 
@@ -337,7 +337,10 @@ def node_kill(bench: Bench) -> dict[str, float]:
 
 
 def capacity(bench: Bench) -> dict[str, float]:
-    """Measure node memory and metrics scrape time with many leases held, and client memory with one lease held."""
+    """Measure a node's memory use and metrics scrape time while many leases are held.
+
+    Also measure the memory use of a client that holds a single lease.
+    """
     sizes = bench.sizes
     sessions = len(bench.endpoints)
     load = bench.start(
@@ -359,7 +362,10 @@ def capacity(bench: Bench) -> dict[str, float]:
 
 
 def idle(bench: Bench) -> dict[str, float]:
-    """Measure node CPU usage while 3 s leases are held: first with one session per node, then one per lease."""
+    """Measure the nodes' CPU usage while clients hold 3-second leases.
+
+    The measurement runs first with one session per node, and then with one session per lease.
+    """
     sizes = bench.sizes
     nodes = len(bench.endpoints)
     return {
@@ -413,7 +419,7 @@ def cpu_seconds(nodes: Sequence[LocalNode]) -> float:
 
 
 def rss_mib(node: LocalNode) -> float:
-    """Return the resident memory of a node."""
+    """Return a node process's resident memory in MiB."""
     assert node.process is not None
     return int(Path(f"/proc/{node.process.pid}/statm").read_text().split()[1]) * _PAGE / 2**20
 

@@ -1,7 +1,7 @@
 """Generates load in a separate process: ``python -m leaderlease.load.sdk_load KIND '{"argument": ...}'``.
 
-It prints status lines for the controlling process, and finally the result as one line of JSON.
-Times are readings of CLOCK_MONOTONIC, which all processes of a machine share.
+The process prints status lines for its parent, followed by the result as one line of JSON. Timestamps come from
+CLOCK_MONOTONIC, which is shared by all processes on a machine.
 """
 
 import asyncio

@@ -70,7 +70,7 @@ def own_names(*addresses: str) -> list[str]:
 
 
 def endpoint_for_remote(endpoint: MemberEndpoint, *, is_local: bool) -> MemberEndpoint:
-    """Return the endpoint to share over a connection. A loopback address is omitted unless the connection is local."""
+    """Return the endpoint to advertise over a connection. Loopback addresses are not advertised to other machines."""
     return endpoint if is_local or not is_loopback(endpoint.address) else MemberEndpoint(endpoint.member)
 
 

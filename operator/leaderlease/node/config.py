@@ -106,7 +106,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def parse_peers(text: str) -> tuple[tuple[str, str], ...]:
-    """Parse a list of ``name=host:port`` entries. If it is comma-separated, names may contain spaces and semicolons.
+    """Parse a list of ``name=host:port`` entries. In a comma-separated list, names may contain spaces and semicolons.
 
     Raises:
         ConfigError: The list is invalid.

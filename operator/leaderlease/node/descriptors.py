@@ -17,7 +17,10 @@ logger = logging.getLogger("leaderlease.node")
 
 
 def raise_descriptor_limit() -> int:
-    """Increase the soft open file limit as needed, up to the hard limit, and return the client connection capacity."""
+    """Increase the soft open file limit as needed, and return the maximum number of client connections.
+
+    The soft limit is never increased beyond the hard limit.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = CONNECTIONS_MAX + RESERVED
     reachable = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)

@@ -1,4 +1,7 @@
-"""Opens connections to other nodes. A hung DNS lookup does not delay other addresses or cached names (F3)."""
+"""Opens connections to other nodes.
+
+A hung DNS lookup does not delay connections to other addresses, or to host names that are already cached (F3).
+"""
 
 import asyncio
 import contextlib
@@ -34,7 +37,7 @@ class Dialer:
         self._hints: dict[str, tuple[str, float]] = {}
 
     def keep(self, addresses: Iterable[str]) -> None:
-        """Set the addresses to resolve in advance. An invalid address fails only when it is dialled."""
+        """Set the peer addresses to resolve in advance. Invalid addresses are not reported until they are dialled."""
         before = self._kept
         self._kept = set(addresses)
         if before == self._kept:

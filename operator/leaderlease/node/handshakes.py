@@ -156,12 +156,12 @@ class Handshakes:
 
 
 def _off_processor_s() -> float:
-    """Read a clock that advances only while this thread does not run."""
+    """Return monotonic time minus this thread's CPU time, for measuring how long the thread was not running."""
     return time.monotonic() - time.thread_time()
 
 
 def _waits_for_answer(client: socket.socket) -> bool:
-    """Return whether a client has sent something, and has not closed its connection since (rule 3)."""
+    """Return whether a client has sent data and is still connected (rule 3)."""
     poll = select.poll()
     poll.register(client, select.POLLIN | _GONE)
     return any(not events & _GONE for _, events in poll.poll(0))

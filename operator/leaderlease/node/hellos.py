@@ -1,4 +1,7 @@
-"""Builds the hello messages of voting members and learners (R8). For other nodes, see ``lifecycle.report``."""
+"""Builds the hello messages that voting members and learners send (R8).
+
+For nodes that are neither, see ``lifecycle.report``.
+"""
 
 from msgspec.structs import replace
 

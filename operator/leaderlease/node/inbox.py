@@ -90,7 +90,7 @@ class TurnBudget:
         self._is_planned = self._is_working = False
 
     def charge(self, messages: int) -> None:
-        """Charge deferred work to the budget, expressed as a number of messages."""
+        """Deduct the cost of deferred work, measured in messages, from this event loop iteration's budget."""
         self._messages += messages
 
     def serve(self, inbox: "Inbox") -> None:
@@ -234,6 +234,9 @@ class Inbox:
 
 
 def _asks_members(message: Any) -> bool:
-    """Return whether a request may start a read or a ballot, and is not needed to keep or to release a lease."""
+    """Return whether a request may be throttled because it can start a quorum read or a ballot.
+
+    Requests that are needed to keep or release a lease are exempt.
+    """
     kind = type(message)
     return not message.term if kind is wire.AcquireRequest else kind in _ASK_MEMBERS

@@ -80,7 +80,7 @@ def parse_endpoint(text: str, field: str, port: int) -> tuple[str, int]:
 
 
 def is_host(text: str) -> bool:
-    """Return whether this is a valid host name or address (rule 1)."""
+    """Return whether ``text`` is a valid host name or IP address (rule 1)."""
     if ":" in text:
         try:
             ipaddress.IPv6Address(text)

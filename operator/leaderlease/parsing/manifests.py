@@ -144,7 +144,7 @@ def _read_section(section: str) -> Iterator[tuple[str, Any, bool]]:
 
 
 def _read_json(text: str, position: int, *, is_ignored: bool = False) -> tuple[Json, int, int] | None:
-    """Parse the JSON object at ``position``. Return it with its start and end, or None if there is none."""
+    """Parse the JSON object at ``position`` and return ``(value, start, end)``, or None if no valid object is found."""
     start = _end_of(_BLANKS, text, position)
     if not text.startswith("{", start):
         return None
@@ -257,7 +257,10 @@ def _parses_to(text: str, value: Json) -> bool:
 
 
 def _is_same(read: Any, wanted: Any) -> bool:
-    """Return whether two parsed values are deeply equal. A ``Verbatim`` in ``read`` also matches its ``meaning``."""
+    """Return whether two parsed values are deeply equal.
+
+    A ``Verbatim`` scalar in ``read`` also counts as equal to the value that kubectl would parse it as.
+    """
     waiting = [(read, wanted)]
     while waiting:
         one, other = waiting.pop()

@@ -212,7 +212,7 @@ def parse_digits(text: str, field: str, most: int, least: int = 0, also: str = "
 
 
 def parse_switch(value: object, field: str) -> bool:
-    """Parse a Boolean: ``true``, ``yes`` and ``on``, or ``false``, ``no`` and ``off``."""
+    """Parse ``true``, ``yes`` or ``on`` as True, and ``false``, ``no`` or ``off`` as False."""
     if isinstance(value, bool):
         return value
     found = SWITCHES.get(value.strip().lower()) if isinstance(value, str) else None

@@ -1,4 +1,4 @@
-"""Finds the objects and pod templates in a manifest, and checks the fields that injection reads."""
+"""Finds the objects and pod templates in a manifest, and validates the fields used for sidecar injection."""
 
 import re
 from collections.abc import Iterator
@@ -27,7 +27,7 @@ REPEATED_OBJECTS_MAX: Final = 1_000
 
 
 class BadField(ConfigError):
-    """A field of a manifest is invalid.
+    """Raised when a manifest contains an invalid field.
 
     Attributes:
         path: The field's location in its document.
@@ -80,7 +80,7 @@ class _Object(msgspec.Struct):
 
 
 class _Pod(_Object, kw_only=True):
-    """The pod fields that injection reads, with the types that the API server requires."""
+    """The pod fields used for sidecar injection, with the types that the API server requires."""
 
     spec: _PodSpec
 
@@ -168,7 +168,7 @@ def mappings(value: Any) -> Iterator[tuple[Path, Json]]:
 
 
 def value_at(value: Any, path: Path) -> Any:
-    """Return the value at a path of nested keys; None if it is missing."""
+    """Return the value at a path of nested keys, or None if the path does not exist."""
     for key in path:
         value = value.get(key) if isinstance(value, dict) else None
     return value

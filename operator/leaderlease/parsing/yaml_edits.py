@@ -205,7 +205,7 @@ class _Editor:
         self._edits.append((position, position, new))
 
     def _forget(self, node: Node) -> None:
-        """Record that a node, including all anchors inside it, is removed from the text."""
+        """Mark a YAML node and its descendants as changed, so that aliases of their anchors are replaced by copies."""
         self._changed.add(node)
         for part in node.parts:
             self._forget(part)

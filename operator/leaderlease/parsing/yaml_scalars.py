@@ -118,7 +118,10 @@ def spell(value: Any) -> str:
 
 
 def escape_unprintable(text: str) -> str:
-    """Escape JSON text so that it means the same when parsed as YAML, as kubectl does after a ``---``."""
+    """Escape unprintable characters in JSON text, so that the text can also be parsed as YAML.
+
+    This is needed because kubectl parses JSON as YAML if it follows a ``---`` separator.
+    """
     return _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 

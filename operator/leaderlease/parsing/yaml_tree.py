@@ -34,10 +34,10 @@ class _TolerantParser(yaml.SafeLoader):
 
 
 class Unreadable(Exception):
-    """A document is invalid, or exceeds a limit.
+    """Raised when a document is invalid or exceeds a parser limit.
 
     Attributes:
-        index: The position of the fault in the document's text, in characters.
+        index: The character offset of the error in the document's text.
     """
 
     def __init__(self, index: int, reason: str) -> None:
@@ -71,7 +71,7 @@ class Node:
     depth: int = 0
 
     def entry(self, key: Any) -> "tuple[Node, Node] | None":
-        """Return the effective key and value nodes for ``key``; None if it is missing or comes from a merge key."""
+        """Return the key and value nodes for ``key``, or None if the key is missing or comes from a ``<<`` merge."""
         for place in range(len(self.parts) - 2, -1, -2):
             name, value = self.parts[place : place + 2]
             if name.is_merge_key:
@@ -124,7 +124,7 @@ def read_tree(text: str, *, has_parts: bool = True) -> Tree:
 
 
 def _invalid(text: str, error: yaml.MarkedYAMLError) -> Unreadable:
-    """Convert a parser error to ``Unreadable``, positioned where the text needs to be corrected."""
+    """Convert a parser error to an ``Unreadable`` exception that points to the text that needs correcting."""
     index = error.problem_mark.index if error.problem_mark else 0
     last = max(len(text.rstrip()) - 1, 0)
     hint = ": use spaces instead of tabs" if text[index : index + 1] == "\t" else ""
@@ -137,7 +137,7 @@ def _invalid(text: str, error: yaml.MarkedYAMLError) -> Unreadable:
 
 @dataclass(slots=True)
 class _Open:
-    """A collection that is still being parsed, and the key whose value comes next."""
+    """A YAML collection that is still being parsed, along with any key that is awaiting its value."""
 
     node: Node
     key: Node | None = None

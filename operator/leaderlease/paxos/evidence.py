@@ -1,4 +1,4 @@
-"""The single definition of when an acceptor may ignore its lease timer because the holder was superseded (R1)."""
+"""Decides when an acceptor may ignore a running lease timer because the holder has been superseded (R1)."""
 
 from collections.abc import Iterable
 

@@ -67,7 +67,7 @@ class Value(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def nonce(self) -> str:
-        """The holder's nonce; empty if there is no holder."""
+        """The holder's nonce, or an empty string if there is no holder."""
         return self.holder.nonce if self.holder is not None else ""
 
     @property
@@ -105,13 +105,15 @@ def check_value(value: Value) -> None:
 
 
 def validity_ms(duration_ms: int | None, rho_ppm: int = RHO_PPM_DEFAULT) -> float:
-    """Return how long a holder's lease is valid after it sent its request: ``d (1-ρ)/(1+ρ) - max(2 % d, 20 ms)``.
+    """Return how long a holder may treat its lease as valid, measured from when it sent the request.
+
+    For a duration ``d`` and a clock rate error ``ρ``, the result is ``d (1-ρ)/(1+ρ) - max(2 % d, 20 ms)``.
 
     Args:
-        duration_ms: The agreed duration; None for a permanent lock.
-        rho_ppm: Bound on the rate error of every clock.
+        duration_ms: The lease duration, or None for a permanent lock.
+        rho_ppm: The maximum rate error of any clock, in parts per million.
 
-    Returns: Milliseconds, rounded down; infinity for *never*.
+    Returns: The time in milliseconds, rounded down, or infinity for a permanent lock.
     Source: protocol, section 4; H31.
     """
     if duration_ms is None:

@@ -65,11 +65,11 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         return quorum_of({member.uuid for member in self.members})
 
     def member(self, uuid: str) -> Member | None:
-        """Return the member with this uuid, or None if there is none."""
+        """Return the member with the given UUID, or None if there is no such member."""
         return next((member for member in self.members if member.uuid == uuid), None)
 
     def named(self, name: str) -> Member | None:
-        """Return the member with this name or uuid."""
+        """Return the member with the given name or UUID, or None if there is no such member."""
         return next((member for member in self.members if name in (member.name, member.uuid)), None)
 
     def next(self, members: Iterable[Member], floor: int = 0) -> "Configuration":
@@ -117,7 +117,10 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """Encode a configuration for comparison between members. A zero ``floor`` is omitted, to match older versions."""
+    """Encode a configuration so that members can compare their configurations.
+
+    The minimum term (``floor``) is omitted if it is 0, to match the encoding used by older versions.
+    """
     fields = [getattr(configuration, name) for name in Configuration.__struct_fields__]
     return _encoder.encode(fields if configuration.floor else fields[:-1])
 

@@ -42,7 +42,7 @@ class Quorum(msgspec.Struct, frozen=True, dict=True):
         return majority(len(self.members))
 
     def is_met(self, yes: Collection[str]) -> bool:
-        """Return whether ``yes`` contains a majority. Nodes that are not members do not count."""
+        """Return whether the nodes in ``yes`` form a majority of the members. Non-members are ignored."""
         return len(self.members.intersection(yes)) >= self.need
 
     def tally(self, yes: Collection[str], no: Collection[str]) -> Tally:

@@ -117,12 +117,12 @@ class Copy:
 
     @property
     def is_first_pass(self) -> bool:
-        """Return whether fewer entries have been read than the source member had when copying started."""
+        """Return whether the initial copy of the source member's registers is still in progress."""
         return self._unread > 0
 
     @property
     def below(self) -> int:
-        """The index below which the source member's timers have not been read yet, or 0 if none remain."""
+        """The paging cursor for the source member's lease timers, or 0 if no timers remain to be read."""
         return 0 if self.reported is None else self.reported.below
 
     def request(self, number: int, epoch: int) -> CopyRequest:
@@ -133,7 +133,7 @@ class Copy:
         return CopyRequest(number, self.after, epoch, UNREAD if self.reported is None else self.below)
 
     def lacks_timers(self, epoch: int) -> bool:
-        """Return whether the source member has more timers to report before this node can enter ``epoch``."""
+        """Return whether more lease timers must be fetched from the source member before entering ``epoch``."""
         return self.below > 0 and self.epoch + self.is_sealed == epoch
 
     def take(self, page: CopyPage, own: Acceptor, now_ms: int) -> None:
@@ -205,7 +205,7 @@ def own_state(acceptor: Acceptor) -> Copy:
 
 
 def sources(target: Configuration, copies: Mapping[str, Copy]) -> tuple[str, ...]:
-    """Return the members to copy the initial registers of ``target`` from, or an empty tuple if too few are ready.
+    """Select the members from which to copy registers for a new epoch. Return an empty tuple if too few are ready.
 
     Args:
         target: The configuration of the new epoch.
@@ -308,10 +308,10 @@ def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_
 
 
 class _Timers:
-    """Merges the lease timers that the source members have reported.
+    """Merges the lease timers reported by the members whose registers are copied into a new epoch.
 
     The merged expiry time is found by taking the latest expiry within each majority, and then the earliest across all
-    majorities. A lease therefore remains held for as long as a quorum read from the same members would have reported.
+    majorities. This matches the expiry time that a quorum read from the same members would report.
     """
 
     def __init__(self, own: Acceptor, others: Sequence[Copy], now_ms: int, majority: int, *, is_source: bool) -> None:
@@ -322,7 +322,7 @@ class _Timers:
         self.is_disputed = False
 
     def of_holder(self, nonce: str, entries: Sequence[Copied]) -> int:
-        """Return the merged expiry time for the holder identified by ``nonce``.
+        """Return the lease expiry time for the holder ``nonce``, merged from the source members' timers.
 
         Timers for earlier holders are ignored, because those holders have already stopped.
         """

@@ -99,7 +99,10 @@ class CheckWatchdog:
             self._link = None
 
     async def _report(self, timeout_s: float) -> list[str]:
-        """Wait until the watchdog is idle. Return its last message, or ``late`` if it had to kill the command."""
+        """Wait for the running health check to finish, and return the fields of the watchdog's final message.
+
+        Return ``["late"]`` instead if the watchdog had to kill the command.
+        """
         assert self._link is not None
         late: list[str] = []
         async with asyncio.timeout(timeout_s):

@@ -21,11 +21,11 @@ class Deadlines(NamedTuple):
         return Deadlines(soft_ms, hard_ms, self.is_stopping)
 
     def stopping(self, hard_ms: float) -> "Deadlines":
-        """Return the deadlines after SIGTERM. ``hard_ms`` can bring SIGKILL forward, but cannot delay it."""
+        """Return the deadlines that apply once SIGTERM has been sent. ``hard_ms`` can only make SIGKILL earlier."""
         return self._replace(hard_ms=min(self.hard_ms, hard_ms), is_stopping=True)
 
     def due_ms(self) -> float:
-        """Return when the watchdog must act next."""
+        """Return the time at which the watchdog must send the next signal."""
         return self.hard_ms if self.is_stopping else min(self.soft_ms, self.hard_ms)
 
     def is_late(self, now_ms: float) -> bool:

@@ -81,7 +81,7 @@ class ReleaseOnDeath:
         self._complain = complain
 
     def __call__(self, will: list[str]) -> None:
-        """Release the lease described by ``will``, the message fields that ``leave_will`` sent."""
+        """Release the lease. ``will`` contains the lease details that the wrapper sent through ``leave_will``."""
         name, nonce, duration_s, hold_until_ms, *members = will
         known = tuple(msgspec.json.decode(member, type=MemberEndpoint) for member in members)
         self._client._session.routes.learn(Endpoints(known))

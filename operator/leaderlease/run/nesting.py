@@ -58,7 +58,7 @@ class OuterRuns:
         return bool(self.marks or self.identities)
 
     def include(self, holder: Holder | None) -> bool:
-        """Return whether a holder is one of the enclosing wrappers."""
+        """Return whether the lease holder is a ``leaderlease run`` process that encloses this process."""
         return holder is not None and (_mark(holder.nonce) in self.marks or holder.name in self.identities)
 
 

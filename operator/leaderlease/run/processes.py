@@ -20,7 +20,7 @@ WATCHDOG_NAME = "ll-guard"
 
 
 def has_proc() -> bool:
-    """Return whether ``/proc`` shows the PID namespace of this process."""
+    """Return whether ``/proc`` is mounted and belongs to this process's PID namespace."""
     try:
         return str((PROC / "self").readlink()) == str(os.getpid())
     except OSError:
@@ -41,12 +41,12 @@ def check_proc() -> None:
 
 
 def children(pid: int) -> list[int]:
-    """Return the unreaped children of a process, including inherited ones."""
+    """Return the PIDs of a process's children, including zombies and adopted orphans."""
     return _find()(pid)
 
 
 def name_and_parent(pid: int) -> tuple[str, int]:
-    """Return the command name of a process and the PID of its parent, or raise ``OSError`` if it is gone."""
+    """Return a process's command name and parent PID. Raise ``OSError`` if the process no longer exists."""
     # The command name, in parentheses, precedes the parent's PID and may contain any character.
     head, _, tail = (PROC / f"{pid}/stat").read_text(errors="replace").rpartition(")")
     return head.partition("(")[2], int(tail.split()[1])

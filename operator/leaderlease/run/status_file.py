@@ -1,4 +1,4 @@
-"""``--status-file``: publishes CMD's current deadline in a file."""
+"""Implements ``--status-file``, which publishes the current lease deadline in a file for CMD to read."""
 
 import contextlib
 import json

@@ -344,7 +344,7 @@ class _Watchdog:
         self._arm(self._deadlines.due_ms())
 
     def _arm(self, due_ms: float) -> None:
-        """Set the timer to an absolute time, so that it also fires if that time passes during a suspend."""
+        """Arm the timer with an absolute deadline, so that it fires even if the deadline passes during a suspend."""
         due_ns = 0 if due_ms == math.inf else max(1, math.floor(due_ms * 1e6))
         spec = _TimerSpec(_TimeSpec(0, 0), _TimeSpec(*divmod(due_ns, 1_000_000_000)))
         self._libc.timerfd_settime(self._timer, _TFD_TIMER_ABSTIME, ctypes.byref(spec), None)
@@ -391,7 +391,7 @@ class _Watchdog:
             os._exit(127)
 
     def _read_exec_report(self) -> None:
-        """Read the child's exec result from the pipe: empty on success, otherwise the errno."""
+        """Read the child's exec result from the pipe, which is empty on success and contains the errno on failure."""
         failed = os.read(self._report, 16)
         self._close_report()
         if failed:

@@ -1,1 +1,1 @@
-"""The agent that runs beside the application in a pod. It imports neither click nor aiohttp."""
+"""The sidecar that runs alongside the application in a pod. This package imports neither click nor aiohttp."""

@@ -100,12 +100,12 @@ class LeaderFile:
         self._submit(_Change(content + b"\n", claims, standing))
 
     def retry(self) -> None:
-        """Write the file again if the last attempt failed."""
+        """Write ``leader.json`` again if the previous write failed."""
         if self._is_failing:
             self.write()
 
     def remove(self) -> None:
-        """Remove the file, because it will no longer be updated."""
+        """Remove ``leader.json`` when the sidecar stops updating it."""
         if self._path is not None:
             self._submit(_Change(None, [], {}))
 
@@ -176,7 +176,7 @@ def _standing_term(view: View) -> int | None:
 
 
 def _is_wrong(claims: list[Claim], standing: dict[str, int | None]) -> bool:
-    """Return whether any of these claims is for a term in which this sidecar no longer leads."""
+    """Return whether any of the ``leader.json`` entries reports leadership for a term that is already over."""
     return any(standing.get(claim.lease) not in (None, claim.term) for claim in claims)
 
 

@@ -272,9 +272,10 @@ class StateDir:
         self._write(record)
 
     def extend_horizon(self, lease: str, horizon_ms: float) -> None:
-        """Increase the saved limit on how far ahead a reported lease deadline can be to ``horizon_ms``.
+        """Increase the ``horizon_ms`` field in a lease's saved record, if it is lower than the given value.
 
-        Call this before reporting any deadline to the application, because later writes may be delayed.
+        The field limits how long after the sidecar exits the application may still act as the leader. Call this method
+        before reporting any deadline to the application, because later writes may be delayed.
         """
         record = self._records.get(lease)
         if record is not None and record.horizon_ms is not None and record.horizon_ms < horizon_ms:

@@ -1,4 +1,4 @@
-"""Sends lease releases to the quorum. A term's saved record is preserved until a majority has responded."""
+"""Sends lease release requests to the quorum. A lease's saved record is preserved until a majority has responded."""
 
 import asyncio
 import logging
@@ -93,7 +93,7 @@ class Releases:
         return "" if attempt is None else await asyncio.shield(attempt)
 
     async def finish(self) -> None:
-        """Wait until each release has been tried once."""
+        """Wait until the first attempt of every pending release request has finished."""
         await asyncio.gather(*self._attempts.values())
 
     def close(self) -> None:
@@ -102,7 +102,7 @@ class Releases:
             task.cancel()
 
     async def confirm(self, released: Released) -> str:
-        """Verify a release with a majority. Return an empty string if it is confirmed, or the reason if it is not."""
+        """Check with a majority that the lease was released. Return an error message, or an empty string on success."""
         if released.problem:
             return released.problem
         try:
@@ -158,7 +158,7 @@ class Releases:
         return problem
 
     async def _repeat(self, term: Term, successor: str) -> None:
-        """Retry the release until a majority responds.
+        """Retry releasing the lease until a majority responds.
 
         This is needed only for leases that the client no longer holds, because the client retries its own releases.
         """

@@ -1,10 +1,10 @@
 """Chooses a successor from the waiting candidates that a node reports.
 
-A candidate is known by its identity only, which is its pod's name. That is enough for two preferences:
+The sidecar knows only each candidate's identity, which is its pod name. Two preferences can be derived from the name:
 
-``newest-replicaset``: pods of a Deployment are called ``app-<template hash>-<suffix>``. A pod that a rollout terminates
-belongs to the old ReplicaSet, so a candidate with another template hash belongs to the new one.
-``lowest-ordinal``: pods of a StatefulSet are called ``app-<ordinal>``.
+- ``newest-replicaset``: Deployment pods are named ``app-<template hash>-<suffix>``. A pod that is terminated during a
+  rollout belongs to the old ReplicaSet, so a candidate with a different template hash belongs to the new ReplicaSet.
+- ``lowest-ordinal``: StatefulSet pods are named ``app-<ordinal>``.
 """
 
 from collections.abc import Iterable
@@ -32,6 +32,6 @@ def choose_successor(preference: str, identity: str, candidates: Iterable[str]) 
 
 
 def _deployment(pod: str) -> tuple[str, str]:
-    """Split a pod name into Deployment name and template hash; both are empty if the name has another form."""
+    """Return the Deployment name and template hash from a pod name, or two empty strings if it does not match."""
     parts = pod.rsplit("-", 2)
     return (parts[0], parts[1]) if len(parts) == 3 else ("", "")

@@ -1,1 +1,1 @@
-"""The durable state of a member: ``base`` defines the interface, and ``sqlite`` implements it."""
+"""Persistent storage for a member. The ``base`` module defines the interface, and ``sqlite`` implements it."""

@@ -124,4 +124,4 @@ class Storage(Protocol):
         """Return how long the oldest uncommitted batch has been waiting, or 0.0 if no writes are pending (H26)."""
 
     def close(self) -> None:
-        """Finish the queued writes, then close. No callback runs afterwards."""
+        """Finish the queued writes and close the storage. No callbacks run afterwards."""

@@ -139,7 +139,7 @@ def explain(directory: Path, error: Exception) -> StorageError:
 
 
 def locked(directory: Path) -> WrongDirectory:
-    """Return the error for a directory that is in use."""
+    """Return a ``WrongDirectory`` error stating that another process has locked the data directory."""
     return WrongDirectory(
         f"{directory}: locked by another process. Stop the other node, or give each node its own directory"
     )

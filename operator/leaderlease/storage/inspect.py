@@ -1,7 +1,7 @@
-"""Reads the data directory of a stopped node, for ``leaderlease node inspect``.
+"""Reads a stopped node's data directory for ``leaderlease node inspect``.
 
-Rule 1: nothing is written, and the incarnation does not change. So a read-only copy can be inspected, too.
-Rule 2: damage is reported and never repaired. The rest of the output may then be incomplete.
+Rule 1: nothing is written, not even the incarnation number, so a read-only copy can also be inspected.
+Rule 2: corruption is reported but never repaired. If the data is corrupt, the rest of the output may be incomplete.
 """
 
 from pathlib import Path

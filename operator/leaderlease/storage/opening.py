@@ -95,7 +95,7 @@ class Hold:
         sync_directory(directory)
 
     def copied(self, number: int) -> None:
-        """Record a checkpoint up to batch ``number``. The caller must then write another batch (rule 2)."""
+        """Record that the log was checkpointed up to batch ``number``. Another batch must be written next (rule 2)."""
         self._change(copied=number)
 
     def settle(self) -> None:

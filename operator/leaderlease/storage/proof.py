@@ -100,7 +100,7 @@ def _passed_s(since: Instant, until: Instant) -> float:
 
 
 def unproved(seconds: float, timeout_s: float) -> str:
-    """Return the message with which a node exits after ``seconds`` without a successful write."""
+    """Return the fatal error message for a node that has had no successful disk write for ``seconds``."""
     return (
         f"no write reached the disk in {seconds:.1f} s, and --disk-timeout is {timeout_s:g} s: another process may "
         "use the disk now, or this process was suspended. Restart the node"

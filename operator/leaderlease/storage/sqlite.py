@@ -87,7 +87,10 @@ class SqliteStorage:
 
     @property
     def wait_s(self) -> float:
-        """How long to wait before responding, in case the disk's previous owner still runs (``proof``, rule 2)."""
+        """How long to delay responses at startup, in case the process that last used the disk is still running.
+
+        See rule 2 in the ``proof`` module.
+        """
         return self._hold.wait_s
 
     def settle(self, on_durable: Durable) -> None:
@@ -166,7 +169,7 @@ class SqliteStorage:
         return self._writer.oldest_pending_ms()
 
     def close(self) -> None:
-        """Finish the queued writes, then close. No callback runs afterwards."""
+        """Finish the queued writes and close the database. No callbacks run afterwards."""
         self._connection = None
         self._writer.close()
 
@@ -269,7 +272,10 @@ def _begin(connection: sqlite3.Connection, contents: Contents, boot: Boot, timeo
 
 
 def _close(connection: sqlite3.Connection, directory: Path) -> None:
-    """Close a database. If the marker file remains, recreate the log that SQLite removes on close (rule 4)."""
+    """Close the database, and recreate an empty write-ahead log if the in-use marker file still exists (rule 4).
+
+    SQLite deletes the log on close, and a marker file without a log would look like data loss at the next startup.
+    """
     connection.close()
     with contextlib.suppress(OSError):
         if read_mark(directory) is not None and not wal_of(directory / DATABASE).exists():

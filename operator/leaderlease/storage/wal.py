@@ -1,14 +1,17 @@
-"""Checks the write-ahead log before SQLite reads it.
+"""Checks the write-ahead log for corruption before SQLite reads it.
 
-SQLite ends recovery at the first frame with a bad checksum, and treats the rest as an unfinished write. After a bit
-flip in the middle of the log, it would silently drop acknowledged writes (H25).
+SQLite stops recovery at the first frame with a bad checksum, and treats the remaining frames as an unfinished write.
+After a bit flip in the middle of the log, SQLite would silently drop acknowledged writes (H25).
 
-Rule 1: a transaction enters the log only after the previous one was fsynced, so a crash can tear only the last one.
-        Frames of this log *after* the commit of a torn transaction prove that the disk lost durable data.
-Rule 2: nothing is written. ``image`` applies the log to a copy in memory, and the files remain as evidence.
+Rule 1: a transaction is appended only after the previous transaction was fsynced, so a crash can tear only the last
+        transaction. If frames follow the commit frame of a damaged transaction, the disk has lost durable data.
+Rule 2: nothing is written. ``image`` applies the log to an in-memory copy, so the files are preserved for diagnosis.
 
-Three faults are undetectable. Damage to only the last transaction looks like a torn write. So does damage of more than
-one bit that also erases the commits directly before it. A truncated file looks like one that never grew.
+Three kinds of corruption cannot be detected:
+
+- Damage confined to the last transaction looks like a torn write.
+- Multi-bit damage that also erases the immediately preceding commits looks like a torn write too.
+- A truncated log looks like a log to which nothing more was written.
 
 Source: sqlite.org/fileformat2.html, section 4 "The Write-Ahead Log".
 """
@@ -79,7 +82,7 @@ def read_wal(path: Path) -> Wal:
 
 
 def image(database: Path, wal: Wal) -> bytes:
-    """Return a self-contained image of the database with the log applied."""
+    """Return a self-contained, in-memory copy of the database with the write-ahead log applied."""
     data = bytearray(database.read_bytes())
     if len(data) < 100:
         return bytes(data)
@@ -95,10 +98,10 @@ def image(database: Path, wal: Wal) -> bytes:
 
 
 def _was_written_as_commit(frame: bytes, order: str, before: tuple[int, int]) -> bool:
-    """Return whether the checksum proves that a frame with a damaged header committed a transaction of this log.
+    """Return whether a log frame with a corrupt header was originally a commit frame, judging by its checksum.
 
-    The checksum does not cover the salts. A commit has a nonzero database size, so if the size is 0, try each size
-    that one flipped bit could have cleared.
+    Corrupt salts do not affect the checksum. A commit frame stores a nonzero database size, so if the stored size is 0,
+    every size that differs from 0 by one bit is tried.
     """
     number, size = struct.unpack_from(">2I", frame)
     stored = struct.unpack_from(">2I", frame, 16)

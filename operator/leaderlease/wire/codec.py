@@ -3,10 +3,10 @@
     frame = u32 length of the body | u8 FRAME_VERSION | u32 CRC32C of the body | body      (big endian)
     body  = msgpack array of at most MESSAGES_PER_FRAME_MAX tagged messages
 
-Rule 1: for any bytes, the decoder returns the sent messages, waits for more, or raises ``RemoteProtocolError``. It
-        allocates no memory because of a length field alone.
-Rule 2: this module checks types. The users of the messages check their meaning (ballots, names, durations).
-Rule 3: messages of one frame are in order but not atomic: a sender may split a list at any place.
+Rule 1: for any input, the decoder returns the messages that were sent, waits for more data, or raises
+        ``RemoteProtocolError``. It never allocates memory based only on a length field.
+Rule 2: this module validates only types. Message handlers validate values such as ballots, names and durations.
+Rule 3: messages keep their order, but are not delivered atomically. A sender may split a list across frames anywhere.
 """
 
 import struct
@@ -59,11 +59,11 @@ class Codec(Generic[Sends, Receives]):
         self._decode = msgspec.msgpack.Decoder(array).decode
 
     def encode(self, messages: Sequence[Sends]) -> bytes:
-        """Return one frame with these messages, in order.
+        """Encode the messages, in order, into a single frame.
 
         Raises:
-            LocalProtocolError: Too many messages, too many bytes, a message that is not in ``sends``, or a
-                field that msgpack cannot hold.
+            LocalProtocolError: There are too many messages, the frame is too large, a message type is not in ``sends``,
+                or a field cannot be encoded as msgpack.
         """
         if len(messages) > MESSAGES_PER_FRAME_MAX:
             raise LocalProtocolError(

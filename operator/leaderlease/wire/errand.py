@@ -35,7 +35,7 @@ class Errand(Generic[Result]):
 
     @property
     def is_busy(self) -> bool:
-        """Whether the latest call has not returned yet."""
+        """Whether the most recent call to the blocking function is still running."""
         return bool(self._calls) and not self._calls[-1].done()
 
     def start(self) -> "asyncio.Future[Result | Exception]":

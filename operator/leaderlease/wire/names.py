@@ -75,7 +75,10 @@ def after(known: Known, answer: Answer, now_s: float) -> Known:
 
 
 def refresh_in_s(failures: int, chance: float) -> float:
-    """Return the delay before the next lookup. ``chance``, from 0 to 1, scales it to between 75 % and 100 %."""
+    """Return the delay in seconds before the next DNS lookup.
+
+    ``chance`` is a random number from 0 to 1 that adds jitter, scaling the delay to between 75% and 100%.
+    """
     pause_s = doubled(failures - 1, first=RETRY_FIRST_S, longest=REFRESH_S) if failures else REFRESH_S
     return jittered(pause_s, chance=chance, least_share=0.75)
 
@@ -95,7 +98,7 @@ class _Name:
 
 
 class Names:
-    """The DNS cache of one session or node."""
+    """A DNS cache that belongs to a single client session or node."""
 
     _recent: ClassVar[dict[Place, tuple[Addresses, float]]] = {}
     """Recent DNS results and their timestamps, shared by the whole process.
@@ -208,7 +211,10 @@ async def resolve_any(endpoints: Iterable[Place]) -> None:
 
 
 async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: float, until_s: float) -> socket.socket:
-    """Connect to the cached addresses and any new ones from the lookup. Wait for the lookup until ``until_s``."""
+    """Try the cached addresses and any newly resolved addresses concurrently, and return the first connected socket.
+
+    If no connection attempt is in progress, wait for the DNS lookup only until ``until_s``.
+    """
     loop = asyncio.get_running_loop()
     attempts = {loop.create_task(_connect(known, limit_s))} if known else set()
     lookups = {lookup}
@@ -237,7 +243,10 @@ async def _race(known: Addresses, lookup: "asyncio.Future[Answer]", *, limit_s: 
 
 
 async def _connect(found: Addresses, limit_s: float) -> socket.socket:
-    """Connect to the first address that answers. Attempts overlap, because a stale address may never respond."""
+    """Return a socket connected to the first address that accepts the connection.
+
+    Connection attempts overlap, because a stale address may never respond.
+    """
     async with asyncio.timeout(limit_s):
         return await start_connection(found, happy_eyeballs_delay=limit_s / (len(found) + 1), interleave=1)
 

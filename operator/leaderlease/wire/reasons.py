@@ -1,4 +1,4 @@
-"""Short, readable reasons why a connection failed or ended, in place of errno numbers and library names."""
+"""Converts connection errors into short, readable messages without errno values or library names."""
 
 import errno
 from typing import Final
@@ -50,7 +50,7 @@ def reason_of(error: BaseException) -> str:
 
 
 def cannot_listen(flag: str, address: object, error: OSError) -> ConfigError:
-    """Return the error for an address on which a server cannot listen."""
+    """Return a ``ConfigError`` that explains why a server could not listen on ``address``."""
     if error.errno == errno.EADDRINUSE:
         return ConfigError(
             f"{flag}: {address} is already in use; stop the process that is using it, or choose another port"

@@ -73,7 +73,7 @@ class Reloader:
         await hangup.repeat(self.check, PERIOD_S)
 
     async def check(self) -> bool:
-        """Call ``poll`` outside of the event loop (rule 4)."""
+        """Check the TLS files for changes in a background thread, so that the event loop is not blocked (rule 4)."""
         try:
             return await self.errand.result(STUCK_S)
         except OSError as error:
@@ -152,10 +152,11 @@ class Reloader:
         return self._in_use.cert if kind == "leaf" else self._in_use.ca.encode()
 
     def ends_s(self) -> dict[str, float]:
-        """Return when the certificates in use expire, in Unix seconds.
+        """Return the expiry times of the loaded certificates as Unix timestamps.
 
-        ``leaf`` is the first certificate in the certificate file. ``authority`` is the CA that expires last, because
-        the CA file holds two during a rotation. A file that cannot be parsed has no entry.
+        The ``leaf`` entry refers to the first certificate in the certificate file. The ``authority`` entry refers to
+        the CA that expires last, because the CA file contains two CAs during a rotation. If a file cannot be parsed,
+        its entry is omitted.
         """
         # Import lazily, so that only processes that report expiry times pay for it.
         from cryptography import x509

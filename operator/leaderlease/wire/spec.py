@@ -123,7 +123,7 @@ def check_spec(spec: Spec) -> None:
 
 
 def can_retry(*, period_ms: int, deadline_ms: int) -> bool:
-    """Return whether a failed renewal can be retried in time: the deadline must exceed 1.2 retry periods."""
+    """Return whether the renew deadline exceeds 1.2 retry periods, which leaves time to retry a failed renewal."""
     return period_ms * 6 < deadline_ms * 5
 
 

@@ -114,13 +114,13 @@ def renew(contexts: "Iterable[RenewableContext]", pems: Pems) -> None:
 
 
 def read(files: Files, *, waits: bool = True) -> Pems:
-    """Read the TLS files. The certificate and the key are read only if both are given.
+    """Read the TLS files. The certificate and the key are read only if both are configured.
 
     Args:
-        waits: Wait for the writer of a FIFO.
+        waits: Whether to wait for a writer if a file is a FIFO.
 
     Raises:
-        ConfigError: A file cannot be read, or is not PEM.
+        ConfigError: A file cannot be read or is not in PEM format.
     """
     cert, key, ca = files
     bundle = read_ca_bundle(ca, waits=waits) if ca is not None else ""
@@ -150,10 +150,10 @@ def read_ca_bundle(ca: Path, *, waits: bool = True) -> str:
 
 
 def check_ca_bundle(ca: Path | None, bundle: str) -> None:
-    """Check that OpenSSL can load the contents of a CA file.
+    """Check that OpenSSL can load the contents of a CA certificate file.
 
     Raises:
-        ConfigError: It holds a damaged certificate.
+        ConfigError: The file contains a corrupt certificate.
     """
     import ssl
 
@@ -250,7 +250,7 @@ def _as_file(content: bytes) -> Iterator[Path]:
 
 
 def _file_in_memory() -> int:
-    """Create an in-memory file and return its descriptor; -1 if that is not possible."""
+    """Create an in-memory file and return its descriptor, or -1 if the file cannot be created."""
     with contextlib.suppress(AttributeError, OSError):
         return os.memfd_create("pem")
     with contextlib.suppress(AttributeError, ImportError, OSError):

@@ -15,12 +15,12 @@ NAMES_MAX: Final = 64
 
 
 class RenewableContext(ssl.SSLContext):
-    """A long-lived TLS context that delegates new connections to its most recently renewed context.
+    """A long-lived TLS context that uses the most recently loaded certificates for new connections.
 
     Attributes:
-        pems: The file contents that it was created with.
-        renewed: The context of the latest renewal, if any.
-        asked: The server names that clients have requested, oldest first.
+        pems: The contents of the TLS files when this context was created.
+        renewed: The context created by the latest certificate reload, or None if there has been no reload.
+        asked: The server names that clients have requested through SNI, oldest first.
     """
 
     def __init__(self, protocol: int, pems: Pems) -> None:

@@ -19,13 +19,13 @@ FLIGHTS: Final = 3
 
 
 class Trial(NamedTuple):
-    """One test handshake for a certificate.
+    """The parameters for a test handshake that validates a renewed certificate.
 
     Attributes:
-        trusted: The other side's CAs, as PEM. If empty, the certificate itself is trusted, so only its key usage and
-            validity period are checked.
+        trusted: The CAs that the peer trusts, in PEM format. If empty, the certificate itself is trusted, so only its
+            key usage and validity period are checked.
         trusted_before: The CAs against which the current certificate is tested.
-        name: The name that a client dials; empty if it dials an IP address.
+        name: The host name that the client connects to, or an empty string if it connects by IP address.
     """
 
     is_server: bool

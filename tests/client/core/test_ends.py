@@ -28,7 +28,7 @@ def released(messages: list[Any]) -> list[str]:
 def test_r6_h23_lost_lease_is_left_to_expire_instead_of_released(world: World) -> None:
     """The process stalls and loses the lease. The lease must expire at the nodes, so that the lock delay applies.
 
-    No release is sent when the work finishes or when the validity ends.
+    The client sends no release request, either when its work finishes or when the lease's validity expires.
     """
     campaign = world.win("a")
     assert world.keepalive(2_500).dropped == (A,)
@@ -80,7 +80,7 @@ def test_r6_h18_cancelled_nonce_cannot_be_reused(world: World) -> None:
     assert released(world.hear(granted(world.node, asked))) == [A]
 
 
-def test_r6_h35_cancel_after_reconnect_also_sends_release(world: World) -> None:
+def test_r6_h35_cancelling_acquire_after_reconnect_also_sends_release_request(world: World) -> None:
     """The node that the client was previously connected to may have granted the lease, and the reply may be lost."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
@@ -92,8 +92,8 @@ def test_r6_h35_cancel_after_reconnect_also_sends_release(world: World) -> None:
     assert released(world.connect()) == [A], "the release is retried until a node replies"
 
 
-def test_r6_h35_cancel_while_disconnected_sends_release_on_reconnect(world: World) -> None:
-    """A request that was never sent to a node needs no release."""
+def test_r6_h35_cancelling_acquire_while_disconnected_sends_release_request_on_reconnect(world: World) -> None:
+    """No release request is needed if the acquire request was never sent to a node."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     unseen = world.core.campaign("shop/b", Holder("b", "", "b" * 32), 3_000, False, world.now)
@@ -102,7 +102,7 @@ def test_r6_h35_cancel_while_disconnected_sends_release_on_reconnect(world: Worl
     assert released(world.connect()) == [A]
 
 
-def test_r6_h35_denial_after_reconnect_triggers_release(world: World) -> None:
+def test_r6_h35_client_sends_release_request_when_acquire_is_denied_after_reconnect(world: World) -> None:
     """The node that the client was previously connected to may still grant the lease.
 
     The nonce cannot be reused until a node responds to the release.
@@ -118,7 +118,7 @@ def test_r6_h35_denial_after_reconnect_triggers_release(world: World) -> None:
     world.core.campaign("shop/a", campaign.holder, 3_000, False, world.now)
 
 
-def test_r6_h35_unconfirmed_cancel_is_followed_by_release_on_reconnect(world: World) -> None:
+def test_r6_h35_unconfirmed_cancellation_is_followed_by_release_request_on_reconnect(world: World) -> None:
     """A reply to a later message confirms that the node has read the cancellation."""
     first, _ = world.want("a")
     world.core.abandon(first, world.now)
@@ -130,8 +130,8 @@ def test_r6_h35_unconfirmed_cancel_is_followed_by_release_on_reconnect(world: Wo
     assert released(world.connect()) == ["b" * 32]
 
 
-def test_r6_h35_release_is_sent_without_waiting_for_node_hello(world: World) -> None:
-    """Sending the release immediately lets a slow node read it even after the client process has exited."""
+def test_r6_h35_release_request_is_sent_without_waiting_for_handshake_reply(world: World) -> None:
+    """Sending the request immediately lets a slow node read it even after the client process has exited."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
     world.core.release(campaign, "", world.now)
@@ -158,7 +158,7 @@ def test_session_owns_nonce_until_lease_validity_expires(world: World) -> None:
     assert not world.core.owns_nonce(A, world.now)
 
 
-def test_r6_h35_cancel_after_unknown_outcome_sends_release(world: World) -> None:
+def test_r6_h35_cancelling_acquire_with_unknown_outcome_sends_release_request(world: World) -> None:
     """The node did not reach a majority in time, but the lease may still be granted."""
     campaign, asked = world.want("a")
     world.hear(wire.Failed(asked.request, "unknown", "no majority answered in time"))
@@ -169,7 +169,7 @@ def test_r6_h35_cancel_after_unknown_outcome_sends_release(world: World) -> None
     assert world.told(Replied) == [], "no caller is waiting for the reply"
 
 
-def test_denial_of_first_request_triggers_no_release(world: World) -> None:
+def test_no_release_request_is_sent_when_first_acquire_attempt_is_denied(world: World) -> None:
     campaign, asked = world.want("a")
     assert world.hear(wire.Denied(asked.request, campaign.name, None, 1, None)) == []
     assert campaign.phase is Phase.ENDED
@@ -195,7 +195,7 @@ def test_closing_client_marks_timed_leases_lost_but_keeps_permanent_locks(world:
     assert lock.phase is Phase.HELD
 
 
-def test_duplicate_pending_releases_are_resent_only_once(world: World) -> None:
+def test_duplicate_pending_release_requests_are_resent_only_once(world: World) -> None:
     for _ in range(5):
         request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A), is_repeatable=True)
         world.core.drop(request)
@@ -203,7 +203,7 @@ def test_duplicate_pending_releases_are_resent_only_once(world: World) -> None:
     assert released(world.connect()) == [A]
 
 
-def test_abandoned_release_by_non_holder_is_not_resent(world: World) -> None:
+def test_release_request_by_non_holder_is_not_resent_after_caller_gives_up(world: World) -> None:
     """The caller has stopped waiting, and the holder is still using the lease."""
     request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A, is_holder=False), is_repeatable=True)
     world.core.drop(request)

@@ -76,7 +76,7 @@ def test_candidate_requests_new_term_when_grant_confirmation_is_denied(is_waitin
 @pytest.mark.parametrize("successor", ["bob", ""])
 @pytest.mark.parametrize("moves", [False, True])
 def test_step_down_request_is_deferred_until_grant_is_confirmed(successor: str, moves: bool) -> None:
-    """The node has already acknowledged the request to its caller, so the request will not be repeated."""
+    """The node has already acknowledged the step-down request to its sender and will not deliver it again."""
     world = World()
     campaign = _granted_after(world, 200)
     again = _next_request(world)

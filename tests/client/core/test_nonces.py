@@ -61,7 +61,7 @@ def test_h23_lost_lease_is_released_when_its_validity_expires(world: World) -> N
     assert [message.nonce for message in released] == [ALICE.nonce]
 
 
-def test_no_release_is_sent_for_lease_that_node_reported_lost(world: World) -> None:
+def test_no_release_request_is_sent_for_lease_that_node_reported_lost(world: World) -> None:
     """The node has already removed the lease from the session, so keepalives cannot extend it (R6)."""
     campaign = world.hold()
     world.hear(wire.Lost(NAME, ALICE.nonce, "another holder has it"))
@@ -87,7 +87,7 @@ def test_h18_lease_is_lost_if_regranted_with_different_term_or_duration(world: W
             assert [release.nonce for release in later] == [ALICE.nonce]
 
 
-def test_abandon_after_grant_and_release_before_grant_have_no_effect(world: World) -> None:
+def test_cancelling_granted_request_or_releasing_ungranted_lease_has_no_effect(world: World) -> None:
     """A cancellation that arrives just after the grant must not invalidate a lease that is in use (R6)."""
     campaign, asked = world.ask(is_waiting=False)
     assert world.core.release(campaign, "", world.now) is None
@@ -100,8 +100,8 @@ def test_abandon_after_grant_and_release_before_grant_have_no_effect(world: Worl
 # --- stale messages ---
 
 
-def test_waiting_candidate_ignores_lost_and_step_down_messages(world: World) -> None:
-    """Lost and step-down messages refer to an earlier use of the nonce, so they must not stop the campaign (R6)."""
+def test_waiting_candidate_ignores_loss_notifications_and_step_down_requests(world: World) -> None:
+    """Such messages refer to an earlier use of the same nonce, so the candidate must keep waiting (R6)."""
     campaign, _ = world.ask(is_waiting=True)
     world.hear(wire.Lost(NAME, ALICE.nonce, "another holder has it"))
     world.hear(wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
@@ -109,7 +109,7 @@ def test_waiting_candidate_ignores_lost_and_step_down_messages(world: World) -> 
     assert world.told(Lapsed) == world.told(StepDown) == []
 
 
-def test_stale_grant_is_reported_as_neither_won_nor_lost(world: World) -> None:
+def test_grant_that_arrives_too_late_is_not_reported_to_application(world: World) -> None:
     """Keepalives renew the grant at the node, but the client must request it again before using it (H17)."""
     campaign, asked = world.ask(is_waiting=False)
     world.now = Instant(2_900.0, 2_900.0)
@@ -353,8 +353,8 @@ def test_h23_lease_inherited_from_previous_process_is_not_released_before_expiry
     assert len(of(world.after(1), wire.ReleaseRequest)) == (grant != "never")
 
 
-def test_h23_nonce_inherited_from_previous_process_is_not_released_after_refusal(world: World) -> None:
-    """For a newly generated nonce, the client would send a release in case the previous node granted the lease (S7)."""
+def test_h23_lease_inherited_from_previous_process_is_not_released_when_request_is_rejected(world: World) -> None:
+    """With a newly generated nonce, the client would release the lease in case an earlier node had granted it (S7)."""
     campaign, _ = world.ask()
     campaign.is_inherited = True
     world.cut()

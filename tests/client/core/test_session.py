@@ -74,7 +74,7 @@ def test_stale_grant_is_ignored_and_requested_again(world: World) -> None:
     assert campaign.remaining_ms(world.now) == VALIDITY_MS
 
 
-def test_failover_requests_leases_again_with_same_nonce(world: World) -> None:
+def test_client_requests_its_leases_again_with_same_nonce_after_failover(world: World) -> None:
     """Held leases are requested first. They keep their term, and validity counts from the new request (H35)."""
     held = world.hold()
     waiting, _ = world.ask(holder=BOB, is_waiting=True)
@@ -106,7 +106,7 @@ def test_sequence_number_from_previous_connection_does_not_extend_lease(world: W
 
 
 def test_releasing_a_lost_lease_sends_exactly_one_request(world: World) -> None:
-    """Without a release, the session's keepalives would keep renewing the unused lease at the node."""
+    """Without a release request, the session's keepalives would keep renewing the unused lease at the node."""
     held = world.hold()
     world.after(VALIDITY_MS - 600)
     assert held.phase is Phase.ENDING
@@ -130,7 +130,7 @@ def test_release_invalidates_lease_locally_before_request_is_sent(world: World) 
     assert world.told(Replied)[-1].request is request
 
 
-def test_release_is_retried_until_a_majority_confirms_it(world: World) -> None:
+def test_release_request_is_retried_until_a_majority_confirms_it(world: World) -> None:
     """Retries continue across reconnects and transient errors, even after the caller has stopped waiting."""
     held = world.hold()
     request = world.core.release(held, "", world.now)
@@ -149,7 +149,7 @@ def test_release_is_retried_until_a_majority_confirms_it(world: World) -> None:
 
 
 def test_stale_grant_is_released_when_campaign_is_abandoned(world: World) -> None:
-    """Without a release, keepalives would keep renewing the unused grant at the node (simulator seed 404)."""
+    """Unless the client releases the unused lease, its keepalives keep renewing it at the node (simulator seed 404)."""
     campaign, asked = world.ask(is_waiting=True)
     world.pause(3_000)
     world.hear(granted(asked))
@@ -170,8 +170,8 @@ def test_acquire_with_unknown_outcome_is_retried_with_same_nonce(world: World) -
     assert str(world.told(Rejected)[-1].error) == "not declared"
 
 
-def test_lost_message_invalidates_lease_only_if_nonce_matches(world: World) -> None:
-    """A node sends Lost when it detects another holder or cannot reach a majority."""
+def test_loss_notification_invalidates_lease_only_if_nonce_matches(world: World) -> None:
+    """A node sends a ``Lost`` message when it detects another holder or cannot reach a majority."""
     held = world.hold()
     world.hear(wire.Lost(NAME, BOB.nonce, "not mine"))
     assert held.phase is Phase.HELD
@@ -207,7 +207,7 @@ def test_candidate_disconnects_if_keepalive_is_unanswered_for_one_period(world: 
     assert "200 ms" in world.told(Ended)[-1].reason
 
 
-def test_client_disconnects_if_node_hello_is_missing_or_incompatible() -> None:
+def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> None:
     world = World()
     world.core.open(world.now)
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS
@@ -229,7 +229,7 @@ def test_client_disconnects_if_node_hello_is_missing_or_incompatible() -> None:
     assert "cluster c2" in world.told(Ended)[-1].reason
 
 
-def test_connection_loss_retries_reads_and_fails_commands_with_outcome_unknown(world: World) -> None:
+def test_after_connection_loss_reads_are_retried_and_commands_fail_with_unknown_outcome(world: World) -> None:
     """The node may already have executed the command, so it is not safe to resend."""
     read = world.core.ask(wire.GetRequest(0, NAME), is_repeatable=True)
     command = world.core.ask(wire.RevokeRequest(0, NAME, 1), is_repeatable=False)

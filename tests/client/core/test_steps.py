@@ -27,7 +27,7 @@ def _releases(messages: list[Any]) -> list[tuple[str, str]]:
     return [(one.name, one.nonce) for one in of(messages, wire.ReleaseRequest) if one.request > 0]
 
 
-def test_grant_step_down_and_release_emit_events_in_order() -> None:
+def test_events_for_grant_step_down_request_and_lease_release_are_emitted_in_order() -> None:
     world = World()
     campaign, asked = world.ask()
     assert (asked.is_waiting, campaign.term, campaign.reason, campaign.successor) == (True, 0, "", "")
@@ -41,7 +41,7 @@ def test_grant_step_down_and_release_emit_events_in_order() -> None:
     assert campaign.is_released
 
 
-def test_denial_stops_only_non_waiting_campaigns() -> None:
+def test_denied_candidate_gives_up_only_if_its_acquire_is_nonblocking() -> None:
     world = World()
     campaign, asked = world.ask(is_waiting=False)
     world.hear(_denied(asked))
@@ -55,7 +55,7 @@ def test_denial_stops_only_non_waiting_campaigns() -> None:
     assert _releases(world.connect()) == [], "no request was open, so nothing can have been granted"
 
 
-def test_no_release_is_sent_for_campaign_that_never_reached_a_node() -> None:
+def test_no_release_request_is_sent_if_acquire_request_never_reached_a_node() -> None:
     world = World()
     world.cut()
     campaign = world.core.campaign(NAME, ALICE, DURATION_MS, True, world.now)
@@ -189,7 +189,7 @@ def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:
     assert [replied.request for replied in world.told(Replied)] == requests
 
 
-def test_s9_client_fails_pending_requests_but_retries_releases_after_refusal() -> None:
+def test_s9_pending_requests_fail_but_lease_releases_are_retried_when_node_rejects_session() -> None:
     world = World()
     world.core.release(world.hold(), "", world.now)
     request = world.core.ask(GET, is_repeatable=True)

@@ -46,7 +46,7 @@ def test_r6_lease_unknown_to_node_is_requested_again_instead_of_extended(world: 
     assert world.left(kept, forgotten) == [VALIDITY_MS] * 2
 
 
-def test_r6_grant_or_release_during_keepalive_causes_no_lease_set_mismatch(world: World) -> None:
+def test_r6_client_and_node_agree_on_leases_despite_grant_or_release_during_keepalive(world: World) -> None:
     """The reply extends the leases that it renewed, but not a lease granted in the meantime."""
     old, ending = world.win("a"), world.win("b")
     answer = world.node.kept(world.keepalive(1_000))
@@ -60,7 +60,7 @@ def test_r6_grant_or_release_during_keepalive_causes_no_lease_set_mismatch(world
     assert world.left(old, new) == [VALIDITY_MS] * 2
 
 
-def test_r6_unconfirmed_release_causes_no_lease_set_mismatch(world: World) -> None:
+def test_r6_client_and_node_agree_on_leases_while_release_request_is_unconfirmed(world: World) -> None:
     """The node still renews the lease for a keepalive that was sent before the release."""
     staying, ending = world.win("a"), world.win("b")
     keepalive = world.keepalive(1_000)
@@ -90,7 +90,7 @@ def test_r6_keepalive_reply_without_renewals_extends_no_lease(world: World) -> N
     assert world.left(campaign) == [VALIDITY_MS - 1_000]
 
 
-def test_r6_complete_lease_list_extends_all_leases_after_mismatch(world: World) -> None:
+def test_r6_client_extends_all_leases_once_full_list_from_node_resolves_mismatch(world: World) -> None:
     campaign = world.win("a")
     keepalive = world.keepalive(1_000)
     (again,) = world.hear(wire.KeptAlive(keepalive.seq, 1, (), 7))

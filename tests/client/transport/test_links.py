@@ -140,7 +140,7 @@ def test_load_balancer_is_redialed_while_earlier_connections_hang() -> None:
 
 
 def test_node_startup_delay_after_power_loss_exceeds_client_reconnect_delay() -> None:
-    """The simulator assumes that the startup delay is the longer one when it tolerates losing a new connection."""
+    """The simulator's checks depend on this relationship when they tolerate the loss of a new connection."""
     assert heir_wait_s(PROOF_MIN_S) * 1_000 > STABLE_MS
 
 
@@ -153,7 +153,7 @@ def test_refused_connection_is_retried_while_another_attempt_hangs() -> None:
     assert (mover.lost, mover.node) == (0, "3")
 
 
-def test_holder_waits_for_hello_from_busy_node() -> None:
+def test_holder_waits_for_handshake_reply_from_busy_node() -> None:
     mover = Mover(Cluster()).hold()
     mover.kill("1")
     mover.hung = {"2", "3"}

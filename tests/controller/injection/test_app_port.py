@@ -18,7 +18,7 @@ def http(port: Any, **more: str) -> dict[str, Any]:
 
 
 def watched(*containers: Pod, spec: Any = None, **annotations: str) -> str | None:
-    """Return the port that the sidecar of such a pod watches."""
+    """Return the application port that the sidecar watches in a pod with the given spec."""
     pod = make("billing", {"containers": list(containers), **(spec or {})}, **annotations)
     return variables(inject(pod, INJECTION)).get("LEADERLEASE_APP_PORT")
 

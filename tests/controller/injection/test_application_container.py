@@ -1,4 +1,4 @@
-"""Which container of a pod is the application."""
+"""Tests for identifying a pod's application container."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Which pod the operator evicts because its sidecar is missing, and when."""
+"""Tests for selecting and scheduling the eviction of pods that are missing their sidecar."""
 
 from typing import Any
 

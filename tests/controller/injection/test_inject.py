@@ -13,7 +13,7 @@ from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
 
 
 def test_sidecar_is_injected_as_native_sidecar_before_other_init_containers() -> None:
-    """The sidecar's API is then available to the application's init containers."""
+    """Starting the sidecar first makes its API available to the application's init containers."""
     pod = inject(make("billing", {"initContainers": [{"name": "migrate", "image": "app:1"}]}), INJECTION)
     assert [one["name"] for one in pod["spec"]["initContainers"]] == ["leaderlease", "migrate"]
     assert sidecar(pod)["restartPolicy"] == "Always"
@@ -21,7 +21,10 @@ def test_sidecar_is_injected_as_native_sidecar_before_other_init_containers() ->
 
 
 def test_sidecar_probes_check_api_availability_instead_of_leadership() -> None:
-    """A leadership probe would block rollouts forever. The probes use the port that the kubelet can reach."""
+    """A probe that passed only on the leader would block rollouts.
+
+    The probes use the sidecar's port on the pod IP, which the kubelet can reach.
+    """
     pod = inject(make(), INJECTION)
     for probe in ("startupProbe", "readinessProbe"):
         assert sidecar(pod)[probe]["httpGet"] == {"path": "/readyz", "port": "leaderlease"}
@@ -46,7 +49,7 @@ def test_application_containers_get_sidecar_url_and_read_only_leader_file() -> N
 
 
 def test_sidecar_state_volume_is_not_mounted_in_application() -> None:
-    """The volume contains the nonce, which is enough to release the lease."""
+    """The state volume contains the holder's nonce, and anyone who knows the nonce can release the lease."""
     pod = inject(make(), INJECTION)
     mounts = {one["mountPath"]: one["name"] for one in sidecar(pod)["volumeMounts"]}
     private = mounts[flags(pod)["--state-dir"][0]]
@@ -93,7 +96,10 @@ def test_sidecar_gets_pod_identity_from_downward_api() -> None:
 
 
 def test_empty_inject_label_is_not_passed_to_sidecar() -> None:
-    """An annotation names the leases. The sidecar would treat the empty label as missing and not campaign."""
+    """The label is empty because an annotation lists the leases instead.
+
+    If the sidecar received the empty value, it would assume that the label is missing and would not campaign.
+    """
     assert "LEADERLEASE_POD_LABEL" not in variables(inject(make("", lease="billing"), INJECTION))
 
 
@@ -112,7 +118,7 @@ def test_prestop_hook_is_added_only_when_drain_is_enabled() -> None:
     assert "lifecycle" not in sidecar(inject(make(drain="none"), INJECTION))
 
 
-def test_missing_ca_annotation_does_not_disable_sidecar_without_tls() -> None:
+def test_sidecar_does_not_require_ca_annotation_when_tls_is_disabled() -> None:
     pod = inject(make(), Injection(image="agent:1", endpoints=("node:7400",)))
     pod["metadata"]["annotations"] = {}
     assert stand_by(pod) is pod
@@ -170,7 +176,7 @@ def test_ineligible_or_already_injected_pod_is_returned_unchanged(state: str, po
 
 
 def test_host_network_pod_is_injected_when_it_opts_in() -> None:
-    """The sidecar then listens on the host's ports."""
+    """In a pod with ``hostNetwork``, the sidecar listens on the host's ports."""
     pod = make("billing", {"hostNetwork": True}, host_network="true")
     assert sidecar(inject(pod, INJECTION))["name"] == "leaderlease"
 

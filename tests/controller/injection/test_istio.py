@@ -15,7 +15,10 @@ EXCLUDED = "traffic.sidecar.istio.io/excludeInboundPorts"
     ("before", "after"), [(None, "5051"), ("", "5051"), ("15020,50510", "15020,50510,5051"), ("80, 5051", "80, 5051")]
 )
 def test_sidecar_port_is_excluded_from_already_injected_istio_proxy(name: str, before: str | None, after: str) -> None:
-    """Istio has already turned the annotation into an argument. Only its CNI plugin reads the annotation later."""
+    """The proxy's arguments must be edited, because Istio has already generated them from its exclusion annotation.
+
+    After Istio's injection, only its CNI plugin reads the annotation.
+    """
     init = {"name": name, "args": ["istio-iptables", "-b", "*", "-d", "15090,15021", "--log_output_level=default:info"]}
     pod = make("billing", {"initContainers": [init, {"name": "istio-proxy"}]}, port="5050")
     pod["metadata"]["annotations"] |= {} if before is None else {EXCLUDED: before}

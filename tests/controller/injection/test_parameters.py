@@ -187,7 +187,7 @@ def test_annotations_written_by_operator_are_ignored_as_parameters(key: str) -> 
 
 
 def test_installation_defaults_apply_unless_pod_overrides_them() -> None:
-    """A default limit is raised if the pod requests more."""
+    """A default resource limit is increased if the pod's resource request exceeds it."""
     defaults = check_defaults({"run-as-user": "pod", "resources-limits-cpu": "100m", "log-level": "debug"})
     found = read_parameters(make(log_level="error"), defaults)
     assert (found.run_as_user, found.resources["limits"]["cpu"], found.flags[:2]) == (
@@ -205,7 +205,7 @@ def test_installation_defaults_apply_unless_pod_overrides_them() -> None:
     ids=["unknown parameter", "per-pod parameter", "invalid value"],
 )
 def test_invalid_injection_defaults_are_rejected_at_startup(defaults: dict[str, str], what: str) -> None:
-    """Otherwise the error would occur each time a pod is created."""
+    """Without this check, invalid defaults would cause an error each time a pod is created."""
     with pytest.raises(ConfigError) as error:
         check_defaults(defaults)
     refused(error.value, "invalid", what)
@@ -232,7 +232,7 @@ def test_small_memory_request_and_zero_limit_are_accepted(kind: str, amount: str
     ],
 )
 def test_invalid_annotation_error_does_not_leak_credentials(key: str, value: str) -> None:
-    """The message reaches the operator's log and the Events of the workload."""
+    """The error message appears in the operator's log and in the workload's Events."""
     with pytest.raises(ConfigError, match=key) as error:
         read_parameters(make(**{key: value}))
     assert "hunter2" not in str(error.value)

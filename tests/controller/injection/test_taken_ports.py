@@ -16,7 +16,7 @@ def probed(probe: Any, ports: Any = (), **annotations: str) -> Pod:
 
 
 def outcome(pod: Pod) -> tuple[str, str, str]:
-    """Return the two addresses of the sidecar, and the warning."""
+    """Return the sidecar's two listen addresses and any warning from the injection."""
     warning = pod["metadata"]["annotations"].get("leaderlease.dev/warning", "")
     return flags(pod)["--listen"][0], flags(pod)["--listen-pod"][0], warning
 

@@ -22,7 +22,10 @@ def put(cache: Cache, kind: Any, name: str, namespace: str = "", labels: Any = N
 
 @pytest.fixture
 def manager() -> Manager:
-    """Return an operator in namespace ``first``. It and another in ``second`` each have a quorum and a LeaderLease."""
+    """Return a fake manager for the operator in namespace ``first``.
+
+    Its cache has a LeaderQuorum and a LeaderLease for this operator, and for another operator in namespace ``second``.
+    """
     cache = Cache(lambda key, is_urgent: None, lambda name: None)
     for quorum, namespace in (("default", "first"), ("other", "second")):
         put(cache, LEADER_QUORUM, quorum, labels={"leaderlease.dev/operator": namespace})

@@ -1,4 +1,4 @@
-"""Which LeaderLease the cache queues for reconciliation when an object changes, and with what urgency."""
+"""Tests for how the cache queues LeaderLeases for reconciliation when an object changes."""
 
 from typing import Any
 
@@ -47,7 +47,7 @@ def seen() -> Seen:
 
 
 def test_candidate_pod_change_triggers_urgent_reconcile(seen: Seen) -> None:
-    """The pod is not admitted until the lease is reconciled, so it must not wait behind status updates."""
+    """A new pod cannot be elected until the lease is reconciled, so this takes priority over status updates."""
     seen.put(POD, "billing-0", spec={}, labels={"app": "billing"})
     assert seen.take() == [(BILLING, True)]
     seen.cache.remove(POD, "shop", "billing-0", 1_000)
@@ -69,7 +69,7 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
     ids=["starting", "ready", "terminating", "no ordering requested", "finished"],
 )
 def test_cache_tracks_unready_pods(seen: Seen, about: Json, status: Json, is_last: bool) -> None:
-    """The set is reported to the nodes. It is also updated when a pod is deleted or its name is reused."""
+    """The set of unready pods is sent to the nodes. It is also updated when a pod is deleted or its name is reused."""
     told: list[bool] = []
     seen.cache.on_unready = lambda: told.append(True)
     seen.put(POD, "billing-0", spec={}, status=status, labels={"app": "billing"}, **about)
@@ -108,7 +108,7 @@ def test_deletion_history_is_bounded_and_evicts_oldest_entry(seen: Seen, monkeyp
 
 @pytest.mark.parametrize("is_watch_first", [True, False])
 def test_api_response_does_not_restore_pod_that_is_no_longer_watched(seen: Seen, is_watch_first: bool) -> None:
-    """The watched label is removed just before the operator sets the role label. The pod must not stay admitted."""
+    """The pod loses its inject label just before the operator sets its role label. It must not remain a candidate."""
     orphans: list[str] = []
     seen.put(POD, "left", spec={}, labels={"app": "billing", "leaderlease.dev/inject": "billing"})
     seen.cache.on_orphan = lambda namespace, name: orphans.append(name)
@@ -136,7 +136,7 @@ def test_unrelated_pod_triggers_no_reconcile(seen: Seen) -> None:
 
 
 def test_spec_change_and_deletion_trigger_urgent_reconcile(seen: Seen) -> None:
-    """The API server increments the generation in both cases."""
+    """The API server increments ``metadata.generation`` for both a spec change and a deletion."""
     seen.put(LEADER_LEASE, "billing", spec={"mode": "Paused"}, generation=2)
     assert seen.take() == [(BILLING, True)]
     seen.cache.remove(LEADER_LEASE, "shop", "billing", 1_000)

@@ -71,7 +71,7 @@ class Server:
         self.runner = web.AppRunner(app)
 
     async def start(self) -> None:
-        """Listen."""
+        """Start accepting connections."""
         await self.runner.setup()
         await web.TCPSite(self.runner, "127.0.0.1", 0, ssl_context=self._context).start()
         self.port = int(self.runner.addresses[0][1])

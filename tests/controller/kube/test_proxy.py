@@ -66,7 +66,7 @@ def test_proxy_variables_have_same_precedence_as_in_kubectl(environment: dict[st
 
 @pytest.fixture(autouse=True)
 def only_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Remove the proxies of this machine, and resolve every name to loopback."""
+    """Clear this machine's proxy settings, and resolve every host name to the loopback address."""
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
     resolve = socket.getaddrinfo

@@ -57,7 +57,7 @@ async def test_key_added_during_processing_is_processed_again_but_not_concurrent
 
 
 async def test_urgent_keys_are_processed_before_other_queued_keys() -> None:
-    """This includes a key that becomes urgent while it is queued or being processed."""
+    """A key also gets priority if it becomes urgent while it is queued or being processed."""
     queue: Queue[str] = Queue()
     looks: list[str] = []
     gate = asyncio.Event()
@@ -155,7 +155,7 @@ async def test_tenants_are_served_round_robin() -> None:
 async def test_urgent_keys_delay_other_tenants_only_for_bounded_time(
     monkeypatch: pytest.MonkeyPatch, bound_s: float, order: list[str]
 ) -> None:
-    """Otherwise a tenant whose pods keep changing would block status updates for all tenants."""
+    """Without a limit, a tenant whose pods keep changing would block status updates for all tenants."""
     monkeypatch.setattr("leaderlease.controller.kube.queue.GIVE_WAY_MAX_S", bound_s)
     queue: Queue[str] = Queue(lambda key: key[0])
     for key in ("a1", "a2", "b1"):

@@ -50,7 +50,7 @@ def test_first_reconcile_emits_no_events_for_past_terms() -> None:
 
 
 def test_event_name_is_deterministic() -> None:
-    """This prevents a retry or another replica from creating a duplicate Event."""
+    """A deterministic name prevents a retry or another operator replica from creating a duplicate Event."""
     seen = observed(held())
     again = msgspec.structs.replace(seen, now=LATER)
     assert [p.body["metadata"]["name"] for p in of(Post, plan(seen))] == [

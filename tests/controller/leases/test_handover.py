@@ -1,4 +1,4 @@
-"""When the operator asks a holder to hand over its lease, and which pod it names as successor."""
+"""Tests for the operator's decision to request a lease handover, and for its choice of successor."""
 
 from typing import Any
 
@@ -31,7 +31,7 @@ QUARANTINE = {"app": "quarantine"}
 
 
 def candidate(number: int, **changes: Any) -> Pod:
-    """Return a pod that campaigns."""
+    """Return a pod that is a candidate for the lease."""
     return pod(f"billing-{number}", injected=frozenset({"billing"}), **changes)
 
 
@@ -50,7 +50,11 @@ class World:
         self._now_s = 100.0
 
     def after(self, seconds: float) -> str | None:
-        """Advance time and decide. Return the successor, an empty string for any, or None for no handover."""
+        """Advance time and return the operator's handover decision.
+
+        The result is the successor's name, an empty string if any successor will do, or None if no handover is
+        requested.
+        """
         self._now_s += seconds
         seen = observed(self.history, self.spec, pods=tuple(self.pods), **self.changes)
         self._decision = decide(seen, self.pods, self._decision.known, now_s=self._now_s, unix_s=NOW_S)
@@ -63,7 +67,7 @@ class World:
 
 
 def test_starting_holder_hands_over_quickly_to_already_ready_pod() -> None:
-    """The request is repeated only after ``ASK_AGAIN_S``."""
+    """The handover request is repeated only after ``ASK_AGAIN_S`` seconds."""
     world = World(UNREADY, STANDBY)
     assert (world.after(0), world.pause_s) == (None, STARTING_S)
     assert [world.after(seconds) for seconds in (STARTING_S, 1, ASK_AGAIN_S)] == ["billing-1", None, "billing-1"]
@@ -141,12 +145,12 @@ ORDINAL = {"preference": {"policy": "Ordinal"}}
     ids=["no majority", "it says so", "preference with unknown readiness", "paused"],
 )
 def test_unready_holder_keeps_lease_when_handover_is_disabled_or_impossible(changes: Any) -> None:
-    """With a preference, nodes that do not track readiness would undo the handover."""
+    """One case is a lease with a preference: nodes that do not track pod readiness would move the lease back."""
     world = World(UNREADY, STANDBY, **changes)
     assert [world.after(0), world.after(ASK_AGAIN_S), world.pause_s] == [None, None, None]
 
 
-def test_readiness_overrides_preference() -> None:
+def test_pod_readiness_takes_precedence_over_leader_preference() -> None:
     """Nodes that track readiness do not move the lease back until the preferred pod is ready."""
     world = World(UNREADY, STANDBY, spec=ORDINAL, quorum=msgspec.structs.replace(HEALTHY, knows_ready=True))
     assert [world.after(0), world.after(STARTING_S)] == [None, "billing-1"]
@@ -181,7 +185,7 @@ def test_excluded_holder_is_not_asked_to_step_down_again_after_reelection() -> N
 
 
 def test_pod_outside_selector_is_not_chosen_as_successor() -> None:
-    """The nodes would reject that pod and elect the unready holder again."""
+    """The nodes would reject a successor that does not match the selector, and re-elect the unready holder."""
     world = World(UNREADY, candidate(1, labels=QUARANTINE), spec=SELECTED)
     assert [world.after(0), world.after(ASK_AGAIN_S)] == [None, None]
 
@@ -296,7 +300,7 @@ def test_probe_period_is_taken_from_slowest_container_including_sidecar() -> Non
     ids=["ready", "not ready either", "going", "no candidate", "led a moment ago"],
 )
 def test_successor_is_a_ready_candidate_that_has_not_led_recently(pods: tuple[Pod, ...], found: str) -> None:
-    """Without a successor the holder keeps the lease, because some applications become ready only as leader."""
+    """If there is no eligible successor, the holder keeps the lease. Some applications become ready only as leader."""
     history = [
         {"term": 3, "holder": "billing-0"},
         {"term": 2, "holder": "billing-2", "endTime": "2026-01-01T00:00:05.000Z"},

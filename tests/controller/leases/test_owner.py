@@ -1,4 +1,4 @@
-"""Which LeaderLease owns a Service that several of them request, tested with a fake API server."""
+"""Tests for Service ownership when several LeaderLeases request the same Service, using a fake API server."""
 
 from typing import Any, cast
 
@@ -44,7 +44,7 @@ class Store:
         return body
 
     def lease(self, name: str, created: str, **options: Any) -> Json:
-        """Create a LeaderLease that wants the Service."""
+        """Create a LeaderLease that requests the shared Service name."""
         return self.put(
             LEADER_LEASE, name, metadata={"creationTimestamp": created}, spec={"leaderService": SERVICE_SPEC}, **options
         )
@@ -66,7 +66,7 @@ class Store:
 
 @pytest.fixture
 def store() -> Store:
-    """Two leases that want one Service: ``orders`` is the older one."""
+    """Return a store with two LeaderLeases that request the same Service. ``orders`` is the older lease."""
     store = Store()
     store.lease("billing", "2026-01-02T00:00:00Z")
     store.lease("orders", "2026-01-01T00:00:00Z")
@@ -90,7 +90,7 @@ async def test_uncached_owner_is_looked_up_before_service_is_treated_as_orphaned
 
 
 async def test_service_of_deleted_lease_is_marked_for_deletion(store: Store) -> None:
-    """This also applies if a new LeaderLease has the same name as the deleted one."""
+    """The Service is deleted even if a new LeaderLease has the same name as the deleted one."""
     for uid in ("uid-gone", "uid-of-an-earlier-orders"):
         left = store.child(SERVICE, "billing-leader", "gone" if uid == "uid-gone" else "orders", uid)
         seen = await store.observe("orders")
@@ -98,7 +98,7 @@ async def test_service_of_deleted_lease_is_marked_for_deletion(store: Store) -> 
 
 
 async def test_oldest_lease_gets_unclaimed_service_name(store: Store) -> None:
-    """This prevents two concurrently reconciled leases from both creating the Service."""
+    """Choosing by age prevents two concurrently reconciled leases from both creating the Service."""
     assert (await store.observe("orders")).service is None
     assert (await store.observe("billing")).service == Foreign("orders")
 
@@ -135,7 +135,7 @@ async def test_service_is_adopted_only_with_operator_labels_and_no_controller(
     assert (seen.service, seen.strays) == (found if is_adopted else Foreign(), ())
 
 
-async def test_forbidden_read_is_reported_and_service_is_treated_as_foreign(
+async def test_service_that_operator_may_not_read_is_reported_and_treated_as_not_owned(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An object that cannot be read may have another owner."""

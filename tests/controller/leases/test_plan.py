@@ -123,7 +123,7 @@ def test_pod_selector_is_declared_as_list_of_pod_uids() -> None:
 def test_default_renew_deadline_and_retry_period_scale_with_lease_duration(
     spec: Any, deadline_ms: int, retry_ms: int
 ) -> None:
-    """Long leases then tolerate brief outages, and short leases need no setting other than their duration."""
+    """With scaled defaults, long leases tolerate brief outages and short leases need only their duration set."""
     found = declaration(lease_spec({"spec": spec}), [])
     assert (found.renew_deadline_ms, found.retry_period_ms) == (deadline_ms, retry_ms)
 
@@ -144,7 +144,7 @@ def test_deleted_lease_is_withdrawn_and_role_labels_are_removed() -> None:
     assert plan_gone("q", "shop/billing", None, ()) == []
 
 
-def test_other_writes_wait_for_result_of_declaration() -> None:
+def test_kubernetes_writes_wait_until_quorum_accepts_or_rejects_declaration() -> None:
     """The status is written only once, after the quorum has accepted or rejected the spec."""
     seen = observed(held(), declared=None)
     assert [type(action) for action in plan(seen)] == [Declare]
@@ -228,7 +228,7 @@ def test_observe_only_mode_writes_no_service_endpoints_or_labels() -> None:
     assert of(SERVICE, actions) == of(ENDPOINT_SLICE, actions) == []
 
 
-def test_foreign_objects_are_never_written() -> None:
+def test_objects_not_owned_by_lease_are_never_modified() -> None:
     """A name conflict sets the Stalled condition, unless it affects only the mirror Lease."""
     spec = {"leaderService": SERVICE_SPEC}
     seen = observed(held(), spec, service=Foreign(), endpoints=Foreign(), lease=Foreign())
@@ -243,7 +243,7 @@ def test_orphaned_objects_are_deleted_by_uid() -> None:
     assert of(Delete, plan(observed(strays=((SERVICE, stray),)))) == [Delete(SERVICE, "shop", "old", "u")]
 
 
-def test_h37_mirror_lease_is_marked_as_hint_and_manual_edits_are_reverted() -> None:
+def test_h37_mirror_lease_is_marked_as_informational_and_manual_edits_are_reverted() -> None:
     """Editing the mirror Lease changes neither the status nor traffic routing."""
     seen = done(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(),)))
     (mirror,) = of(LEASE, plan(observed(held(), pods=(pod(),))))

@@ -92,7 +92,7 @@ ASKS = {"injected": frozenset({"billing"}), "account": "billing"}
         ({}, "NoCandidate", ""),
     ],
 )
-def test_not_admitted_reason_distinguishes_rejected_pods_from_no_candidates(
+def test_status_distinguishes_ineligible_candidates_from_having_no_candidates(
     candidates: Any, expected: str, named: str
 ) -> None:
     """The message names the field that excludes the pods, because users are unlikely to check the sidecar's log."""
@@ -246,7 +246,7 @@ def test_status_term_does_not_decrease_after_quorum_recovery() -> None:
         ("name taken", ("False", "NameTaken")),
     ],
 )
-def test_ready_when_declared_makes_lease_ready_without_leader(name: str, ready: Any) -> None:
+def test_lease_without_leader_is_ready_if_ready_when_is_set_to_declared(name: str, ready: Any) -> None:
     """Any problem other than a missing leader still sets Ready to false."""
     spec = msgspec.structs.replace(WORLDS[name].spec, ready_when="Declared")
     assert condition(msgspec.structs.replace(WORLDS[name], spec=spec), "Ready") == ready

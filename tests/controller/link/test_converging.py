@@ -27,7 +27,7 @@ def nodes(tmp_path: Path) -> Iterator[LocalQuorum]:
 
 @contextlib.asynccontextmanager
 async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumLink, list[str]]]:
-    """Yield a link and the sequence of holders that it has reported. An empty name means no holder."""
+    """Yield a ``QuorumLink`` and the list of holder names that it has reported. An empty name means no holder."""
     named = [""]
 
     def on_lease(name: str) -> None:
@@ -63,7 +63,7 @@ async def until_vacant(nodes: LocalQuorum) -> None:
 
 
 async def test_expiry_is_recorded_once_when_watched_node_expires_lease_first(nodes: LocalQuorum) -> None:
-    """The other nodes restart, so their timers expire later. The watched node sends no event at that time."""
+    """Restarting the other nodes delays their timers. When those timers expire, the watched node sends no event."""
     first, *others = nodes.nodes
     async with following([first.endpoint]) as (link, named):
         async with doomed(nodes, "4s"):

@@ -15,7 +15,7 @@ SAYS_HELD = LeaseInfo("shop/billing", "held", A, 4, 3_000, 300, 100)
 SAYS_VACANT = replace(SAYS_HELD, state="vacant", holder=None, remaining_ms=0)
 
 
-def test_early_expiry_is_recorded_only_after_majority_confirms_it() -> None:
+def test_expiry_reported_by_one_node_is_recorded_only_after_majority_confirms_it() -> None:
     history, doubt = resolve(HELD, EXPIRY, SAYS_HELD, 0.0)
     assert history == HELD
     assert doubt is not None
@@ -33,7 +33,7 @@ def test_reported_expiry_is_discarded_if_lease_stays_held_beyond_its_duration() 
     assert resolve(HELD, doubt, SAYS_HELD, 6.0) == (HELD, None)
 
 
-def test_restarted_timers_do_not_restore_expired_holder() -> None:
+def test_expired_holder_is_not_restored_when_nodes_briefly_report_lease_as_held() -> None:
     history, doubt = resolve(EXPIRED, Doubt(), SAYS_HELD, 0.0)
     assert history == EXPIRED
     assert doubt is not None

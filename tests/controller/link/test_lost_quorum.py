@@ -54,7 +54,7 @@ async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
 
 
 def test_view_callback_fires_on_availability_change_but_not_on_new_ballot() -> None:
-    """Every election raises the highest ballot. That must not cause all objects to be reconciled."""
+    """Every election increases the highest ballot, which must not trigger a reconciliation of all objects."""
     told: list[str] = []
     link = QuorumLink("default", ["127.0.0.1:1"], {}, lambda name: None, told.append)
     for changes, news in (

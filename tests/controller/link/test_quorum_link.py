@@ -47,7 +47,7 @@ async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQu
 
 
 async def test_unready_pods_are_reported_to_nodes(quorum: LocalQuorum) -> None:
-    """The responsible operator replica sends the set whenever it changes."""
+    """The responsible operator replica sends the set of unready pods whenever the set changes."""
     link = QuorumLink("default", quorum.endpoints, {}, lambda name: None, lambda name: None)
     told: list[set[str] | None] = [None]
     link.unready = lambda: told[-1]
@@ -68,7 +68,10 @@ async def test_unready_pods_are_reported_to_nodes(quorum: LocalQuorum) -> None:
 
 
 async def test_pod_addresses_are_sent_to_nodes_even_when_quorum_is_available(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two drained nodes may reach the third and not each other. The next drain would then stop the quorum."""
+    """After their hosts are drained, two nodes may reach the third node but not each other.
+
+    Without the new addresses, draining the third node's host would make the quorum unavailable.
+    """
     told = []
 
     async def ask_standing(endpoint: str, *, hosts: dict[str, str], **options: object) -> None:

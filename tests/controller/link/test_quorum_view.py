@@ -62,7 +62,7 @@ def test_history_is_built_from_transitions(transitions: Any, expected: Any) -> N
 
 
 def test_quorum_read_fills_in_grant_time_and_corrects_false_expiry() -> None:
-    """A quorum read has information that a watch lacks if it started in the middle of a term."""
+    """A watch that starts in the middle of a term does not see the grant time, but a quorum read returns it."""
     info = LeaseInfo("shop/billing", "held", A, 4, 3000, 2000, 123)
     assert terms(apply_info(told(("state", 4, A, 5)), info)) == [(4, "a", 123, 0, "")]
     assert apply_info(told(("acquired", 4, A, 5), ("expired", 4, None, 9)), info).holder == A

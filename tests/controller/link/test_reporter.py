@@ -1,4 +1,4 @@
-"""The choice of the replica that reports an outage."""
+"""Tests for choosing which operator replica reports a quorum outage."""
 
 import itertools
 
@@ -19,7 +19,10 @@ class Replicas:
         self.writes = 0
 
     def run(self, seconds: float, blind: str) -> set[str]:
-        """Advance time and return the replicas that acted as reporter. Those in ``blind`` reach no majority."""
+        """Advance time and return the replicas that reported an outage.
+
+        Replicas in ``blind`` cannot reach a majority.
+        """
         reporters = set()
         for _ in range(int(seconds / STEP_S)):
             self.now_s += STEP_S
@@ -57,7 +60,7 @@ def test_exactly_one_replica_reports_an_outage_promptly(order: str) -> None:
 
 
 @pytest.mark.parametrize("order", ORDERS)
-def test_one_replica_takes_over_from_a_dead_reporter(order: str) -> None:
+def test_one_replica_takes_over_outage_reporting_when_reporting_replica_dies(order: str) -> None:
     replicas = Replicas(order)
     (first,) = replicas.run(100, "abc")
     del replicas.standings[first]
@@ -85,7 +88,7 @@ def test_reporter_annotation_is_removed_after_outage() -> None:
     assert (replicas.run(1, ""), replicas.annotation) == (set(), "")
 
 
-def test_reporter_stops_if_it_was_replaced_while_paused() -> None:
+def test_replica_stops_reporting_outage_if_it_was_replaced_while_paused() -> None:
     standing, wanted = decide(Standing(role=Role.REPORTER), "b reports", name="a", is_blind=True, now_s=0)
     assert (standing.role, wanted) == (Role.SILENT, "b reports")
 

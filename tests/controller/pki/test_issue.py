@@ -28,7 +28,7 @@ SECRETS = ("ll-node-ca", "ll-webhook-ca", "ll-node-tls", "ll-operator-tls", "ll-
 def issue(
     found: dict[str, Json | None], now: datetime.datetime = NOW, names: dict[str, tuple[str, ...]] = NAMES
 ) -> dict[str, Json]:
-    """Return the Secrets that are written, by name, and put them into ``found``."""
+    """Issue certificates, add the written Secrets to ``found``, and return those Secrets by name."""
     actions, _ = plan_certificates(found, names, "x", "ll", Lifetimes(), now)
     written = {}
     for action in actions:
@@ -175,7 +175,7 @@ def test_webhook_ca_bundle_contains_both_cas_during_rotation() -> None:
 
 
 @pytest.mark.parametrize("step", range(4))
-def test_nodes_one_ca_rotation_step_apart_trust_each_other(step: int, tmp_path: Path) -> None:
+def test_nodes_at_adjacent_steps_of_ca_rotation_trust_each_other(step: int, tmp_path: Path) -> None:
     found: dict[str, Json | None] = {}
     began = NOW - 4 * OVERLAP  # the handshake uses the real clock
     issue(found, began)

@@ -58,6 +58,6 @@ def test_expired_certificate_is_reported_with_file_time_and_remedy(tmp_path: Pat
     assert certificate.ends_at_s == ended.timestamp() > time.time()
 
 
-def test_missing_certificate_error_names_webhook_cert_flag(tmp_path: Path) -> None:
+def test_error_for_missing_webhook_certificate_names_the_flag(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=f"--webhook-cert {os.fspath(tmp_path)}/no.crt"):
         Certificate(tmp_path / "no.crt", tmp_path / "no.key")

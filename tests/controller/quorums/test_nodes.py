@@ -38,7 +38,7 @@ def node(ordinal: int, revision: str = "old", **changes: Any) -> NodePod:
 
 
 def nodes(*pods: NodePod, replicas: int = 3, update_from: int | None = 0) -> NodeSet:
-    """Return a StatefulSet whose pods should all be ``new``."""
+    """Return a StatefulSet whose target revision is ``new``."""
     return NodeSet("node", replicas, "new", update_from, 5, pods)
 
 
@@ -53,7 +53,7 @@ def view(*down: str, names: tuple[str, ...] = NAMES) -> QuorumView:
 
 
 def status(name: str, reached: str, *, is_disk_stalled: bool = False) -> Any:
-    """Return the report of a node that reaches these peers."""
+    """Return the status of a node that can reach the peers named in ``reached``."""
     peers = [(peer, peer, peer in reached, 1.0) for peer in NAMES if peer != name]
     return SimpleNamespace(name=name, peers=peers, is_disk_stalled=is_disk_stalled)
 
@@ -183,7 +183,7 @@ def test_only_scale_subresource_managers_are_removed_from_managed_fields() -> No
 
 
 def body(**spec: Any) -> Json:
-    """Return a StatefulSet as the chart makes it."""
+    """Return a StatefulSet like the one that the chart creates."""
     return {
         "metadata": {
             "name": "node",
@@ -197,7 +197,7 @@ def body(**spec: Any) -> Json:
 
 
 def test_node_set_is_built_from_statefulset_and_its_own_pods() -> None:
-    """The operator orders restarts only with the OnDelete strategy, and only once the generation is observed."""
+    """The operator manages restarts only if the strategy is OnDelete and ``observedGeneration`` is up to date."""
     ended = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 78}}}
     metadata = {"name": "node-1", "uid": "u", "labels": {"controller-revision-hash": "old"}}
     pods = [
@@ -243,7 +243,7 @@ class Quorum:
         return told
 
     def condition(self, kind: str) -> tuple[str, str]:
-        """Return status and reason."""
+        """Return the status and reason of the condition of type ``kind``."""
         found = find(self.body["status"], kind)
         return found["status"], found["reason"]
 

@@ -1,4 +1,4 @@
-"""When the operator creates or updates the LeaderQuorum of its own installation."""
+"""Tests for how the operator creates and updates the LeaderQuorum of its own installation."""
 
 import errno
 import os

@@ -18,7 +18,7 @@ NO_IMAGE = "cannot pull image agent:x (ImagePullBackOff)"
 
 
 def waiting(reason: str, message: str = "") -> dict[str, Any]:
-    """Return the state of a container that waits."""
+    """Return a ``waiting`` container state."""
     return {"waiting": {"reason": reason, "message": message}}
 
 

@@ -1,4 +1,4 @@
-"""When the operator moves a node away from a shared host, and which hosts can take it."""
+"""Tests for moving a quorum node off a shared host, and for finding eligible target hosts."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ HEALTHY = QuorumView(is_known=True, healthy=3, total=3, is_available=True)
 
 
 def on(hosts: str, **changes: Any) -> NodeSet:
-    """Return nodes on these hosts, one letter each; the changes apply to the first pod."""
+    """Return one quorum node per letter in ``hosts``. Keyword arguments override fields of the first pod."""
     first, *others = (NodePod(f"n-{i}", str(i), host, "r", True, 1.0, False, False) for i, host in enumerate(hosts))
     return NodeSet("n", len(hosts), "r", 0, 5, (replace(first, **changes), *others))
 

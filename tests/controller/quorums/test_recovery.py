@@ -17,7 +17,7 @@ HOSTS = frozenset(f"host of {name}" for name in NAMES)
 
 
 def pod(name: str, standing: Standing | None = None, life: str = "first", **more: Any) -> Pod:
-    """Return a pod on the host of its name."""
+    """Return a quorum pod that runs on its own host, which is named after the pod."""
     return Pod(name, f"{life} {name}", f"host of {name}", standing, **more)
 
 
@@ -46,7 +46,7 @@ def saying(one: Pod, **fields: Any) -> Pod:
 
 
 def settle(record: Record | None, pods: tuple[Pod, ...], **more: Any) -> Plan:
-    """Store each new record and plan again, as the operator does."""
+    """Repeatedly plan and store the resulting recovery record, as the operator does."""
     site = Site(**{"origin": UID, "installation": "first", "size": 3, "ready_hosts": HOSTS, **more}, pods=pods)
     for _ in range(3):
         plan = plan_recovery(record, site)
@@ -59,7 +59,7 @@ def settle(record: Record | None, pods: tuple[Pod, ...], **more: Any) -> Plan:
 
 
 def running(era: int = 0) -> Record:
-    """Return the record of a working quorum."""
+    """Return the recovery record of a healthy quorum."""
     return settle(None, voters(era), longest_grant_ms=60_000).record
 
 
@@ -218,7 +218,7 @@ def test_pod_started_with_outdated_settings_is_restarted() -> None:
         assert (plan.restart, plan.permit) == ((stale,), None)
 
 
-def test_node_with_blocked_bootstrap_is_restarted_once_only_if_old_pod_blocked_it() -> None:
+def test_node_is_restarted_once_if_a_pod_of_the_old_quorum_blocked_its_bootstrap() -> None:
     accepted = settle(running(), (*SILENT, pod("node-3")), give_up=UID).record
     first, *others = blanks(1)
 
@@ -325,19 +325,19 @@ def test_existing_quorum_status_prevents_second_bootstrap() -> None:
     assert (plan.era, plan.permit, plan.reason) == (2, None, "DisksLost")
 
 
-def test_quorum_reinstalled_by_older_release_keeps_running() -> None:
+def test_quorum_reinstalled_with_older_version_keeps_running() -> None:
     data = {"clusters": f"{UID}\n"}
     plan = settle(running(2), voters(disk="new"), installation="second", data=data)
     assert plan.data == {**data, "longest-grant": "60"}
     assert settle(plan.record, SILENT, installation="second", give_up=UID).era == 3
 
 
-def test_nodes_of_an_earlier_release_are_recorded_with_their_hosts() -> None:
+def test_nodes_running_an_earlier_version_are_recorded_with_their_hosts() -> None:
     old = tuple(saying(one, configuration=None, is_inferred=True) for one in voters())
     assert settle(None, old).record.members == running().members
 
 
-def test_recorded_longest_grant_never_decreases() -> None:
+def test_recorded_maximum_lease_duration_never_decreases() -> None:
     """A holder may still rely on the longer duration that it was granted before its LeaderLease changed."""
     plan = settle(running(), voters(), longest_grant_ms=3_000)
     assert plan.data == {"clusters": f"{UID}\n", "longest-grant": "60"}
@@ -353,22 +353,22 @@ def test_edited_settings_of_a_working_quorum_are_corrected(text: str) -> None:
 # --- permanent locks -----------------------------------------------------------------------------------------
 
 
-def test_locks_ended_annotation_confirms_only_current_era_without_restart() -> None:
+def test_confirmation_that_locks_have_ended_applies_only_to_current_era_and_restarts_no_pod() -> None:
     for value, confirms in (("", None), ("1", None), ("2", 2), ("3", None), ("true", 2), ("false", None)):
         plan = settle(running(2), voters(2), locks_ended=value)
         assert (plan.confirms, plan.restart) == (confirms, ())
 
 
 @pytest.mark.parametrize("value", ["1", "true"])
-def test_stale_locks_ended_annotation_does_not_confirm_later_era(value: str) -> None:
+def test_old_confirmation_that_locks_have_ended_does_not_apply_to_later_era(value: str) -> None:
     confirmed = settle(running(1), voters(1), locks_ended=value)
     plan = settle(confirmed.record, two_lost(1), locks_ended=value, give_up=cluster_of(UID, 1))
     assert plan.data is not None
     assert (plan.era, plan.confirms, plan.data["locks-ended"]) == (2, None, "false")
 
 
-def test_lock_confirmation_without_era_works_before_or_after_recovery_request() -> None:
-    """Nodes of earlier releases read the confirmation from the ConfigMap."""
+def test_end_of_permanent_locks_can_be_confirmed_before_or_after_recovery_request() -> None:
+    """The annotation is ``true`` instead of an era number. Older nodes read this confirmation from the ConfigMap."""
     before = settle(running(), two_lost(), locks_ended="true").record
     after = settle(running(), two_lost(), give_up=UID).record
     for record in (before, running(), after):
@@ -377,7 +377,7 @@ def test_lock_confirmation_without_era_works_before_or_after_recovery_request() 
         assert (plan.confirms, plan.data["locks-ended"]) == (1, "true")
 
 
-def test_lock_confirmation_without_era_does_not_carry_over_to_next_outage() -> None:
+def test_confirmation_that_locks_have_ended_does_not_carry_over_to_next_outage() -> None:
     in_outage = settle(running(), SILENT, locks_ended="true")
     recovered = settle(in_outage.record, voters(), locks_ended="true")
     assert settle(recovered.record, two_lost(), locks_ended="true", give_up=UID).confirms is None

@@ -55,14 +55,14 @@ def test_recovery_message_is_shown_only_while_quorum_is_unavailable() -> None:
     assert find(report(WORKS, plan)[0], "Available")["status"] == "True"
 
 
-def test_rejected_recovery_condition_persists_until_annotation_is_removed() -> None:
+def test_rejected_recovery_request_is_reported_until_its_annotation_is_removed() -> None:
     refused, _ = report(WORKS, Plan(record=Record(), verdict=Verdict(UID, "it works"), command="the command"))
     assert "it works" in find(refused, "GiveUpRefused")["message"]
     assert find(report(QuorumView(), None, refused)[0], "GiveUpRefused")
     assert not find(report(WORKS, Plan(record=Record()), refused)[0], "GiveUpRefused")
 
 
-def test_locks_waiting_condition_includes_confirmation_command_for_current_era() -> None:
+def test_status_shows_command_to_confirm_that_permanent_locks_have_ended() -> None:
     waiting, events = report(replace(WORKS, era=2, locks_wait=True))
     command = "kubectl annotate --overwrite leaderquorum default leaderlease.dev/locks-ended=2"
     assert (find(waiting, "LocksWaiting")["message"].endswith(command), events) == (True, ["LocksWaiting"])
@@ -75,7 +75,7 @@ def test_new_era_emits_no_member_replacement_events() -> None:
 
 
 def stored(record: Record, quorum: str = "default", nodes: str = "system/node") -> Json:
-    """Return the object of a record after both of its writes."""
+    """Return the Kubernetes object that stores ``record``, as it is after being created and then annotated."""
     names: dict[str, Any] = {"origin": UID, "quorum": quorum, "nodes": nodes}
     empty = plan_store(None, record, **names)
     assert isinstance(empty, Apply)
@@ -101,7 +101,7 @@ def test_corrupt_recovery_record_raises_error(text: str) -> None:
         read_record(body)
 
 
-def test_predecessor_is_the_latest_other_release_of_the_same_quorum() -> None:
+def test_predecessor_record_comes_from_latest_other_helm_release_of_same_quorum() -> None:
     others = [stored(Record(highest=9), quorum="second", nodes="a/b"), stored(Record(), nodes="never/ran")]
     bodies = [*others, stored(Record(highest=8)), *(stored(Record(highest=n), nodes=f"old/{n}") for n in (2, 1))]
     assert predecessor_among(bodies, "default", "system/node") == Record(highest=2)

@@ -28,7 +28,10 @@ def pods(count: int, revision: str = "new", **changes: Any) -> NodeSet:
 
 
 def report(members: str, learners: str = "", down: str = "") -> Members:
-    """Return the answer of a node in epoch 2; each character is the ordinal and uuid of a node."""
+    """Return a node's membership report for epoch 2.
+
+    Each character of the arguments identifies one node, and serves as both its ordinal and its UUID.
+    """
     roles = [*((i, "Member") for i in members), *((i, "Learner") for i in learners)]
     return Members(0, "c", 2, tuple(MemberInfo(f"node-{i}", i, "", role, i not in down) for i, role in roles))
 
@@ -66,7 +69,7 @@ def test_resize_plan_chooses_replica_count_and_members_to_add_or_remove(case: st
 
 @pytest.mark.parametrize("open_epoch", [1, 3])
 def test_pods_are_not_removed_unless_reported_epoch_is_active(open_epoch: int) -> None:
-    """The new members may still be copying from the removed ones, or the report may be stale."""
+    """The new members may still be copying state from the removed members, or the membership report may be stale."""
     assert plan_resize(3, pods(5), report("012"), open_epoch).pods is None
 
 

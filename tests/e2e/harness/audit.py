@@ -29,7 +29,7 @@ _numbers = itertools.count(1)
 
 @dataclass(frozen=True)
 class Call:
-    """One request of a ServiceAccount.
+    """An API request made by a ServiceAccount.
 
     Attributes:
         account: ``namespace:name``.
@@ -157,7 +157,7 @@ def objects(release: str, namespace: str) -> list[dict[str, Any]]:
 
 
 def accounts(bodies: Iterable[dict[str, Any]], namespace: str) -> set[str]:
-    """Return the ServiceAccounts among objects."""
+    """Return the ServiceAccounts in ``bodies`` as ``namespace:name`` strings."""
     return {f"{namespace}:{one['metadata']['name']}" for one in bodies if one["kind"] == "ServiceAccount"}
 
 

@@ -8,7 +8,7 @@ LOG_LINES = 15
 
 
 def findings() -> str:
-    """Return all machines and pods, and the Events and logs of our own pods and of those that are not ready."""
+    """Return a listing of all hosts and pods, plus the Events and logs of LeaderLease pods and unready pods."""
     parts = [kube.kubectl("get", "nodes,pods", "-A", "-o", "wide", is_checked=False)]
     for pod in kube.get("pods", "-A") or ():
         if pod["metadata"]["namespace"] == kube.NAMESPACE or not kube.says_ready(pod["status"]):

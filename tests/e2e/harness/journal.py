@@ -157,7 +157,7 @@ class Journal:
                 yield lines[found[0]], last, later[0] if _is_lost(last, later) else None
 
     def check(self) -> None:
-        """Run the belief and token checkers.
+        """Check that no two leaders overlapped and that terms increased.
 
         Raises:
             Violation: Two pods considered themselves the leader at the same time, or terms did not increase.
@@ -210,9 +210,10 @@ class Journal:
 
 
 def _is_lost(last: Line, later: Sequence[Line]) -> bool:
-    """Infer from the responses after a term whether the lease was lost.
+    """Return whether the sidecar's later responses show that it lost the lease instead of stepping down.
 
-    After a loss, a sidecar shows the reason only briefly and then campaigns again. After a step-down, it pauses longer.
+    After losing the lease, a sidecar reports the reason only briefly before it campaigns again. After stepping down, it
+    waits longer.
     """
     for line in later:
         if not line.status or line.state == "starting":

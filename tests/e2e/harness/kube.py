@@ -1,7 +1,8 @@
 """Helpers for a real, disposable Kubernetes cluster: kubectl, helm, fault injection and scenario setup.
 
-The cluster comes from KUBECONFIG, its faults from the program that E2E_DRIVER names: ``build CONTEXT TAG --target T``,
-``node kill|start|partition|heal NAME``, ``api stop|start``, ``cpu nodes-first|equal``. hack/cluster sets both.
+KUBECONFIG selects the cluster. E2E_DRIVER names the program that builds images and injects faults. hack/cluster sets
+both variables. The driver's commands are ``build CONTEXT TAG --target T``, ``node kill|start|partition|heal NAME``,
+``api stop|start`` and ``cpu nodes-first|equal``.
 """
 
 import contextlib
@@ -110,7 +111,7 @@ def get(*arguments: str) -> Any:
 
 
 def apply(*bodies: Mapping[str, Any]) -> None:
-    """Apply objects."""
+    """Apply Kubernetes objects to the cluster."""
     kubectl("apply", "--server-side", "-f", "-", stdin=yaml.safe_dump_all([dict(body) for body in bodies]))
 
 
@@ -148,7 +149,7 @@ PARTITIONS: list[Partition] = []
 
 @contextlib.contextmanager
 def partitioned(host: str) -> Iterator[float]:
-    """Partition a host, record that for the ``support.promise`` checker, and yield the start time."""
+    """Isolate a host, record the partition for the ``support.promise`` checker, and yield its start time."""
     pods = get("pods", "-A", "--field-selector", f"spec.nodeName={host}")
     partition = Partition(frozenset(pod["metadata"]["uid"] for pod in pods), boottime_ms())
     PARTITIONS.append(partition)
@@ -190,7 +191,7 @@ def operators_away() -> Iterator[float]:
 
 
 def drain(host: str, *options: str) -> None:
-    """Drain a host, and make it available again at once, as an upgrade of Kubernetes does."""
+    """Drain a host and immediately uncordon it, as a Kubernetes upgrade does."""
     try:
         kubectl("drain", host, "--ignore-daemonsets", "--delete-emptydir-data", *options)
     finally:
@@ -198,7 +199,7 @@ def drain(host: str, *options: str) -> None:
 
 
 def processes_of(uid: str) -> list[int]:
-    """Return the processes of a pod; the nodes of the cluster run on this kernel."""
+    """Return a pod's processes. They are visible because the Kubernetes nodes share this machine's kernel."""
     found = []
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
@@ -209,7 +210,7 @@ def processes_of(uid: str) -> list[int]:
 
 
 def kill_processes(uid: str) -> int:
-    """Kill all processes of a pod, and return their number."""
+    """Kill all of a pod's processes, and return how many there were."""
     pids = processes_of(uid)
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
@@ -226,7 +227,7 @@ def is_node_ready(name: str) -> bool:
 
 
 def build_images(source: Path = ROOT, tag: str = TAG) -> None:
-    """Build both images and load them into every node."""
+    """Build both container images and load them into every Kubernetes node."""
     for target, name in IMAGES.items():
         fault("build", str(source), f"{name}:{tag}", "--target", target)
 
@@ -250,27 +251,27 @@ def values(chart: Path = CHART) -> dict[str, Any]:
 
 
 def install(chart: Path = CHART) -> float:
-    """Install or upgrade the chart, wait until it is ready, and return the seconds that it took."""
+    """Install or upgrade the chart, wait until it is ready, and return the elapsed time in seconds."""
     return helm("upgrade", "--install", RELEASE, str(chart), "--create-namespace", "-f", "-", given=values(chart))
 
 
 def upgrade(*options: str) -> float:
-    """Upgrade the release with its installed values, wait until it is ready, and return the seconds that it took."""
+    """Upgrade the Helm release with its current values, wait until it is ready, and return the elapsed seconds."""
     return helm(*UPGRADE, *options)
 
 
 def current_revision() -> int:
-    """Return the revision of the release."""
+    """Return the current revision of the Helm release."""
     return int(json.loads(run("helm", "status", RELEASE, "-n", NAMESPACE, "-o", "json"))["version"])
 
 
 def roll_back(revision: int) -> float:
-    """Go back to an earlier revision of the release, wait until it is ready, and return the seconds that it took."""
+    """Roll the Helm release back to ``revision``, wait until it is ready, and return the elapsed seconds."""
     return helm("rollback", RELEASE, str(revision))
 
 
 def helm(*arguments: str, given: Mapping[str, Any] | None = None) -> float:
-    """Run a helm command on the installation, and return the seconds until everything was ready."""
+    """Run a Helm command, wait until the installation is ready, and return the elapsed seconds."""
     began = time.monotonic()
     run(
         *("helm", *arguments, "-n", NAMESPACE, "--wait", "--timeout", f"{INSTALL_TIMEOUT_S:.0f}s"),
@@ -281,7 +282,7 @@ def helm(*arguments: str, given: Mapping[str, Any] | None = None) -> float:
 
 
 def template(chart: Path, *arguments: str, given: Mapping[str, Any] | None = None) -> list[dict[str, Any]]:
-    """Return the objects that a chart renders to, without asking the cluster."""
+    """Render a chart without contacting the cluster, and return the resulting objects."""
     text = run(
         *("helm", "template", RELEASE, str(chart), "-n", NAMESPACE, "--kube-version", KUBE_VERSION, "-f", "-"),
         *arguments,
@@ -394,7 +395,7 @@ class App:
         return until(f"somebody leads {self.lease}", self.journal.leader, timeout_s)
 
     def assert_uninterrupted(self, leader: Line, since_ms: float) -> None:
-        """Check that the leader has kept its term without a gap since this time."""
+        """Assert that the leader has held its term without interruption since ``since_ms``."""
         gaps = self.journal.leaderless_ms(since_ms, boottime_ms() - 500)
         terms = self.journal.terms(since_ms)
         assert (gaps, terms) == ([], [leader.term]), f"expected only term {leader.term}; terms: {terms}, gaps: {gaps}"
@@ -443,7 +444,7 @@ class App:
         kubectl("patch", "ll", self.name, "-n", self.namespace, "--type=merge", "-p", body)
 
     def mark(self, name: str, is_sick: bool) -> None:
-        """Make the health check of one pod's application, or of ``all``, fail or pass from now on."""
+        """Make the health check fail or pass in the pod ``name``, or in every pod if ``name`` is ``all``."""
         file = self.journal.folder / f"{name}.sick"
         if is_sick:
             file.touch()
@@ -457,7 +458,10 @@ Deploy = Callable[..., App]
 
 @contextlib.contextmanager
 def namespace(name: str) -> Iterator[str]:
-    """Create a namespace for one scenario and start deleting it on exit. Only the end of the run waits for that."""
+    """Create a namespace for one scenario, and start deleting it on exit.
+
+    The deletion is not awaited until the end of the test run.
+    """
     apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
     try:
         yield name
@@ -495,7 +499,7 @@ def deploy(
     annotations: Mapping[str, str] | None = None,
     spec: Mapping[str, Any] | None = None,
 ) -> App:
-    """Apply a LeaderLease and its candidates, and wait until one of them leads and all know it."""
+    """Deploy a LeaderLease and its candidate pods, and wait until all pods agree on a leader."""
     folder.mkdir(exist_ok=True)
     folder.chmod(0o777)
     app = App(space, name, folder, duration_s)

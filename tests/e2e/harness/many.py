@@ -41,7 +41,12 @@ class Gap:
 
 @dataclass(slots=True)
 class Belief:
-    """A period in which a nonce held a lease. ``is_over``: it logged a stop. ``is_released``: it chose to stop."""
+    """A period in which one client held a lease.
+
+    Attributes:
+        is_over: The client logged that it stopped holding the lease.
+        is_released: The client released the lease voluntarily.
+    """
 
     lease: str
     since_ms: float
@@ -81,8 +86,8 @@ class Crowd:
     def gaps(self, since_ms: float, until_ms: float) -> dict[str, list[Gap]]:
         """Return, for each lease, the periods without a holder in a time range.
 
-        A process that stopped writing counts as dead, and so as no longer holding, from its last event on. Call this
-        only after all live processes, including partitioned ones, have had time to write again.
+        A process that has stopped logging is treated as dead, and holds no lease after its last event. Call this method
+        only after all live processes, including partitioned ones, have had time to log again.
         """
         self.read()
         held: dict[str, list[tuple[float, float, bool]]] = {lease: [] for lease in self._leases()}
@@ -96,7 +101,7 @@ class Crowd:
         return {lease: _between(times, since_ms, until_ms) for lease, times in held.items()}
 
     def check(self) -> int:
-        """Run the checkers, and return the number of grants.
+        """Check the journals for safety violations, and return the number of grants.
 
         Raises:
             Violation: Two nonces held a lease at the same time, or terms did not increase.
@@ -156,7 +161,7 @@ def _between(held: list[tuple[float, float, bool]], since_ms: float, until_ms: f
 
 
 def gather(namespace: str, folder: Path) -> Crowd:
-    """Apply all leases and all clients, and wait until every lease is held."""
+    """Create the LeaderLeases and the client pods, and wait until every lease has a holder."""
     folder.mkdir()
     folder.chmod(0o777)
     crowd = Crowd(namespace, folder)
@@ -168,7 +173,10 @@ def gather(namespace: str, folder: Path) -> Crowd:
 
 
 def until_held(crowd: Crowd, timeout_s: float) -> None:
-    """Wait until every lease was held within the last second. At any single instant, some are being handed over."""
+    """Wait until every lease has had a holder within the last second.
+
+    The check uses a time window because some leases are being handed over at any given instant.
+    """
 
     def all_held() -> bool:
         return not crowd.neglected(kube.boottime_ms() - 1_000)

@@ -22,23 +22,26 @@ def quorum() -> Any:
 
 
 def healthy_uids() -> set[str]:
-    """Return the uuids of the healthy members."""
+    """Return the UUIDs of the healthy quorum members."""
     return {member["uid"] for member in quorum()["status"]["members"] if member["health"] == "Healthy"}
 
 
 def pod_uids() -> list[str]:
-    """Return the uids of the nodes' pods, by ordinal."""
+    """Return the UIDs of the quorum's pods, ordered by ordinal."""
     return [pod["metadata"]["uid"] for pod in kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)]
 
 
 def events(reason: str) -> set[str]:
-    """Return the names of the Events about quorums that have this reason."""
+    """Return the names of the LeaderQuorum Events with the given reason."""
     found = kube.get("events", "-n", "default", "--field-selector", f"reason={reason}")
     return {event["metadata"]["name"] for event in found or ()}
 
 
 def lose_disks(*ordinals: int) -> None:
-    """Delete the PVCs and pods of nodes. Do not wait: kubectl may miss a deletion if the name is reused at once."""
+    """Delete the PVCs and pods of the given quorum nodes, without waiting for the deletion.
+
+    If kubectl waited, it could miss the deletion of an object whose name is reused immediately.
+    """
     names = [name for i in ordinals for name in (f"pvc/data-leaderlease-node-{i}", f"pod/leaderlease-node-{i}")]
     began_ms = boottime_ms()
     kube.kubectl("delete", *names, "-n", kube.NAMESPACE, "--grace-period=0", "--force", "--wait=false")
@@ -53,7 +56,7 @@ def scale_by_hand(replicas: int) -> None:
 
 
 def until_members(count: int) -> float:
-    """Wait until the quorum has this number of members and pods, all healthy; return the seconds that it took."""
+    """Wait until the quorum has ``count`` healthy members and pods, and return the elapsed seconds."""
     began = time.monotonic()
 
     def is_done() -> bool:
@@ -68,7 +71,7 @@ def until_members(count: int) -> float:
 
 @contextlib.contextmanager
 def cordoned(hosts: list[str]) -> Iterator[None]:
-    """Keep new pods away from these hosts."""
+    """Cordon the given hosts for the duration of the block."""
     kube.kubectl("cordon", *hosts)
     try:
         yield

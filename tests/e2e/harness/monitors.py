@@ -55,7 +55,7 @@ def prometheus(folder: Path, alert_after: str = "") -> Iterator[Prometheus]:
 
 
 def one(bodies: list[dict[str, Any]], kind: str) -> dict[str, Any]:
-    """Return the only object of a kind."""
+    """Return the only object of the given kind in ``bodies``."""
     (found,) = (body for body in bodies if body["kind"] == kind)
     return found
 
@@ -129,7 +129,7 @@ def relabelled(endpoint: Mapping[str, Any]) -> list[dict[str, str]]:
 
 
 def selected(selector: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the relabelings of a label selector."""
+    """Yield the Prometheus relabeling rules that implement a label selector."""
     for label, value in (selector.get("matchLabels") or {}).items():
         yield keep(f"pod_label_{_safe(label)}", value)
     for expression in selector.get("matchExpressions") or ():

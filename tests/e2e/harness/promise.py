@@ -1,4 +1,4 @@
-"""Measures the conditions around a scenario's holders, to check the availability promise (docs/failures.md).
+"""Records process pauses and node outages, to check the availability guarantee in docs/failures.md.
 
 Pods run on this kernel, so ``/proc`` shows their processes. Nodes are queried at their pod addresses.
 """
@@ -42,7 +42,7 @@ class Found:
 
 
 class Watch:
-    """Finds nodes and holders, and measures them during ``watching``."""
+    """Discovers node and holder processes, and records their pauses and outages while ``watching`` is active."""
 
     def __init__(self) -> None:
         self.witness = Witness(self._processes)
@@ -55,7 +55,7 @@ class Watch:
         self._began_ms = boottime_ms()
 
     def weigh(self, holdings: Sequence[Holding], leases: int = 1) -> Losses:
-        """Evaluate terms against the measurements so far and the faults that the cluster driver injected."""
+        """Check ``holdings`` against the availability guarantee, given the pauses and faults recorded so far."""
         downs = [down for one in self.readiness for down in one.downs()]
         troubles: list[Trouble] = [*self.witness.troubles, *downs, *DELETED, *self._cuts()]
         return weigh(holdings, Surroundings(self._members(), troubles, ROUND_TRIP_MS, WRITE_MS, leases))
@@ -69,7 +69,7 @@ class Watch:
                 yield from (Cut(a, b, partition.since_ms, partition.until_ms) for a in inside for b in outside)
 
     def _members(self) -> list[Members]:
-        """Return the members of each epoch. Each lasts until the next one has been seen."""
+        """Return the membership of each epoch. An epoch is assumed to last until the next epoch is observed."""
         epochs = sorted(self._epochs.values(), key=lambda epoch: epoch.since_ms)
         ends_ms = [*(epoch.since_ms for epoch in epochs[1:]), math.inf]
         return [
@@ -104,7 +104,7 @@ class Watch:
         return None
 
     def _ask(self, name: str) -> int:
-        """Return the PID of a node if it is ready, or 0, and record the members that it reports."""
+        """Query a node and record the members that it reports. Return its PID, or 0 if it is not ready."""
         pid = max((pid for pid, one in self._running.items() if one.watched.name == name), default=0)
         node = self._running.get(pid)
         if node is None or _get(node.address, "/readyz") is None:
@@ -132,7 +132,7 @@ def _get(address: str, path: str) -> bytes | None:
 
 @contextlib.contextmanager
 def watching() -> Iterator[Watch]:
-    """Measure the cluster while the block runs."""
+    """Record process pauses and node outages while the block runs."""
     watch = Watch()
     with contextlib.ExitStack() as stack:
         for one in (watch.witness, *watch.readiness):

@@ -1,7 +1,7 @@
-"""Waits until the cluster has recovered from an outage of its API server.
+"""Waits until the cluster has recovered from an API server outage.
 
-The controller manager resumes its watches up to a minute later. It then replays that the operator was not ready, and
-the webhook has no endpoints for a moment. Pods that the next scenario creates in that moment get no sidecar.
+The controller manager can take a minute to resume its watches. It then processes old events in which the operator was
+unready, which briefly leaves the webhook without endpoints. Pods created during that time would get no sidecar.
 """
 
 import json
@@ -13,7 +13,7 @@ POD = {"nodeSelector": {NAME: "none"}, "containers": [{"name": "app", "image": "
 
 
 def wait_recovered() -> None:
-    """Wait until the controllers see new pods, and the webhook injects."""
+    """Wait until the Kubernetes controllers react to new pods and the webhook injects sidecars again."""
     labels = {"app": NAME}
     spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": POD}}
     metadata = {"name": NAME, "namespace": "default"}

@@ -57,7 +57,7 @@ def overlap_ms(jobs: list[Job]) -> float:
 
 
 class Work:
-    """The lease ``app`` of a namespace, and pods that run ``programs/worker.py``."""
+    """A test application that consists of the lease ``app`` and pods that run ``programs/worker.py``."""
 
     def __init__(self, space: str, folder: Path) -> None:
         self.space = space
@@ -69,11 +69,11 @@ class Work:
         return kube.kubectl("-n", self.space, *arguments)
 
     def body(self, api_version: str, kind: str, name: str = "app", **fields: Any) -> Json:
-        """Return an object of the namespace."""
+        """Return the manifest of an object in the scenario's namespace."""
         return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name, "namespace": self.space}, **fields}
 
     def declare(self, duration: str = "3s", **spec: Any) -> None:
-        """Apply the LeaderLease and the program."""
+        """Apply the manifests for the LeaderLease and the worker program."""
         spec = {"leaseDuration": duration, "candidates": {"podSelector": {"matchLabels": {"app": "app"}}}, **spec}
         kube.apply(
             self.body("v1", "ServiceAccount"),
@@ -84,7 +84,10 @@ class Work:
     def template(
         self, env: Mapping[str, object] | None = None, annotations: Mapping[str, str] | None = None, **container: Any
     ) -> Json:
-        """Return a pod template. ``annotations`` lack our prefix; ``container`` replaces fields of the container."""
+        """Return a pod template for the worker application.
+
+        The keys of ``annotations`` are prefixed with ``leaderlease.dev/``. Keyword arguments override container fields.
+        """
         fields = {"POD_NAME": "metadata.name", "POD_UID": "metadata.uid"}
         variables = [
             *({"name": key, "value": str(value)} for key, value in {"JOURNAL": "/journal", **(env or {})}.items()),
@@ -116,7 +119,7 @@ class Work:
         kube.apply(self.body("apps/v1", kind, spec=spec))
 
     def start(self, template: Json, replicas: int = 2, kind: str = "Deployment", **spec: Any) -> Job:
-        """Apply, wait until all pods are ready, and return a job of the leader."""
+        """Deploy the application, wait until all pods are ready, and return the next job that the leader starts."""
         self.apply(template, replicas, kind, **spec)
         self.wait_ready(replicas)
         return self.next_job()
@@ -146,7 +149,10 @@ class Work:
         return sorted({(job.uid, job.began_ms): job for job in lines}.values(), key=lambda job: job.began_ms)
 
     def next_job(self, *, after: Job | None = None, since_ms: float = 0.0) -> Job:
-        """Wait for the first job in a later term than ``after``, or else the first after ``since_ms`` (or now)."""
+        """Wait for the first job whose term is higher than that of the job ``after``, and return it.
+
+        If ``after`` is None, wait for the first job that starts after ``since_ms``, which defaults to the current time.
+        """
         term, since_ms = (after.term, 0.0) if after is not None else (0, since_ms or boottime_ms())
         return kube.until(
             "a job begins", lambda: next((j for j in self.jobs() if j.term > term and j.began_ms > since_ms), None)
@@ -206,7 +212,7 @@ class Caller:
         return [one["who"] for one in sorted(_lines(self._log), key=lambda one: one["at"]) if one["at"] > since_ms]
 
     def wait_steady(self) -> str:
-        """Wait until requests from now on succeed steadily; return the last answer."""
+        """Wait until ``STEADY_REQUESTS`` new requests succeed in a row, and return the last response body."""
         now_ms = boottime_ms()
 
         def last() -> str:
@@ -222,7 +228,7 @@ class Caller:
 
 
 def example(name: str, space: str) -> list[Json]:
-    """Return the objects of a file in examples/, for a namespace."""
+    """Load the Kubernetes objects from a file in examples/, for use in the namespace ``space``."""
     bodies = list(yaml.safe_load_all((kube.ROOT / "examples" / name).read_text()))
     for body in bodies:
         body["metadata"]["namespace"] = space

@@ -1,8 +1,8 @@
 """The standalone application of the end-to-end tests. It runs in a pod, polls its sidecar and logs each response.
 
-It writes one line per response, at least every 50 ms. Like a careful application, it considers itself the leader from a
-response until the promised time (counted from before the request), the next response or its own exit, whichever comes
-first.
+It writes one line per response, at least every 50 ms. After a response that confirms leadership, it considers itself
+the leader until the reported validity expires, the next response arrives or the process exits. The validity is measured
+from just before the request.
 """
 
 import http.client
@@ -42,7 +42,7 @@ class Health(http.server.BaseHTTPRequestHandler):
     """Responds with 200, or with 503 while one of the ``SICK`` files exists."""
 
     def do_GET(self) -> None:
-        """Answer the sidecar's check."""
+        """Respond to the sidecar's health check."""
         self.send_response(503 if any(file.exists() for file in SICK) else 200)
         self.send_header("Content-Length", "0")
         self.end_headers()
@@ -52,7 +52,7 @@ class Health(http.server.BaseHTTPRequestHandler):
 
 
 class Asker:
-    """Keeps one connection to the sidecar."""
+    """An HTTP client that reuses one connection to the sidecar."""
 
     def __init__(self) -> None:
         self._connection: http.client.HTTPConnection | None = None

@@ -76,7 +76,10 @@ async def candidate(client: leaderlease.Client, lease_name: str, me: str, log: L
 
 
 async def client_of(number: int, log: Log) -> None:
-    """Run one session for its share of the leases. Two sessions in different pods compete for each lease."""
+    """Run one client session that campaigns for a subset of the leases.
+
+    Each lease is contested by two sessions in different pods.
+    """
     first = POD_INDEX * CLIENTS + number
     second = ((POD_INDEX - 1) % PODS) * CLIENTS + number
     mine = [f"{SPACE}/l{i}" for i in range(LEASES) if i % (PODS * CLIENTS) in (first, second)]

@@ -1,4 +1,4 @@
-"""One client that holds every lease that it can get, until it dies. Runs in a pod."""
+"""A client that runs in a pod, acquires as many leases as it can, and holds them until it is killed."""
 
 import asyncio
 import os

@@ -17,7 +17,7 @@ JOURNAL = Path(os.environ["JOURNAL"]) / "requests.jsonl"
 
 
 def ask(journal: int) -> None:
-    """Make one request over a connection of its own."""
+    """Send one request over a new connection."""
     at = time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
     connection = http.client.HTTPConnection(SERVICE, timeout=TIMEOUT_S)
     try:

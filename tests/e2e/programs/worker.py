@@ -33,7 +33,7 @@ def boottime_ms() -> float:
 
 
 def term(need_s: float = 0.0) -> int:
-    """Return the term if this pod may work for that long; otherwise 0."""
+    """Return the current term if this pod's lease is valid for another ``need_s`` seconds, or 0 otherwise."""
     try:
         state = json.loads(Path(os.environ["LEADERLEASE_FILE"]).read_text())
     except (OSError, ValueError):
@@ -47,7 +47,7 @@ class Answer(http.server.BaseHTTPRequestHandler):
     """Responds with the name of the pod."""
 
     def do_GET(self) -> None:
-        """Answer 200 or 503."""
+        """Respond with status 200 or 503."""
         is_good = not is_ending if self.path == "/healthz" else term() > 0
         self.send_response(200 if is_good else 503)
         self.send_header("Content-Length", str(len(POD)))
@@ -78,7 +78,7 @@ def end(*_: object) -> None:
 
 
 def main() -> None:
-    """Start, then work until SIGTERM."""
+    """Start the application and run jobs until SIGTERM."""
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     time.sleep(RESTART_S if LOG.exists() else START_S)
     signal.signal(signal.SIGTERM, end)

@@ -1,4 +1,4 @@
-"""How a node with an empty disk becomes an initial member."""
+"""Tests for how a node with an empty disk becomes a founding member."""
 
 import asyncio
 from pathlib import Path
@@ -17,7 +17,7 @@ CONFIGURATION = first_configuration(CLUSTER, {uuid: (uuid, f"{uuid}:7401") for u
 
 
 async def test_store_configuration_returns_only_after_write_is_durable() -> None:
-    """Otherwise a node could vote, lose power, and restart with an empty disk (H28, R8)."""
+    """If the call returned earlier, a node could vote, lose power, and restart with an empty disk (H28, R8)."""
     disk = MemoryDisk("a")
     storage = MemoryStorage(disk)
     storing = asyncio.create_task(store_configuration(storage, CONFIGURATION))
@@ -41,7 +41,7 @@ def _blank(name: str, peers: str) -> Hello:
 
 @pytest.mark.parametrize("theirs", ["b=h:2", "a=h:1,b=h:2,c=h:3", "b=h:2,c=h:3"])
 def test_bootstrap_requires_same_peer_names_on_all_nodes(theirs: str) -> None:
-    """Otherwise each peer list could form its own quorum, and two holders could lead in the same term."""
+    """Nodes with different peer lists could form separate quorums and grant the same term to two holders."""
     own = "a=h:1 b=h:2"
     config = NodeConfig(name="a", data=Path("d"), peers=parse_peers(own), cluster=CLUSTER, bootstrap=True)
     assert "its --peers differ" in decision_after(config, "a", {"b": _blank("b", theirs)}).reason

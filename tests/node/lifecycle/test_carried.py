@@ -1,4 +1,4 @@
-"""The registers that survive a recovery (F9; ``node/lifecycle/carried.py``)."""
+"""Tests for which registers are preserved during a recovery (F9, ``node/lifecycle/carried.py``)."""
 
 import msgspec
 from hypothesis import given
@@ -55,7 +55,7 @@ def test_recovery_keeps_only_declarations_withdrawals_held_locks_and_token_keys(
     assert first_values(disk)[KEYS_KEY] == kept[KEYS_KEY]
 
 
-def test_merge_prefers_later_era_then_higher_ballot() -> None:
+def test_merging_registers_prefers_later_era_then_higher_ballot() -> None:
     old, new = carry([record("s/a", declaration(1_000), 9)], 0), carry([record("s/a", declaration(2_000), 2)], 1)
     newest = carry([record("s/a", declaration(500), 3)], 1)
     assert merge([new, old]) == new
@@ -75,7 +75,9 @@ COPIES = st.lists(
 
 
 @given(COPIES, COPIES, COPIES)
-def test_merge_is_commutative_associative_and_idempotent(a: list[Carried], b: list[Carried], c: list[Carried]) -> None:
+def test_merging_registers_is_commutative_associative_and_idempotent(
+    a: list[Carried], b: list[Carried], c: list[Carried]
+) -> None:
     merged = merge([a, b, c])
     assert merged == merge([c[::-1], merge([b, a])]) == merge([merged, a, merged])
     assert [one.key for one in merged] == sorted({one.key for one in a + b + c})
@@ -127,7 +129,7 @@ def test_recovery_creates_lock_only_if_newest_declaration_is_permanent() -> None
     assert [key for key, value in first_values(old, new).items() if is_carried_lock(value)] == ["l/a"]
 
 
-def test_permanent_lock_survives_second_recovery_if_confirm_locks_was_not_run() -> None:
+def test_permanent_lock_survives_second_recovery_if_locks_were_never_confirmed() -> None:
     disk = first_records(carry([record("l/a", LOCK)], 0), era(1))
     _, lock = first_records(carry(disk, 1), era(2))
     assert (lock.value.holder.name, lock.value.term) == ("alice (era 0)", era(2).floor)

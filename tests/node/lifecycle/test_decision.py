@@ -1,4 +1,7 @@
-"""Tests for the startup decision (``decide``): each case of rule F1, and cases that the state search does not reach."""
+"""Tests for the startup decision (``decide``).
+
+They cover each case of rule F1, and cases that the state space search does not reach.
+"""
 
 from pathlib import Path
 from typing import Any
@@ -97,14 +100,14 @@ def test_cluster_is_created_when_all_initial_members_are_ready_and_empty() -> No
     waits(decision(facts, b, founder("c1", 1, has_data=True)), "set their data aside")
 
 
-def test_bootstrap_waits_for_operator_permit_matching_era_and_disks() -> None:
+def test_bootstrap_waits_until_operator_grants_permission_for_same_era_and_members() -> None:
     facts = after(node(bootstrap=True, await_permit=True), founder("b2"), founder("c2"))
     for permit in (None, Permit(1, ("a2", "b2", "c2")), Permit(0, ("a2", "b2", "c1"))):
         waits(decide(replace(facts, permit=permit)), "permit")
     assert isinstance(decide(replace(facts, permit=Permit(0, ("a2", "b2", "c2")))), Found)
 
 
-def test_member_resumes_after_trying_peers_once_unless_later_era_is_requested() -> None:
+def test_restarted_member_resumes_after_dialing_each_peer_once_unless_later_era_is_requested() -> None:
     waits(decide(node(OLD)), "tries each member once")
     assert decision(node(OLD, bootstrap=True), waited_s=0) == Resume()
     assert waits(decision(node(OLD, era=1)), "without --era").needs_person
@@ -189,7 +192,7 @@ def test_recovery_is_blocked_when_node_with_same_name_still_votes_at_old_address
     waits(decide(hear(facts, voter("b1", address="old:7401"))), "b at old:7401 was voting")
 
 
-def test_recovery_delay_is_measured_from_hello_of_old_voting_member() -> None:
+def test_recovery_delay_is_measured_from_last_contact_with_voting_member_of_old_cluster() -> None:
     facts = hear(node(bootstrap=True, era=1), voter("b1"), at_s=3.0)
     others = founder("b2", 1), founder("c2", 1)
     waits(decision(facts, *others, waited_s=GRANT_S + 2), "begins after")
@@ -238,7 +241,7 @@ def test_bootstrap_sets_corrupt_disk_aside_only_with_evidence_of_earlier_era() -
     assert isinstance(decision(node(DAMAGED, era=1, known_clusters=Path("known"), **alone)), SetAside)
 
 
-def test_node_does_not_copy_from_stopped_or_outdated_member() -> None:
+def test_node_does_not_copy_state_from_stopped_or_outdated_member() -> None:
     founded = members("a2", "b2", "c2")
     assert isinstance(decision(node(join=True), voter("b2", founded, state=STOPPED)), Wait)
     assert isinstance(decision(node(join=True, mark=1), voter("b2", founded)), Wait)

@@ -1,4 +1,7 @@
-"""Disks that must not vote: empty, rolled back, copied, corrupt, from another member, or from an earlier era."""
+"""Tests that a node does not vote with an unsafe disk.
+
+The disk may be empty, rolled back, cloned or corrupt, or may belong to another member or an earlier era.
+"""
 
 import shutil
 import socket
@@ -64,7 +67,7 @@ async def test_rolled_back_disk_is_set_aside_and_node_rejoins_as_learner(three: 
 
 @running
 async def test_excluded_node_stops_voting_but_keeps_data_until_majority_is_up(three: Three) -> None:
-    """An ``EXCLUDED`` reply from a single peer stops the node from voting. Other kinds of rejection do not."""
+    """A single ``EXCLUDED`` reply from a peer stops the node from voting, whereas other rejections do not."""
     node = three.nodes[0]
     one, other = (link.member for link in node.peers.links.values())
     node.peers.on_refused(other, Refused("refused", "no"))
@@ -123,7 +126,7 @@ async def test_disk_of_another_member_is_set_aside_only_when_majority_is_up(thre
 
 @running
 async def test_recovery_sets_aside_intact_and_corrupt_disks_of_old_cluster(three: Three, tmp_path: Path) -> None:
-    """Intact old disks occur when all nodes are restored from a backup. After the recovery, --era is not needed."""
+    """Old disks are intact if all nodes were restored from a backup. After the recovery, ``--era`` is not needed."""
     await three.stop(0, 1)
     (three.data[2] / DATABASE).write_bytes(DAMAGE)
     await three.start(0, 1, 2, era=1, replace_damaged=True, known_clusters=tmp_path / "known")

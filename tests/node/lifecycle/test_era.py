@@ -1,4 +1,4 @@
-"""Recovering a cluster by starting a new era after a majority of its disks has been lost."""
+"""Tests for recovering a cluster by starting a new era after a majority of its disks has been lost."""
 
 import shutil
 from pathlib import Path
@@ -24,7 +24,10 @@ def _begun(data: Path, *options: str) -> LocalQuorum:
 
 
 def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path) -> None:
-    """A term from before the recovery no longer verifies. Restarting with the same --era does not recover again."""
+    """A term granted before the recovery fails verification.
+
+    Restarting with the same ``--era`` does not trigger a second recovery.
+    """
     with (
         _begun(tmp_path) as quorum,
         connect(quorum.endpoints) as client,
@@ -48,7 +51,10 @@ def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path
 
 @pytest.mark.parametrize(("cluster", "software"), [(CLUSTER, "0.2.0"), ("", "0.1.0")])
 def test_bootstrap_requires_same_era_on_all_nodes(cluster: str, software: str) -> None:
-    """Otherwise nodes would compute different configurations, and a version without eras would restart terms at 1."""
+    """Nodes with different eras would compute different configurations.
+
+    A version that does not support eras would also restart terms at 1.
+    """
     peers = parse_peers("a=h:1,b=h:2")
     names = tuple(name for name, _ in peers)
     config = NodeConfig(name="a", data=Path("d"), peers=peers, cluster=CLUSTER, era=1, bootstrap=True)

@@ -1,4 +1,4 @@
-"""The list of clusters that have run before (``--known-clusters``), which prevents a second bootstrap."""
+"""Tests for the ``--known-clusters`` file, which lists existing clusters to prevent a second bootstrap."""
 
 from pathlib import Path
 

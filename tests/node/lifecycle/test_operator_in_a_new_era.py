@@ -1,4 +1,4 @@
-"""An operator that keeps running while all disks are lost becomes active again."""
+"""Tests that a running operator becomes active again after all nodes have lost their disks."""
 
 import asyncio
 import shutil
@@ -22,7 +22,7 @@ class NoReporter:
 
 @running
 async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three: Three) -> None:
-    """Candidates wait for the operator to declare their leases, so the operator must not wait for its own."""
+    """Other candidates wait for the operator to declare their leases, but the operator must declare its own lease."""
     link = QuorumLink("default", three.endpoints, {}, lambda name: None, lambda name: None)
     leadership = Leadership(lambda: link, LEASE, "operator-0", lambda: None, NoReporter())
     link.start()

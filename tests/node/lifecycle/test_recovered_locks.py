@@ -1,4 +1,4 @@
-"""Permanent locks and declarations across a recovery of real nodes (F8, F9)."""
+"""Tests for what happens to permanent locks and declarations when real nodes are recovered (F8, F9)."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""Real nodes and CLI commands with slow DNS lookups."""
+"""Tests that real nodes and CLI commands work when DNS lookups are slow."""
 
 import asyncio
 import shutil

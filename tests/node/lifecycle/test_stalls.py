@@ -1,4 +1,7 @@
-"""A voting node never blocks its event loop on file I/O, and a node reports waiting for its disk's previous owner."""
+"""Tests that a voting node never blocks its event loop on file I/O.
+
+They also check that a node reports when it is waiting for the previous owner of its disk.
+"""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Startup of real nodes: the files they keep, the peers they dial, and the state they report to clients."""
+"""Tests for the startup of real nodes, including the files they store, the peers they dial and their reported state."""
 
 import asyncio
 import shutil
@@ -187,7 +187,7 @@ async def test_old_member_stops_voting_when_recovered_cluster_rejects_it(
 
 
 @running
-async def test_bootstrap_waits_for_permit_that_lists_all_members(three: Three) -> None:
+async def test_bootstrap_waits_until_permission_is_granted_for_all_members(three: Three) -> None:
     await three.stop(0, 1)
     _wipe(three, 0, 1, 2)
     three.launch(0, 1, 2, await_permit=True)
@@ -206,7 +206,7 @@ async def test_bootstrap_waits_for_permit_that_lists_all_members(three: Three) -
 
 
 @running
-async def test_nodes_connect_using_admin_address_hints_when_dns_fails(
+async def test_nodes_connect_using_addresses_supplied_by_administrator_when_dns_fails(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A node that is listed in the new cluster but cannot connect to it must not report lost disks."""

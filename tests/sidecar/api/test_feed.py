@@ -1,4 +1,4 @@
-"""Tests the event history from which a stream resumes."""
+"""Tests for the event history that lets a client resume an event stream."""
 
 from leaderlease.sidecar.api.feed import HISTORY_MAX, Entry, Feed, event_id, parse_event_id
 

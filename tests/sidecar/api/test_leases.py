@@ -140,7 +140,7 @@ def test_verify_returns_200_for_current_term_and_409_otherwise(leader: Sidecar) 
     ],
     ids=lambda value: value[:40] if isinstance(value, str) else None,
 )
-def test_bad_request_returns_json_error_and_keeps_lease(
+def test_sidecar_returns_json_error_and_keeps_lease_after_bad_request(
     leader: Sidecar, method: str, path: str, body: str | bytes, status: int, what: str | tuple[str, ...]
 ) -> None:
     reply = leader.ask(method, path, body or None)
@@ -221,7 +221,7 @@ def test_expect_100_continue_gets_interim_response(leader: Sidecar) -> None:
         assert b"HTTP/1.1 404 " in raw.read_until(b"\r\n\r\n")
 
 
-def test_pod_address_is_read_only(leader: Sidecar) -> None:
+def test_api_is_read_only_when_accessed_through_pod_address(leader: Sidecar) -> None:
     for path in ("/", "/leader", "/readyz", "/metrics"):
         assert ask(leader.pod_port, "GET", path).status == 200
     for action in ("release", "step-down", "transfer"):
@@ -347,7 +347,7 @@ def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Cal
     assert listen(sidecar.port, last_id="1").until("state")[0][0] == "resync"
 
 
-def test_event_id_of_multi_lease_stream_lists_term_of_each_lease(
+def test_event_id_lists_term_of_each_lease_when_stream_covers_multiple_leases(
     leader: Sidecar, listen: Callable[..., Events]
 ) -> None:
     kind, number, _ = listen(leader.port).next()
@@ -372,7 +372,9 @@ def test_event_streams_beyond_limit_are_rejected(leader: Sidecar, listen: Callab
     until("the places are free", is_free)
 
 
-def test_release_or_step_down_of_unheld_lease_returns_409(sidecars: Sidecars, leader: Sidecar, tmp_path: Path) -> None:
+def test_release_and_step_down_requests_return_409_if_lease_is_not_held(
+    sidecars: Sidecars, leader: Sidecar, tmp_path: Path
+) -> None:
     standby = sidecars.start("pod-z", "first")
     until("it knows the leader", lambda: standby.document()["leader"] == "pod-a")
     refused(standby.ask("POST", "/v1/leases/first/release"), 409, "test/first")

@@ -58,7 +58,7 @@ def _asked(api: Api, method: str, path: str, **headers: str) -> int:
         ("", {"host": "10.0.0.7:4040", "origin": "https://evil.example"}, 403),
     ],
 )
-def test_cross_site_browser_requests_cannot_release_or_step_down(
+def test_cross_site_browser_requests_to_release_lease_or_step_down_are_rejected(
     listens_at: str, headers: dict[str, str], status: int
 ) -> None:
     """Non-browser clients and pages served from localhost are allowed."""
@@ -135,7 +135,7 @@ async def test_successor_is_parsed_as_single_identity_without_trailing_newline(
 
 
 @pytest.mark.parametrize("body", [b'{"successor": "a\\nb"}', b'{"successor": 7}', b"pod-b"])
-async def test_release_ignores_invalid_successor(body: bytes) -> None:
+async def test_invalid_successor_in_release_request_is_ignored(body: bytes) -> None:
     named: list[str] = []
 
     async def release(successor: str) -> None:
@@ -151,7 +151,7 @@ async def test_release_ignores_invalid_successor(body: bytes) -> None:
 @pytest.mark.parametrize(
     ("leader", "is_stale", "term"), [("pod-b", False, 7), ("pod-b", True, None), ("", False, None)]
 )
-async def test_step_down_from_standby_includes_term_only_if_leader_is_known(
+async def test_step_down_request_from_standby_includes_term_only_if_leader_is_known(
     leader: str, is_stale: bool, term: Any
 ) -> None:
     terms: list[int | None] = []

@@ -94,7 +94,10 @@ def _context(state: State, event: object, validity: float, file: float, limit: f
 
 @cache
 def _step(state: State, event: object, validity: float, file: float, limit: float) -> machine.StepResult:
-    """The machine is pure, and many worlds differ only in what it cannot see."""
+    """Run one step of the state machine.
+
+    The result can be cached because the step is a pure function, and many model states give it the same inputs.
+    """
     return machine.handle(state, event, _context(state, event, validity, file, limit))
 
 

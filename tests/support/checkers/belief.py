@@ -8,7 +8,7 @@ from support.checkers.history import Event, Kind, Violation, by_lease
 
 @dataclass(slots=True)
 class Interval:
-    """The period in which a nonce believes that it holds a lease, from ``since_ms`` to ``until_ms`` (exclusive)."""
+    """A period in which a client considers itself the holder, from ``since_ms`` to ``until_ms`` (exclusive)."""
 
     lease: str
     nonce: str
@@ -19,13 +19,13 @@ class Interval:
 
 
 def belief_intervals(history: Iterable[Event]) -> list[Interval]:
-    """Return the periods in which each nonce believed that it held a lease.
+    """Return the periods in which each client, identified by its nonce, considered itself the holder of a lease.
 
-    A period lasts until the validity expires, even if the process is not running, unless the holder recorded an earlier
-    stop.
+    A period lasts until the lease's validity expires, even if the process is not running, unless the holder recorded
+    that it stopped earlier.
 
     Raises:
-        Violation: A nonce resumed holding after it had stopped, or after its validity had expired (H18).
+        Violation: A client resumed holding a lease after it had stopped, or after the lease had expired (H18).
     """
     intervals: list[Interval] = []
     for events in by_lease(history, Kind.BELIEVE, Kind.RENEWED, Kind.UNBELIEVE).values():
@@ -49,10 +49,10 @@ def belief_intervals(history: Iterable[Event]) -> list[Interval]:
 
 
 def check_belief(history: Iterable[Event]) -> None:
-    """Check that no two nonces believe that they hold the same lease at the same time.
+    """Check that no two clients consider themselves the holder of the same lease at the same time.
 
     Raises:
-        Violation: Two such periods overlap.
+        Violation: Two clients held a lease during overlapping periods.
     """
     last: dict[str, Interval] = {}
     for interval in sorted(belief_intervals(history), key=lambda one: one.since_ms):

@@ -1,4 +1,4 @@
-"""The history of a run: one list of events on one clock, merged from the files that the processes wrote."""
+"""The event history of a test run, merged from the log files of all processes and ordered by a common clock."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""Progress: after the faults stop, a requested lease is held again within its duration plus a given bound."""
+"""Checks that, after the faults stop, each requested lease is held again within its duration plus a given bound."""
 
 from collections.abc import Iterable, Mapping
 

@@ -23,7 +23,7 @@ def check_agreement(history: Iterable[Event]) -> None:
 
 
 def late_grants(history: Iterable[Event]) -> list[Event]:
-    """Return the reports that a nonce was chosen for a later term than the one it held, one report per term."""
+    """Return the reports in which a client was chosen for a term later than the one it held, one report per term."""
     believed: dict[tuple[str, str], int] = {}
     late: dict[tuple[str, str, int], Event] = {}
     for event in sorted(history, key=lambda event: event.kind is Kind.CHOSEN):

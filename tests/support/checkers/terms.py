@@ -1,4 +1,4 @@
-"""Tokens and durability: terms only increase, each belongs to one nonce, and no acknowledged term is lost."""
+"""Checks that terms only increase, that each is granted to one client, and that no acknowledged term is lost."""
 
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -109,7 +109,7 @@ class Cast:
         candidate.process.stdin.write(command.encode() + b"\n")
 
     def kill(self, candidate: Candidate) -> None:
-        """Send SIGKILL, so that the candidate cannot release its lease."""
+        """Kill a candidate with SIGKILL, so that it has no chance to release its lease."""
         candidate.is_expected_to_end = True
         if candidate.process.returncode is None:
             candidate.process.kill()

@@ -237,7 +237,7 @@ class Story:
         self._told.append((term, leader.identity))
 
     async def _check_token(self, old_term: int) -> None:
-        """Verify with a majority that the current fencing token is accepted and the previous one is rejected."""
+        """Check that the quorum accepts the current fencing token and rejects the previous token, ``old_term``."""
         _check(bool(await self._client.verify(LEASE, self._term)), f"token {self._term} is not current")
         if old_term:
             _check(not await self._client.verify(LEASE, old_term), f"token {old_term} is still accepted")

@@ -46,7 +46,7 @@ class Call(Generic[T]):
             del task  # its exception refers to this frame
 
     def cancel(self) -> None:
-        """Cancel the coroutine. Any thread may call this."""
+        """Cancel the coroutine. This method is thread-safe."""
         self._is_cancelled = True
         with suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._stop)

@@ -96,7 +96,7 @@ class Client:
 
     @property
     def endpoint(self) -> str:
-        """The endpoint of the current connection; empty while disconnected."""
+        """The connected node's address, or an empty string if the client is disconnected."""
         return self._inner.endpoint
 
     # --- leases ----------------------------------------------------------------------------------------------

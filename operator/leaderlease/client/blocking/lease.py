@@ -44,12 +44,12 @@ class Lease:
 
     @property
     def lost(self) -> threading.Event:
-        """Set when this process must stop relying on the lease."""
+        """An event that is set when this process must stop relying on the lease."""
         return self._fork_safe_event(self._lost)
 
     @property
     def ending(self) -> threading.Event:
-        """Set when the application must stop working, because it lost the lease or was asked to step down."""
+        """An event that is set when the application must stop work because it lost the lease or must step down."""
         return self._fork_safe_event(self._ending)
 
     @property
@@ -59,35 +59,35 @@ class Lease:
 
     @property
     def identity(self) -> str:
-        """The holder's name, for display."""
+        """The lease holder's display name."""
         return self._inner.identity
 
     @property
     def nonce(self) -> str:
-        """The nonce, which identifies this holder."""
+        """The random value that uniquely identifies this lease holder."""
         return self._inner.nonce
 
     @property
     def term(self) -> int:
-        """The fencing token. It increases with every grant."""
+        """The lease's fencing token, which increases each time the lease is granted."""
         return self._inner.term
 
     @property
     def duration(self) -> float | None:
-        """The duration in seconds; None for a permanent lock."""
+        """The lease duration in seconds, or None for a permanent lock."""
         return self._inner.duration
 
     @property
     def lock_delay(self) -> float | None:
-        """Extra seconds that the next holder must wait if this lease expires.
+        """The additional time in seconds that the next holder must wait if this lease expires.
 
-        None if the node is too old to report the value.
+        The value is None if the node runs an older version that does not report the delay.
         """
         return self._inner.lock_delay
 
     @property
     def give_up(self) -> float:
-        """The safety margin in seconds, or 0 for a permanent lock. ``lost`` is set when only this much time is left."""
+        """How many seconds before the lease expires the ``lost`` event is set, or 0 for a permanent lock."""
         return self._inner.give_up
 
     @property
@@ -127,11 +127,14 @@ class Lease:
             self.release(self.successor)
 
     def _fork_safe_event(self, event: threading.Event) -> threading.Event:
-        """Return ``event``. In a forked child, where no thread would set it, return an event that is already set."""
+        """Return ``event``, or an already set event if called in a forked child process.
+
+        A forked child has no background thread, so the original event would never be set.
+        """
         return _SET if elsewhere(self._process) else event
 
     def _copy_events(self) -> None:
-        """Copy the async lease's events to the threading events. Runs in the client's thread."""
+        """Mirror the async lease's events in the ``threading.Event`` objects. Runs in the client's thread."""
         if self._inner.step_down_requested.is_set():
             self.step_down_requested.set()
             self._ending.set()

@@ -42,7 +42,7 @@ class Quorum:
         on_progress: OnProgress = lambda members: None,
         timeout: float | None = CHANGE_TIMEOUT_S,
     ) -> Members:
-        """Add a node that is waiting to join."""
+        """Promote a node that is waiting to join to a voting member of the quorum."""
         work = self._inner.add(name, remove=remove, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
         return self._call(work)
 
@@ -55,7 +55,7 @@ class Quorum:
         on_progress: OnProgress = lambda members: None,
         timeout: float | None = CHANGE_TIMEOUT_S,
     ) -> Members:
-        """Remove a member."""
+        """Remove a member from the quorum."""
         work = self._inner.remove(name, add=add, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
         return self._call(work)
 
@@ -67,7 +67,7 @@ class Quorum:
         on_progress: OnProgress = lambda members: None,
         timeout: float | None = CHANGE_TIMEOUT_S,
     ) -> Members:
-        """Replace a member with the waiting node of the same name."""
+        """Replace a quorum member with a new node that has the same name and is waiting to join."""
         work = self._inner.replace(name, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
         return self._call(work)
 
@@ -92,13 +92,13 @@ class Quorum:
         timeout: float | None = CHANGE_TIMEOUT_S,
         above: int = 0,
     ) -> Members:
-        """Delete the stored state of leases that have no holder from all nodes."""
+        """Compact every node's storage by deleting the state of leases that have no holder."""
         work = self._inner.compact(dry_run=dry_run, on_progress=on_progress, timeout=timeout, above=above)
         return self._call(work)
 
     def confirm_locks(self, era: int) -> None:
         """Confirm that every process that held a permanent lock before a disaster recovery has stopped.
 
-        ``era`` is the era number that the recovery started.
+        ``era`` must be the cluster's current era (recovery count).
         """
         self._call(self._inner.confirm_locks(era))

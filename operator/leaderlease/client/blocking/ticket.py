@@ -45,7 +45,7 @@ class Ticket:
         return answer
 
     def void(self) -> None:
-        """Cancel the request, or release its lease. Thread-safe and idempotent."""
+        """Cancel the lease request, or release the lease if it was already granted. Thread-safe and idempotent."""
         self._is_void = True
         if self._loop is not None and not elsewhere(self._process):
             with suppress(RuntimeError):  # the loop is closed, so the client has given up its leases

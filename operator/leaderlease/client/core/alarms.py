@@ -19,7 +19,7 @@ Beyond this number, stale entries are purged once they outnumber the live entrie
 
 
 class Alarms(Generic[T]):
-    """A set of alarms, at most one per object."""
+    """A collection of deadline timers, with at most one timer per object."""
 
     def __init__(self) -> None:
         self._boot: list[tuple[float, int, T]] = []

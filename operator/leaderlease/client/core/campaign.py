@@ -208,7 +208,7 @@ class Campaign:
         return max(0.0, belief.remaining_ms(now))
 
     def due_ms(self, now: Instant) -> float:
-        """Return the milliseconds until ``woken`` must be called, or infinity if nothing is scheduled."""
+        """Return the milliseconds until the next timer call to ``woken`` is due, or infinity if none is scheduled."""
         due = float("inf")
         if self.retry is not None:
             due = self.retry[1] - elapsed_ms(self.retry[0], now)
@@ -228,7 +228,11 @@ class Campaign:
     # --- steps: messages from nodes --------------------------------------------------------------------------
 
     def granted(self, grant: Granted, basis: Instant | None, now: Instant) -> tuple[Do, ...]:
-        """Handle a lease grant. ``basis`` is a clock reading from before message ``grant.seq`` was sent, if known."""
+        """Handle a node's message that the lease was granted.
+
+        ``basis`` is a clock reading taken before the client sent message ``grant.seq``, or None if no such reading is
+        available.
+        """
         if self.phase is Phase.ENDING:
             if self.belief is None:
                 # Rule 4: the other process counted from an earlier time, so its work ends before this validity.
@@ -284,7 +288,7 @@ class Campaign:
         return ()
 
     def taken(self, reason: str) -> tuple[Do, ...]:
-        """Handle a node's message that the lease is lost. It has no effect unless the lease is held."""
+        """Handle a node's notification that the lease was lost. Do nothing if the lease is not currently held."""
         return self._lose(reason) if self.phase is Phase.HELD else ()
 
     def refused(self, reason: str, code: str, now: Instant) -> tuple[Do, ...]:
@@ -338,7 +342,7 @@ class Campaign:
         return ()
 
     def give_up(self, reason: str) -> tuple[Do, ...]:
-        """Give up the lease because renewals have stopped. A permanent lock stays held."""
+        """Mark the lease as lost because renewals have stopped. Permanent locks are not affected."""
         return self._lose(reason) if self.phase is Phase.HELD and self.duration_ms is not None else ()
 
     # --- internals -------------------------------------------------------------------------------------------
@@ -380,5 +384,5 @@ class Campaign:
 
 
 def pause_ms(failures: int, most_ms: int) -> float:
-    """Return the retry delay: zero after the first failure, then exponential backoff."""
+    """Return the retry delay in milliseconds. The first retry is immediate, and later ones back off exponentially."""
     return doubled(failures, first=RETRY_FIRST_MS, longest=most_ms) if failures else 0.0

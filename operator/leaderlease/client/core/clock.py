@@ -31,7 +31,7 @@ Clock = Callable[[], Instant]
 
 
 def elapsed_ms(since: Instant, now: Instant) -> float:
-    """Return an upper bound on the milliseconds elapsed between two readings (rule 1)."""
+    """Return an upper bound on the milliseconds elapsed between two clock readings (rule 1)."""
     boot_ms = now.boot_ms - since.boot_ms
     raw_ms = now.raw_ms - since.raw_ms
     return boot_ms if boot_ms > raw_ms else raw_ms

@@ -18,7 +18,7 @@ class Ready:
 
 @dataclass(frozen=True, slots=True)
 class Announced:
-    """The node has announced the members' client endpoints."""
+    """The connected node has sent the addresses at which clients can reach the quorum's members."""
 
     endpoints: Endpoints
 
@@ -64,7 +64,7 @@ class Lapsed:
 
 @dataclass(frozen=True, slots=True)
 class StepDown:
-    """The holder is asked to step down."""
+    """The lease holder has been asked to step down."""
 
     campaign: Campaign
     successor: str
@@ -88,7 +88,7 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """A watch has buffered new transitions, or has failed with an error."""
+    """A watch has new lease transitions ready to be read, or has failed with an error."""
 
     watch: Watch
     error: LeaderLeaseError | None = None

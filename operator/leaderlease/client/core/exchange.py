@@ -68,7 +68,7 @@ class Exchange:
             self._requests.pop(request.id, None)
 
     def watch(self, prefix: str, is_exact: bool, since: int) -> Watch:
-        """Subscribe to transitions. The subscription survives reconnects."""
+        """Subscribe to lease state changes. The subscription is restored after each reconnect."""
         watch = Watch(self._next_request(), prefix, is_exact, since)
         self._watches[watch.id] = watch
         if self.is_ready:
@@ -112,7 +112,7 @@ class Exchange:
             self._releases.pop(request.message.nonce, None)
 
     def _release_at_node(self, name: str, nonce: str) -> None:
-        """Release any lease granted to a nonce that is no longer in use, retrying until a majority responds."""
+        """Release any lease that was granted to an abandoned nonce, retrying until a majority of nodes responds."""
         if nonce not in self._releases and len(self._requests) < REQUESTS_MAX:
             self.ask(wire.ReleaseRequest(0, name, nonce), is_repeatable=True).is_awaited = False
 

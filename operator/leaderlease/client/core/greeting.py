@@ -64,7 +64,11 @@ def _origin(hello: Hello) -> str:
 
 
 def frees_at_every_release(hello: Hello | None) -> bool:
-    """Return whether the node runs 0.1.0, which sends no ``origin`` and ignores ``ReleaseRequest.is_holder``."""
+    """Return whether the node frees a released lease immediately, even if the holder did not send the release.
+
+    Only version 0.1.0 does this, because it ignores ``ReleaseRequest.is_holder``. That version is recognized by the
+    missing ``origin`` in its hello message.
+    """
     return hello is not None and hello.level == 0 and not hello.origin
 
 

@@ -96,7 +96,7 @@ class Paces:
 
     @property
     def quickest(self) -> Pace:
-        """The shortest period and the shortest timeout among all leases."""
+        """The shortest keepalive interval and the shortest response timeout that any lease requires."""
         if self._quickest is None:
             self._quickest = reduce(_faster_pace, self._counts, IDLE)
         return self._quickest
@@ -133,7 +133,7 @@ class KeepAlives:
         self._sent = None
 
     def renew_from(self, basis: Instant) -> None:
-        """Ensure that the next keepalive is sent no later than one interval after the time ``basis``."""
+        """Ensure that the next keepalive is sent within one keepalive interval of the timestamp ``basis``."""
         if self._sent is not None:
             self._sent = min(self._sent, basis)
 
@@ -168,5 +168,5 @@ class KeepAlives:
 
     @property
     def waiting_since(self) -> Instant | None:
-        """When the oldest unanswered keepalive was sent."""
+        """The time at which the oldest unacknowledged keepalive was sent."""
         return self._unanswered[0][1] if self._unanswered else None

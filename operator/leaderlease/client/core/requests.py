@@ -71,9 +71,10 @@ class Request:
         return number
 
     def has_next(self, answer: Any) -> bool:
-        """Advance from reading a declaration's generation to writing the declaration, if this request does both.
+        """Advance a two-step declare request to its write step, and return whether there is another message to send.
 
-        Return True if ``message`` now holds the write request, which the caller must send.
+        The first step reads the declaration's current generation, which arrives in ``answer``. If this method returns
+        True, the caller must send the write request in ``self.message``.
         """
         if self.next is None or not isinstance(answer, DeclaredSpecs):
             return False
@@ -107,7 +108,7 @@ class Watch:
         self._kinds: dict[str, set[str]] = {}
 
     def message(self) -> WatchRequest:
-        """Return the subscription request, starting from the last known term."""
+        """Build the request that starts or resumes this watch from the last known term."""
         since = self._terms.get(self.prefix, self.since) if self.is_exact else self.since
         return WatchRequest(self.id, self.prefix, self.is_exact, since)
 

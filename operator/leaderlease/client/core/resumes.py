@@ -1,4 +1,4 @@
-"""Renews held leases through a newly connected node until regular keepalives take over (S11).
+"""Sends resume requests, which renew leases on a new connection until regular keepalives take over (S11).
 
 Rule 1: the client extends every lease named in a resume request, except the leases that the response lists as failed.
         The new validity period starts just before the request was sent (R6).
@@ -21,7 +21,7 @@ LEASE_BYTES: Final = 46
 
 
 class Asked(NamedTuple):
-    """A sent request: its sequence number, the clock reading taken before it was sent, and its leases."""
+    """A record of a sent resume request, with its sequence number, its send time and the leases that it renews."""
 
     seq: int
     basis: Instant
@@ -47,7 +47,7 @@ class Resumes:
 
     @property
     def waiting_since(self) -> Instant | None:
-        """When the oldest unanswered request was sent."""
+        """The time at which the oldest pending resume request was sent."""
         return next(iter(self._asked.values())).basis if self._asked else None
 
     @property
@@ -61,7 +61,7 @@ class Resumes:
         return bool(self.renewed) and not self.failed
 
     def is_fresh(self, now: Instant) -> bool:
-        """Return whether the latest requests were sent exactly at ``now``."""
+        """Return whether the latest resume requests were just sent, meaning that their send time equals ``now``."""
         return self._sent == now
 
     def due_ms(self, period_ms: float, now: Instant) -> float:
@@ -71,7 +71,7 @@ class Resumes:
     def requests(
         self, campaigns: Sequence[Campaign], seq: int, now: Instant, next_request: Callable[[], int]
     ) -> list[ResumeRequest]:
-        """Build the requests that renew the given leases, using several only if one would exceed the size limit."""
+        """Build the resume requests that renew the given leases, splitting them into batches to fit the size limit."""
         self._sent = now if campaigns else None
         self.renewed = None
         self.failed = 0

@@ -132,7 +132,7 @@ class SessionCore(Exchange):
     # --- the connection --------------------------------------------------------------------------------------
 
     def use_token(self, token: str) -> None:
-        """Send this bearer token on new connections."""
+        """Set the bearer token to send on new connections."""
         self._hello = msgspec.structs.replace(self._hello, token=token)
 
     def own_hello(self, *, sends_token: bool) -> wire.Hello:
@@ -255,9 +255,10 @@ class SessionCore(Exchange):
         self.events.append(Announced(message))
 
     def tick(self, now: Instant) -> None:
-        """Process the timers that are due, giving up expiring leases, sending renewals and retrying requests.
+        """Process expired timers, which send renewals, retry requests and give up leases that are about to expire.
 
-        A session that holds no lease also disconnects here if its node is unresponsive or has asked it to leave.
+        If the session holds no lease, this method also closes the connection when the node is unresponsive or has asked
+        the client to disconnect.
         """
         for who in self._alarms.take(now):
             if isinstance(who, Request):
@@ -311,7 +312,7 @@ class SessionCore(Exchange):
         return HOLDER_HELLO_TIMEOUT_MS if self.is_holder else HELLO_TIMEOUT_MS
 
     def doubt_ms(self, now: Instant) -> float:
-        """Return the milliseconds until a holder should also try renewing through other nodes."""
+        """Return the milliseconds until the client should start sending its lease renewals to other nodes as well."""
         if not self.is_ready or self.has_gaps:
             return 0.0
         return self.trust.doubt_ms(self._waited_ms(now), self.pace, now)
@@ -327,7 +328,7 @@ class SessionCore(Exchange):
         return since is not None and self.trust.late_ms(elapsed_ms(since, now), self.pace, now) <= 0
 
     def patience_ms(self, now: Instant) -> Iterator[float]:
-        """Yield two delays in milliseconds: until a pending response is considered late, and until it times out."""
+        """Yield the milliseconds until a pending response becomes late, then the milliseconds until it times out."""
         if (since := self._keepalives.waiting_since) is not None:
             yield self.trust.late_ms(elapsed_ms(since, now), self.pace, now)
         if (waited_ms := self._waited_ms(now)) is not None:
@@ -338,7 +339,7 @@ class SessionCore(Exchange):
         return self.trust.reason_to_leave(self._waited_ms(now), self.pace) if self.is_ready else ""
 
     def spare_ms(self, now: Instant) -> float:
-        """Estimate the milliseconds until the shortest held lease is lost if it is not renewed."""
+        """Estimate how many milliseconds the session can go without a renewal before it loses its shortest lease."""
         return self.trust.spare_ms(self.pace, now)
 
     def resume_all(self, resumes: Resumes, now: Instant) -> list[wire.ResumeRequest]:
@@ -355,7 +356,7 @@ class SessionCore(Exchange):
         return failed
 
     def _leave_node(self, reason: str, now: Instant) -> None:
-        """Handle a node's request to disconnect. A holder stays connected until it has found another node."""
+        """Handle a node's request to disconnect. A lease holder stays connected until it has found another node."""
         self.trust.sent_away = reason or "it gave no reason"
         if not self.is_holder:
             self.close(self.reason_to_leave(now), now)
@@ -386,7 +387,7 @@ class SessionCore(Exchange):
                 self._send_acquire(campaign, now)
 
     def _move_more(self, now: Instant) -> None:
-        """Request the next batch of held leases from this node, so that keepalives renew them (rule 3)."""
+        """Re-register the next batch of held leases with a newly connected node, so keepalives renew them (rule 3)."""
         while self._to_move and len(self._moving) < MOVING_MAX:
             if self._is_unasked(campaign := self._to_move.popleft()):
                 self._send_acquire(campaign, now)
@@ -466,7 +467,7 @@ class SessionCore(Exchange):
             self.close("a new connection ends the renewals of a lease that is left to expire", now)
 
     def owns_nonce(self, nonce: str, now: Instant) -> bool:
-        """Return whether this session holds a lease under ``nonce``, or has lost one that has not expired yet."""
+        """Return whether ``nonce`` identifies a lease that this session holds, or a lost lease that has not expired."""
         campaign = self._campaigns.get(nonce)
         if campaign is None or campaign.phase is Phase.WANTED:
             return False

@@ -36,7 +36,7 @@ class Trust:
         self._basis = Instant(0.0, 0.0)
 
     def begin(self) -> None:
-        """Reset the state for a new node."""
+        """Reset the reliability tracking after connecting to a new node."""
         self.is_confirmed = False
         self.has_gaps = False
         self.sent_away = ""
@@ -56,7 +56,7 @@ class Trust:
             self.sent_away = ""
 
     def spare_ms(self, pace: Pace, now: Instant) -> float:
-        """Estimate the milliseconds until the shortest lease is lost if it is not renewed."""
+        """Estimate how many milliseconds the session can go without a renewal before it loses its shortest lease."""
         return pace.period_ms + pace.answer_ms * SPARE_TIMEOUTS - elapsed_ms(self._basis, now)
 
     def doubt_ms(self, waited_ms: float | None, pace: Pace, now: Instant) -> float:

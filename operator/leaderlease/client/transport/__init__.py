@@ -1,1 +1,1 @@
-"""How a session reaches the nodes: endpoints, credentials, connections and failover."""
+"""The client's transport layer, which manages endpoints, credentials, connections and failover."""

@@ -1,4 +1,4 @@
-"""A session's connection to one node, including the connection attempt: TCP, TLS and framing."""
+"""A session's connection to a single node. Handles TCP setup, TLS and message framing."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -23,10 +23,10 @@ class Owner(Protocol):
     """The callbacks through which a ``Connection`` reports its events."""
 
     def reached(self, connection: "Connection") -> None:
-        """Handle the TCP connection being established, before any TLS handshake."""
+        """Called when the TCP connection is established, before any TLS handshake."""
 
     def opened(self, connection: "Connection") -> None:
-        """Handle the connection becoming ready to send and receive messages."""
+        """Called when the connection is ready to send and receive messages."""
 
     def received(self, connection: "Connection", messages: Sequence[Any]) -> None:
         """Handle messages received from the node."""
@@ -93,7 +93,7 @@ class Connection(asyncio.Protocol):
     # --- asyncio.Protocol ------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Notify the owner, so that it can start the handshake."""
+        """Notify the connection's owner that the connection is open, so that the owner can start the handshake."""
         # A cast: uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         if self._is_dropped:
@@ -102,7 +102,7 @@ class Connection(asyncio.Protocol):
             self._owner.opened(self)
 
     def data_received(self, data: bytes) -> None:
-        """Pass complete messages to the owner. An invalid frame closes the connection."""
+        """Decode incoming data and pass each message to the connection's owner. Disconnect on an invalid frame."""
         try:
             messages = self._decoder.feed(data)
         except RemoteProtocolError as error:
@@ -112,7 +112,7 @@ class Connection(asyncio.Protocol):
         self._owner.received(self, messages)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Record why the connection closed, and notify the owner."""
+        """Record why the connection closed, and notify the connection's owner."""
         reason = reason_of(exc) if exc is not None else CLOSED
         if reason == CLOSED and not self._has_heard:
             hint = "may require a client certificate, or not accept this one" if self.has_tls else "may require TLS"

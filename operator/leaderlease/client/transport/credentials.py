@@ -115,8 +115,8 @@ class Credentials:
     async def refresh(self, limit_s: float) -> None:
         """Reload the credentials before a connection attempt (rule 2).
 
-        Wait for only a fraction of the connect timeout ``limit_s``, or for up to ``STUCK_S`` if the token function has
-        never returned.
+        Normally this waits for only a fraction of the connect timeout ``limit_s``. If the token function has not
+        returned a first result yet, it waits for up to ``STUCK_S`` seconds.
         """
         is_first = isinstance(self.token, TokenFunction) and not self.token.returned
         for errand in self._errands:
@@ -130,7 +130,7 @@ class Credentials:
             self._timer = asyncio.get_running_loop().call_later(REFRESH_S, self._read_again)
 
     def close(self) -> None:
-        """Stop the periodic reloads."""
+        """Stop reloading the credentials periodically."""
         if self._timer is not None:
             self._timer.cancel()
 
@@ -141,7 +141,7 @@ class Credentials:
 
 
 def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":
-    """Return the TLS context, and the files from which it is reloaded, if any."""
+    """Convert the ``tls`` argument to a TLS context, and also return the certificate files to reload, if any."""
     ssl_module = sys.modules.get("ssl")
     if tls is None or (ssl_module is not None and isinstance(tls, ssl_module.SSLContext)):
         return tls, None

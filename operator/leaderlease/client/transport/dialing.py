@@ -69,7 +69,10 @@ class Dialing:
             self._wait = None
 
     def give_head_start(self, within_ms: float, now: Instant) -> None:
-        """Delay the next connection attempt, so the existing connection gets as long to respond as a new one would."""
+        """Delay the next connection attempt to give the currently connected node time to respond.
+
+        The delay is the same as the delay between two connection attempts.
+        """
         self._wait = (now, _holders(within_ms / len(self._routes.in_order(self._first))))
 
     def due_ms(self, now: Instant) -> float:

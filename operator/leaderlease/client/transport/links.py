@@ -78,7 +78,7 @@ class Link:
 
     @property
     def can_resume(self) -> bool:
-        """Whether the node has sent its hello and supports ``ResumeRequest``."""
+        """Whether the node has completed the handshake and supports ``ResumeRequest``."""
         return self.hello is not None and self.hello.level >= wire.RESUME_LEVEL
 
 
@@ -143,7 +143,7 @@ class Links:
             link.since = now
 
     def opened(self, link: Link, now: Instant, *, sends_token: bool = True) -> None:
-        """Send the hello on a newly established connection."""
+        """Send the client's hello message on a newly established connection."""
         if link.stage >= Stage.OPEN:
             return
         link.stage = Stage.OPEN
@@ -234,7 +234,10 @@ class Links:
     # --- spares ----------------------------------------------------------------------------------------------
 
     def _handle_spare_message(self, link: Link, message: Any, now: Instant) -> str:
-        """Handle a message on a spare connection. Return why the connection is unusable, or an empty string."""
+        """Handle a message on a spare connection.
+
+        Return an error message if the connection is unusable, or an empty string otherwise.
+        """
         link.is_probed = False
         match message:
             case wire.Hello() if link.hello is None:
@@ -264,7 +267,7 @@ class Links:
         return self.core.hello_timeout_ms - elapsed_ms(since, now)
 
     def _ask_others(self, now: Instant) -> None:
-        """Send renewals on every spare connection, and try more nodes until a node has renewed all leases (rule 2)."""
+        """Renew the leases over every spare connection, and try more nodes until one renews them all (rule 2)."""
         self._doubted = now
         period_ms = self.core.pace.period_ms
         for link in self.spares:

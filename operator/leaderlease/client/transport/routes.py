@@ -78,7 +78,10 @@ class Routes:
         self.learned = tuple(route for route in dict.fromkeys(routes) if route.endpoint not in own)
 
     def in_order(self, current: Route) -> list[Route]:
-        """Return the configured routes, then the learned ones. Each list is rotated to start at the current route."""
+        """Return the configured node addresses, followed by the addresses discovered from the nodes.
+
+        Each group is rotated to start at ``current``.
+        """
         return [*_starting_with(current, self.own), *_starting_with(current, self.learned)]
 
     def _routes_to(self, member: MemberEndpoint) -> list[Route]:

@@ -127,7 +127,7 @@ class Session:
 
     @property
     def endpoint(self) -> Endpoint | None:
-        """The endpoint of the current connection; None while disconnected."""
+        """The connected node's address, or None if the session is disconnected."""
         current = self._links.current
         return current.route.endpoint if current is not None and self.core.is_ready else None
 
@@ -392,7 +392,7 @@ class Session:
         return due_ms - elapsed_ms(since, now)
 
     def _now(self) -> Instant:
-        """Read the clock, and record a pause if the event loop ran late."""
+        """Return the current time, and record a process pause if the event loop is running behind schedule."""
         now = self.clock()
         if self._planned is not None:
             since, loop_s, delay_ms = self._planned

@@ -1,7 +1,7 @@
-"""Evicts pods that were created without a sidecar, so that the webhook can inject their replacements.
+"""Evicts pods that were created without a sidecar, so that their replacements get a sidecar from the webhook.
 
 The ``eviction_plan`` module selects the pod, and the ``rehearsal`` module uses a dry run to verify that the replacement
-would be injected. Only the active operator replica evicts pods, and it respects PodDisruptionBudgets.
+would get a sidecar. Only the active operator replica evicts pods, and it respects PodDisruptionBudgets.
 """
 
 import asyncio
@@ -48,7 +48,7 @@ logger = logging.getLogger("leaderlease.operator.evictions")
 
 
 class Origin(NamedTuple):
-    """A pod's controller UID and injection history, which the pod cache does not store."""
+    """The UID of a pod's controller, and whether a sidecar was ever injected. The pod cache stores neither."""
 
     workload: str
     was_injected: bool
@@ -109,7 +109,7 @@ class Evictions:
         return any(self._cache.lease((pod.namespace, name)) is not None for name in pod.injected)
 
     async def _workloads(self) -> defaultdict[str, list[Pod]]:
-        """Return the pods of each workload that may need an eviction, or awaits a replacement."""
+        """Return pods grouped by workload, for workloads that may need an eviction or await a replacement pod."""
         pods = self._cache.all_pods()
         affected = {(pod.namespace, pod.injected) for pod in pods if self._is_candidate(pod)}
         affected |= set(self._leases.values())
@@ -155,7 +155,10 @@ class Evictions:
             await self._report(workload, pod, obstacle)
 
     async def _evict(self, pod: Pod) -> str:
-        """Evict a pod if its replacement would get a sidecar. Return why it was not evicted, or an empty string."""
+        """Evict a pod if its replacement would get a sidecar.
+
+        Return an empty string on success, or the reason why the pod was not evicted.
+        """
         try:
             if obstacle := await rehearse(self._api, pod, self._own_namespace):
                 return obstacle

@@ -1,4 +1,4 @@
-"""Handles pods that Istio has already modified. Istio's webhook usually runs before ours, and only once."""
+"""Istio compatibility for sidecar injection. Istio's webhook usually runs first and is not invoked again."""
 
 from typing import Any, Final
 

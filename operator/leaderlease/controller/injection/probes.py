@@ -38,7 +38,7 @@ class Probe(msgspec.Struct, frozen=True):
 
     @property
     def asks_for_lease(self) -> bool:
-        """Whether the probe requests a path that only a sidecar is likely to serve."""
+        """Whether the probe appears to target one of the sidecar's lease endpoints, judging by its URL path."""
         return self.suits_sidecar and self.path.startswith(LEASE_PATHS)
 
     @property

@@ -64,7 +64,7 @@ class Policies(msgspec.Struct, frozen=True):
 
 
 class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
-    """The values that the API server accepts for the sidecar's CPU or memory.
+    """The range of CPU or memory settings that the API server would accept for the sidecar.
 
     Attributes:
         least: The minimum for both request and limit.
@@ -86,7 +86,10 @@ class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
         return self.ratio is not None and (not request or not limit or limit / request * 1_000 > self.ratio)
 
     def usual_limit(self, name: str) -> int | None:
-        """Return the allowed limit closest to ``LIMITS_USUAL[name]``, or None if it is too low to run the sidecar."""
+        """Return the sidecar's standard limit for the resource ``name``, clamped to the allowed range.
+
+        Return None if the clamped limit is too low to run the sidecar.
+        """
         limit = int(min(max(LIMITS_USUAL[name], self.least), self.limit_most))
         return limit if limit >= LIMITS_MIN[name] else None
 

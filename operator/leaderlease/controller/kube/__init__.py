@@ -1,1 +1,1 @@
-"""Access to Kubernetes: requests, watches, the cache and the work queue."""
+"""The operator's Kubernetes API client, watches, object cache and work queue."""

@@ -176,7 +176,7 @@ class _PodRenewal:
 
 
 class _Renewal:
-    """Reloads the kubeconfig's token, because exec plugin tokens expire and token files are replaced."""
+    """Refreshes the token from a kubeconfig, because exec plugin tokens expire and token files are rotated."""
 
     def __init__(self, loader: Any) -> None:
         self._loader = loader
@@ -299,7 +299,7 @@ class Api:
         )
 
     async def create(self, kind: Kind, body: Json) -> Json:
-        """Create an object."""
+        """Create a Kubernetes object."""
         path = kind.path(body["metadata"].get("namespace", ""))
         query = [("fieldManager", MANAGER)]
         found: Json = await self.request(method="POST", verb="create", kind=kind, path=path, body=body, query=query)
@@ -320,7 +320,7 @@ class Api:
                 raise
 
     async def evict(self, namespace: str, name: str, uid: str) -> None:
-        """Evict the pod with this uid if its disruption budget allows. A temporary rejection is not an error."""
+        """Evict a pod if its UID matches and its PodDisruptionBudget allows it. Temporary rejections are ignored."""
         metadata = {"name": name, "namespace": namespace}
         body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
         body["deleteOptions"] = {"preconditions": {"uid": uid}}
@@ -409,7 +409,7 @@ def items_of(kind: Kind, page: Json) -> list[Json]:
 
 
 def message_of(raw: bytes) -> str:
-    """Return the message in the body of an error response."""
+    """Extract the error message from the body of an API server response."""
     try:
         return str(_decode(raw)["message"])
     except (msgspec.DecodeError, KeyError, TypeError):

@@ -96,7 +96,7 @@ class Cache:
         return self._objects[LEADER_LEASE.name].get(key)
 
     def keys(self, kind: Kind) -> list[Key]:
-        """Return the keys of all objects of a kind."""
+        """Return the keys of all cached objects of the given kind."""
         return list(self._objects[kind.name])
 
     def pods(self, namespace: str) -> list[Pod]:
@@ -132,11 +132,11 @@ class Cache:
         return min((name for name, spec in self._specs(pod.namespace) if _selects(spec, pod)), default="")
 
     def is_orphan(self, pod: Pod) -> bool:
-        """Return whether a watched pod has a role label that no LeaderLease maintains (rule 5)."""
+        """Return whether a watched pod has a role label that is no longer managed by any LeaderLease (rule 5)."""
         return bool(pod.role) and not self.owner_of(pod)
 
     def claimant(self, namespace: str, service: str) -> str:
-        """Return the name of the oldest LeaderLease that requests this Service name, and so has first claim to it."""
+        """Return the name of the LeaderLease entitled to a Service name. If several request it, the oldest wins."""
         wanting = [
             (self._creation_time((namespace, name)), name) for name in self._leases_wanting_service(namespace, service)
         ]

@@ -47,7 +47,7 @@ OWN_TYPES: Final = frozenset(
 
 
 class Condition(msgspec.Struct, frozen=True):
-    """The desired content of a condition."""
+    """The desired state of a Kubernetes status condition."""
 
     type: str
     status: str

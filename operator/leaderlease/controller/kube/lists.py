@@ -61,7 +61,7 @@ def unreadable_condition(refusals: Mapping[str, str]) -> Condition | None:
 
 
 class _Scope:
-    """A group of resource kinds that are listed together, either in one namespace or cluster-wide."""
+    """A group of resource kinds that the operator lists together, either in one namespace or cluster-wide."""
 
     def __init__(self, kinds: Sequence[Kind], namespace: str = "") -> None:
         self.kinds = kinds
@@ -221,7 +221,7 @@ class Lists:
         self._on_listed("")
 
     async def _find_unwatched(self, namespace: str) -> None:
-        """Queue pods that have a role label but do not match the watch selector.
+        """Queue pods for reconciliation if they have a role label but do not match the watch selector.
 
         Their labels may have changed while no operator was running.
         """

@@ -84,7 +84,7 @@ class Kind(msgspec.Struct, frozen=True):
 
     @property
     def api_version(self) -> str:
-        """``group/version``, or the version alone for the core group."""
+        """The ``apiVersion`` string, which is ``group/version``, or just the version for the core API group."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     def path(self, namespace: str = "", name: str = "", sub: str = "") -> str:

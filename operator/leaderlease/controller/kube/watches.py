@@ -77,7 +77,7 @@ def selector_of(kind: Kind, pod_selector: str) -> str:
 
 
 def backoff_s(failures: int, longest_s: float = BACKOFF_MAX_S) -> float:
-    """Return the backoff after ``failures`` consecutive failures, which must be at least 1."""
+    """Return the retry delay in seconds after ``failures`` consecutive failures. ``failures`` must be at least 1."""
     return doubled(failures - 1, first=BACKOFF_FIRST_S, longest=longest_s)
 
 
@@ -152,7 +152,7 @@ class Watches:
         self._failures: dict[Watch, _Failures] = {}
 
     def check(self) -> str:
-        """Return ``ok``, or a readiness message that names the custom resources that are not available yet (rule 5)."""
+        """Run the CRD readiness check. Return ``ok``, or a message that lists the unavailable CRDs (rule 5)."""
         unknown = OUR_PLURALS & {kind.plural for kind, _ in self._unknown} if self._are_kinds_found else OUR_PLURALS
         return f"waiting for {', '.join(sorted(unknown))}" if unknown else "ok"
 
@@ -169,7 +169,10 @@ class Watches:
     async def supervise(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
-        """Forward a kopf request as aiohttp middleware, converting errors fatal to kopf into retryable errors."""
+        """Forward a request from kopf, converting errors that would stop kopf into errors that it retries.
+
+        This method is installed as aiohttp middleware.
+        """
         *_, parent, namespace, plural = ("", "", *request.url.parts)
         if plural not in KINDS:
             return await self._discover(request, send)

@@ -61,7 +61,7 @@ logger = logging.getLogger("leaderlease.operator.handover")
 
 
 class Known(msgspec.Struct, frozen=True):
-    """The operator's state for a lease's most recent holder. Times are in seconds on the monotonic clock.
+    """The state that the operator tracks for a lease's most recent holder. Times are in monotonic seconds.
 
     Attributes:
         nonce: The holder's nonce.

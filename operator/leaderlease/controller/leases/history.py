@@ -48,8 +48,8 @@ def holder_of(history: LeaseHistory, pod: Pod | None, old: Json) -> Json | None:
 def latest_term(history: LeaseHistory, status: Json) -> int:
     """Return the value for ``status.term``.
 
-    The existing value is preserved if the quorum has no term for the lease. This happens after a compaction, after
-    recovery into a new era, or when the quorum is recreated.
+    The existing value is preserved if the quorum has no record of the lease's term. This happens after the quorum has
+    been compacted, recovered from a disaster, or recreated.
     """
     return history.term or int(status.get("term", 0))
 
@@ -57,8 +57,8 @@ def latest_term(history: LeaseHistory, status: Json) -> int:
 def transitions(history: LeaseHistory, status: Json, floor: int) -> int:
     """Return the number of times the lease has been granted since the LeaderLease was created.
 
-    Grants that the operator missed are inferred from gaps in the term numbers. Terms are not counted if they were
-    skipped by a jump to the start of a new era, or to ``floor``, the minimum term set by a compaction.
+    Grants that the operator did not observe are inferred from gaps in the term numbers. Gaps caused by a disaster
+    recovery or a compaction are not counted. ``floor`` is the minimum term set by a compaction.
     """
     before = status.get("term")
     counted = int(status.get("transitions", 0))
@@ -86,14 +86,14 @@ def mirrored_transitions(history: LeaseHistory, status: Json, floor: int) -> int
 
 
 def grant_of(term: Term) -> str:
-    """Return the digest of the holder's nonce that identifies a grant, or an empty string if the holder is unknown."""
+    """Return a grant's identifier (a digest of the holder's nonce), or an empty string if the holder is unknown."""
     if term.holder is None:
         return ""
     return hashlib.sha256(f"leaderlease grant {term.holder.nonce}".encode()).hexdigest()[:GRANT_CHARS]
 
 
 def is_recreated(history: LeaseHistory, old: list[Json]) -> bool:
-    """Return whether the stored history comes from a quorum that has since been recreated (rule 2)."""
+    """Return whether the quorum has been recreated since the lease history ``old`` was stored (rule 2)."""
     known = {entry["term"]: entry.get("grant", "") for entry in old}
     return any(known.get(term.term) and known[term.term] != grant_of(term) for term in history.terms if term.holder)
 

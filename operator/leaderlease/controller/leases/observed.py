@@ -75,7 +75,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_undeclared(self) -> bool:
-        """Whether the quorum's declaration is known and differs from the desired one."""
+        """Whether the lease declaration has been read from the quorum and differs from the desired declaration."""
         return self.is_declared_known and self.quorum is not None and self.declared != self.wanted
 
     @property
@@ -85,12 +85,12 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_quorum_available(self) -> bool:
-        """Whether a majority is reachable and the lease histories have been read."""
+        """Whether a majority of the nodes is reachable and the operator has loaded the lease histories."""
         return self.quorum is not None and self.quorum.is_available and self.is_history_known
 
     @property
     def floor(self) -> int:
-        """The exclusive lower bound for new terms. It increases when the quorum is compacted or enters a new era."""
+        """The value that all new lease terms must exceed. It increases after a compaction or a disaster recovery."""
         return max(self.quorum.floor, self.quorum.era << ERA_BITS) if self.quorum is not None else 0
 
     @property
@@ -105,5 +105,5 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def slice_name(service: LeaderService) -> str:
-    """Return the name of a leader Service's EndpointSlice."""
+    """Return the name of the EndpointSlice for the Service that routes traffic to the leader."""
     return f"{service.name}-leader"

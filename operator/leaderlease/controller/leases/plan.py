@@ -230,7 +230,10 @@ def _build_endpoint_slice(seen: Observed, service: LeaderService) -> Json:
 
 
 def _plan_role_labels(seen: Observed) -> list[Label]:
-    """Return the pod role label updates. The old leader is updated first, so two pods are not both labeled leader."""
+    """Return the actions that update the pods' role labels.
+
+    The previous leader's pod is updated first, so that two pods are not labeled as leader at the same time.
+    """
     changes = []
     for pod in seen.pods:
         if pod.is_over:

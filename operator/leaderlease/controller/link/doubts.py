@@ -38,7 +38,10 @@ class Doubt(msgspec.Struct, frozen=True):
 
 
 def with_expiry(history: LeaseHistory, doubt: Doubt) -> LeaseHistory:
-    """Apply a node's expiry report to a history whose latest term is known to be over (rule 1)."""
+    """Return the lease history with its latest term marked as expired, if a node has reported that expiry.
+
+    The caller must already have confirmed that the term is over (rule 1).
+    """
     is_expired = doubt.end is not None and doubt.end.kind == "expired" and doubt.end.term == history.term
     return apply_transition(history, doubt.end) if doubt.end is not None and is_expired else history
 
@@ -78,7 +81,10 @@ def resolve(
 
 
 def again_in_s(info: LeaseInfo | None, attempts: int) -> float:
-    """Return the delay before reading a lease again, based on its remaining time if held, or on backoff otherwise."""
+    """Return how many seconds to wait before reading a lease again.
+
+    If the lease is held, the delay is based on its remaining time. Otherwise, exponential backoff is used.
+    """
     if info is not None and info.state == "held":
         return min(AGAIN_MAX_S, max(AGAIN_MIN_S, (info.remaining_ms or 0) / 1000))
     return doubled(attempts, first=AGAIN_MIN_S, longest=AGAIN_MAX_S)

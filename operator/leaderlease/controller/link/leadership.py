@@ -67,7 +67,7 @@ class Leadership:
 
     @property
     def is_held(self) -> bool:
-        """Whether this replica currently holds a valid lease, according to its local clocks."""
+        """Whether this replica currently holds the operator's leader lease, according to its local clocks."""
         return self._lease is not None and self._lease.remaining() > 0
 
     @property
@@ -77,13 +77,16 @@ class Leadership:
 
     @property
     def role(self) -> str:
-        """The role of this replica, for display."""
+        """This operator replica's role, as a human-readable string."""
         if self.is_held:
             return f"active, term {self.term}"
         return "standby, reports that the quorum is unavailable" if self.can_write_status() else "standby"
 
     def can_write_status(self) -> bool:
-        """Return whether this replica may write status, as the leader or as the chosen outage reporter (rule 2)."""
+        """Return whether this operator replica may update resource statuses.
+
+        Only the leader, or the replica chosen to report a quorum outage, may update them (rule 2).
+        """
         link = self._link()
         if self.is_held:
             return link is not None and link.settled_view.is_available and link.is_history_known

@@ -61,7 +61,7 @@ class LeaseHistories:
 
     @property
     def compare_every_s(self) -> float:
-        """The interval between calls to :meth:`compare`, in seconds."""
+        """The interval in seconds between checks for lease changes that the watch missed. See :meth:`compare`."""
         return min(COMPARE_MAX_S, max(COMPARE_MIN_S, len(self._histories) / COMPARE_LEASES_PER_S))
 
     def get(self, name: str) -> LeaseHistory:
@@ -75,7 +75,7 @@ class LeaseHistories:
             self._clear_doubt(name)
 
     async def follow(self, client: Client) -> None:
-        """Watch all leases until cancelled."""
+        """Watch all leases and update their histories, until the task is cancelled."""
         try:
             while True:
                 try:

@@ -121,7 +121,7 @@ class QuorumLink:
 
     @property
     def member_endpoints(self) -> tuple[str, ...]:
-        """The endpoints for new clients, adjusted to the current members after a resize."""
+        """The node endpoints that new clients should use, reflecting any resize of the quorum."""
         return member_endpoints(self.endpoints, self._stateful_set, self.view)
 
     @property
@@ -134,7 +134,7 @@ class QuorumLink:
         return self._histories.get(name)
 
     def readiness_changed(self) -> None:
-        """Schedule a report of the unready pods to the nodes."""
+        """Schedule sending the updated list of unready pods to the quorum's nodes."""
         self._readiness_changed.set()
 
     async def standings(self, pods: Mapping[str, str], permit: Permit | None = None) -> dict[str, Standing]:
@@ -252,7 +252,7 @@ class QuorumLink:
             await asyncio.sleep(RETRY_S)
 
     async def _follow_quorum(self, client: Client) -> None:
-        """Track the quorum's health and leases, returning if the quorum is recreated. Each call reloads all state."""
+        """Load the quorum's health and leases, and keep them up to date. Return if the quorum is recreated."""
         self._mark_outdated()
         try:
             async with asyncio.TaskGroup() as group:
@@ -277,7 +277,10 @@ class QuorumLink:
                 return
 
     async def _keep_current(self, client: Client) -> None:
-        """Reload all leases and declarations when they are outdated. In between, poll for changes the watch missed."""
+        """Reload all leases and declarations whenever they become stale.
+
+        Between reloads, poll for changes that the watch has missed.
+        """
         while True:
             try:
                 await (self._read_all(client) if self._outdated.is_set() else self._histories.compare(client))
@@ -359,7 +362,8 @@ class QuorumLink:
     async def _build_view(self, client: Client, status: NodeStatus) -> QuorumView:
         """Build a ``QuorumView`` from a node's status.
 
-        A second request is sent if the quorum has learners, or if the minimum term for a new epoch is not known yet.
+        The membership is also fetched if any nodes are joining, or if the minimum lease term has not been read since
+        the quorum's configuration last changed.
         """
         view = view_of(status, self.view)
         if not status.learners and (status.epoch == 1 or self._floor_of == (status.cluster, status.epoch)):

@@ -92,7 +92,7 @@ def apply_info(history: LeaseHistory, info: LeaseInfo) -> LeaseHistory:
 
 
 def end_term(history: LeaseHistory) -> LeaseHistory:
-    """Return the history with its active term, if any, marked as ended with the reason Unknown."""
+    """Return the lease history with its active term, if any, marked as ended for an unknown reason."""
     return _record_end(history, term=history.term, reason="Unknown", at_ms=0) if history.holder is not None else history
 
 
@@ -204,12 +204,12 @@ class QuorumView(msgspec.Struct, frozen=True):
 
     @property
     def numbers(self) -> tuple[int, int, int, bool, bool]:
-        """The health fields that must match in two consecutive polls before a change is reported."""
+        """The quorum's health values. A change is reported only when two consecutive polls return the same values."""
         return (self.healthy, self.total, self.can_lose, self.is_available, self.is_known)
 
     @property
     def state(self) -> tuple[bool, bool, bool]:
-        """The availability flags that trigger LeaderLease reconciliation when they change. Node counts are excluded."""
+        """The quorum's availability flags, excluding node counts. A change triggers LeaderLease reconciliation."""
         return (self.is_known, self.is_available, self.is_lost)
 
     @property

@@ -52,7 +52,7 @@ logger = logging.getLogger("leaderlease.operator.leadership")
 
 
 class Role(Enum):
-    """The role of a replica in reporting an outage."""
+    """An operator replica's role in reporting a quorum outage."""
 
     SILENT = "silent"
     CLAIMANT = "claimant"
@@ -60,7 +60,9 @@ class Role(Enum):
 
 
 class Standing(msgspec.Struct, frozen=True, kw_only=True):
-    """A replica's state in the election of the outage reporter. Times are in seconds on the monotonic clock.
+    """An operator replica's state in the election that decides which replica reports a quorum outage.
+
+    Times are in seconds on the monotonic clock.
 
     Attributes:
         due_s: When a ``SILENT`` replica may claim the reporter role, or a ``CLAIMANT`` becomes the reporter.
@@ -75,7 +77,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
 def decide(
     standing: Standing, found: str, *, name: str, is_blind: bool, now_s: float, objection_s: float = OBJECTION_S
 ) -> tuple[Standing, str]:
-    """Return the replica's next state in the outage reporter election, and the desired annotation value.
+    """Compute this replica's next state and annotation value in the election of a replica to report an outage.
 
     The caller must store the annotation before adopting the new state. This function has no side effects.
 
@@ -141,7 +143,7 @@ class Reporter:
         return self._standing.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
 
     async def run(self, is_blind: Callable[[], bool | None]) -> None:
-        """Take part in the election of the outage reporter until cancelled.
+        """Take part in choosing the operator replica that reports a quorum outage, until the task is cancelled.
 
         ``is_blind`` returns whether this replica is unable to reach a majority, or None if it has not tried yet.
         """

@@ -84,7 +84,7 @@ class Lifetimes(msgspec.Struct, frozen=True):
 
     @property
     def ca_renew_before(self) -> datetime.timedelta:
-        """How long before expiry a CA is replaced, so that it outlasts the certificates that it signs."""
+        """How long before its expiry a CA is replaced. This ensures that a CA outlives the certificates it signs."""
         wanted = datetime.timedelta(days=self.certificate_days) + 2 * self.overlap
         return min(wanted, datetime.timedelta(days=self.ca_days) / 3)
 

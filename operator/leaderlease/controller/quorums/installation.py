@@ -116,11 +116,14 @@ class Installation:
         self.after_check: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
 
     def nodes_of(self, quorum: str) -> tuple[NodeSet | None, Restart, str]:
-        """Return a quorum's pods, next restart and resize progress, or empty values if it is not our own quorum."""
+        """Return a quorum's pods, its next rolling update step and its resize progress.
+
+        Return empty values if this operator does not manage the quorum's nodes.
+        """
         return (self.nodes, self.restart, self.progress) if quorum == self._quorum else (None, Restart(), "")
 
     def recovery_of(self, quorum: str) -> Plan | None:
-        """Return the latest recovery plan for a quorum; None if there is none, or the quorum is not our own."""
+        """Return a quorum's latest recovery plan, or None if it has no plan or this operator does not manage it."""
         return self._recoverer.plan if quorum == self._quorum else None
 
     def gauges(self) -> dict[str, tuple[str, float]]:
@@ -135,7 +138,10 @@ class Installation:
         return {"leaderlease_host_failures_tolerated": (text, float(failures_tolerated(self.nodes, link.view)))}
 
     def wake(self) -> None:
-        """Trigger an immediate check. Called when this replica becomes the leader or the LeaderQuorum changes."""
+        """Trigger an immediate check of the quorum's StatefulSet and pods.
+
+        Called when this operator replica becomes the leader or the LeaderQuorum changes.
+        """
         self._wake.set()
 
     async def run(self) -> None:
@@ -161,8 +167,8 @@ class Installation:
     async def check(self) -> None:
         """Run one maintenance pass over the quorum.
 
-        As needed, this restarts the next outdated pod, updates the cluster record, resizes the quorum, compacts it, and
-        moves a node off a shared host.
+        As needed, the pass restarts the next outdated pod, updates the stored cluster record, resizes or compacts the
+        quorum, and moves a node off a host that it shares with another node.
         """
         link = self._link()
         view = link.view if link is not None else QuorumView()

@@ -104,7 +104,7 @@ class NodeSet(msgspec.Struct, frozen=True):
 
     @property
     def old(self) -> tuple[NodePod, ...]:
-        """The outdated pods that must restart."""
+        """The pods that run an outdated revision and must be restarted."""
         first = self.update_from
         return tuple(p for p in self.pods if first is not None and p.ordinal >= first and p.revision != self.revision)
 
@@ -234,7 +234,7 @@ def _is_revision_working(pod: NodePod, view: QuorumView, now_s: float) -> bool:
 
 
 def why_not_ready(pod: NodePod) -> str:
-    """Return a message that a pod is not ready, with the cause if it is known."""
+    """Return a message stating that a pod is not ready, including the cause if it is known."""
     if pod.is_disk_lost:
         return f"{pod.name} exits with code {NOT_A_MEMBER}, because it cannot use its disk"
     return f"{pod.name} {pod.trouble or 'is not ready'}"
@@ -243,7 +243,7 @@ def why_not_ready(pod: NodePod) -> str:
 def confirm_restart(
     pod: NodePod, nodes: NodeSet, view: QuorumView, statuses: Iterable[NodeStatus], now_s: float
 ) -> Restart:
-    """Allow a voting pod to restart only if the other nodes report that they keep a majority without it (rule 3)."""
+    """Approve restarting a voting pod only if the other nodes can still reach a majority without it (rule 3)."""
     reports = {status.name: status for status in statuses}
     healthy = {member.name for member in view.members if member.health == "Healthy"}
     for other in (one for one in nodes.pods if one.name in healthy - {pod.name}):
@@ -259,7 +259,7 @@ def confirm_restart(
 
 
 def failures_tolerated(nodes: NodeSet, view: QuorumView) -> int:
-    """Count the host failures that the quorum tolerates, if the hosts with the most members fail first."""
+    """Return how many host failures the quorum tolerates, assuming the hosts with the most members fail first."""
     healthy = {member.name for member in view.members if member.health == "Healthy"}
     left = len(healthy)
     failures = 0
@@ -272,16 +272,20 @@ def failures_tolerated(nodes: NodeSet, view: QuorumView) -> int:
 
 
 def crowded(nodes: NodeSet) -> tuple[str, tuple[str, ...]]:
-    """Return the host that runs the most nodes and those nodes' names, or empty values if no host is shared."""
+    """Return the host that runs the most quorum nodes, along with the names of those nodes.
+
+    Return empty values if every node runs on a separate host.
+    """
     hosts = Counter(pod.host for pod in nodes.pods if pod.host)
     [(host, members)] = hosts.most_common(1) or [("", 0)]
     return (host, tuple(pod.name for pod in nodes.pods if pod.host == host)) if members > 1 else ("", ())
 
 
 def without_scale_owners(body: Json) -> Json | None:
-    """Return a patch that removes the scale subresource's field managers from a StatefulSet; None if it has none.
+    """Return a patch that removes the scale subresource's field managers from a StatefulSet, or None if not needed.
 
-    Otherwise a server-side apply with a different replica count, such as a Helm 4 rollback, fails with a conflict.
+    If those field managers remained, a server-side apply with a different replica count, such as a Helm 4 rollback,
+    would fail with a conflict.
     """
     metadata = body["metadata"]
     entries = metadata.get("managedFields") or []

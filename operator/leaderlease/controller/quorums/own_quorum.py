@@ -119,7 +119,7 @@ def is_owned(found: Json, owner_uid: str) -> bool:
 
 
 def owners_for(wanted: Json, found: Json | None, owner_uid: str) -> list[Json]:
-    """Return the owner references to apply. If the uid is unknown, keep the object's existing reference."""
+    """Return the owner references to apply. If the owner's UID is unknown, the existing reference is preserved."""
     named = wanted.get("metadata", {}).get("ownerReferences") or ()
     if owner_uid:
         return [{**owner, "uid": owner_uid} for owner in named]

@@ -1,6 +1,6 @@
-"""Pure functions that use labels and taints to find the hosts on which a pod can run with its volumes.
+"""Pure functions that use labels and taints to find the Kubernetes nodes that can run a pod and mount its volumes.
 
-The scheduler also considers resources and other pods, so it may still reject such a host.
+The scheduler also considers resources and other pods, so it may still reject these nodes.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,7 @@
 """Pure functions that determine from a pod's status why a quorum node is not running.
 
-Rule 1: the text stays the same while the kubelet retries, so that it causes no further status writes.
-Rule 2: states that also occur during a normal start are not reported.
+Rule 1: the explanation does not change while the kubelet retries, which avoids repeated status updates.
+Rule 2: pod states that also occur during a normal startup are not reported.
 """
 
 import datetime
@@ -20,12 +20,15 @@ _TRANSIENT: Final = ("", "ContainerCreating", "PodInitializing", "CrashLoopBackO
 
 
 def seconds(text: str | None) -> float:
-    """Convert a Kubernetes timestamp to Unix seconds; 0 if there is none."""
+    """Convert a Kubernetes timestamp to Unix seconds. Return 0 if the timestamp is missing."""
     return datetime.datetime.fromisoformat(text).timestamp() if text else 0.0
 
 
 def trouble_of(status: Mapping[str, Any], now_s: float) -> str:
-    """Return why an unready pod is failing, as a phrase to follow the pod's name; empty if the cause is unknown."""
+    """Return why an unready pod is failing, or an empty string if the cause is unknown.
+
+    The result is a phrase that can follow the pod's name, such as "cannot be scheduled".
+    """
     for condition in status.get("conditions") or ():
         if condition.get("reason") == "Unschedulable":
             is_late = now_s >= seconds(condition.get("lastTransitionTime")) + SCHEDULED_S

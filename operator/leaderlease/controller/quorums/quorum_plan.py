@@ -171,7 +171,7 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
 
 
 def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
-    """Return the GiveUpRefused condition if the ``give-up`` annotation was rejected.
+    """Return the GiveUpRefused condition if a disaster recovery request (the ``give-up`` annotation) was rejected.
 
     The corresponding Event is posted separately, when the annotation is evaluated.
     """
@@ -279,13 +279,16 @@ def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) ->
 
 
 def _replaced(view: QuorumView) -> list[str]:
-    """Return the lost members that have a learner waiting to replace them."""
+    """Return the failed members for which a replacement node is waiting to join."""
     learners = {one.name for one in view.learners if view.is_known}
     return [one.name for one in view.members if one.name in learners and one.health != "Healthy"]
 
 
 def _describe_replacements(view: QuorumView) -> str:
-    """Return a progress message naming the members being replaced; empty if there are none, or no majority."""
+    """Return a progress message that lists the members being replaced.
+
+    Return an empty string if no member is being replaced or the quorum has no majority.
+    """
     lost = _replaced(view)
     return f"replacing {', '.join(lost)}" if lost and view.is_available else ""
 

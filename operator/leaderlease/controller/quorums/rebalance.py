@@ -1,4 +1,4 @@
-"""Pure functions that choose which node to move off a shared host.
+"""Pure functions that choose which quorum node to move when several nodes run on the same host.
 
 The operator evicts the node's pod, and the scheduler chooses the new host.
 
@@ -23,7 +23,7 @@ PAUSES_S: Final = (30.0, 120.0, 480.0)
 
 
 class Attempts(msgspec.Struct, frozen=True):
-    """The moves so far that have not improved the spread of nodes across hosts.
+    """The history of pod moves that failed to spread the quorum's nodes more evenly across hosts.
 
     Attributes:
         at_s: When the last move began, in Unix seconds.
@@ -52,14 +52,15 @@ class Move(msgspec.Struct, frozen=True):
 
 
 def shared_pairs(nodes: NodeSet) -> int:
-    """Count the pairs of nodes that share a host. A move counts as an improvement if it reduces this count."""
+    """Count the pairs of quorum nodes that run on the same host. Rebalancing aims to reduce this count."""
     return sum(math.comb(count, 2) for count in Counter(pod.host for pod in nodes.pods if pod.host).values())
 
 
 def is_calm(nodes: NodeSet, view: QuorumView, now_s: float) -> bool:
-    """Return whether the quorum is stable enough to move a node (rule 1).
+    """Return whether the quorum is stable enough to move a node to another host (rule 1).
 
-    All pods must be up to date: an outdated pod would be recreated from the new template, even during a canary rollout.
+    All pods must be up to date, because evicting an outdated pod would recreate it from the new template, even during a
+    canary rollout.
     """
     return (
         view.is_available
@@ -71,7 +72,7 @@ def is_calm(nodes: NodeSet, view: QuorumView, now_s: float) -> bool:
 
 
 def still_failed(attempts: Attempts, nodes: NodeSet) -> Attempts:
-    """Return ``attempts``, with the count reset if the last move improved the spread across hosts (rule 3)."""
+    """Return ``attempts``, with its failure count reset if the last move spread the nodes more evenly (rule 3)."""
     return Attempts(at_s=attempts.at_s) if shared_pairs(nodes) < attempts.pairs else attempts
 
 

@@ -18,7 +18,7 @@ PAUSE_PER_HOST_S: Final = 0.5
 
 
 class Rebalancer:
-    """Chooses the next node to move off a shared host in a stable quorum.
+    """Chooses the next quorum node to move when the quorum is stable and several nodes run on the same host.
 
     Attributes:
         attempts: The moves that have not improved the spread. The caller updates this after evicting a pod.

@@ -39,7 +39,10 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The result of evaluating a ``give-up`` annotation value. ``refusal`` is empty if the value was accepted."""
+    """The operator's decision on a disaster recovery request, which is made through the ``give-up`` annotation.
+
+    ``refusal`` is empty if the request was accepted.
+    """
 
     value: str
     refusal: str = ""
@@ -75,12 +78,12 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def is_founding(self) -> bool:
-        """Whether the operator has yet to observe that the nodes have bootstrapped ``era``."""
+        """Whether the operator is still waiting for the nodes to bootstrap the cluster generation ``era``."""
         return self.era > self.founded
 
     @property
     def has_begun(self) -> bool:
-        """Whether this cluster may have granted a lease."""
+        """Whether this cluster may already have been in service, and could therefore have granted leases."""
         return self.is_permitted or self.founded > NO_ERA or self.highest > 0
 
 
@@ -139,7 +142,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def answers(self) -> dict[str, Standing]:
-        """The lifecycle state reported by each pod that responded, by name."""
+        """The lifecycle state of each node that responded, keyed by pod name."""
         return {pod.name: pod.standing for pod in self.pods if pod.standing is not None}
 
 
@@ -197,7 +200,7 @@ def _with_members(record: Record, site: Site) -> Record:
 
 
 def _voting_era(site: Site) -> int | None:
-    """Return the era in which a majority of the pods are voting members, or None if there is no such era."""
+    """Return the era (cluster generation) in which a majority of the pods are voting, or None if there is none."""
     eras = Counter(_era_of(one) for one in site.answers.values() if one.state == VOTING)
     return next((era for era, count in eras.items() if 2 * count > site.size), None)
 
@@ -207,7 +210,7 @@ def _era_of(standing: Standing) -> int:
 
 
 def works(record: Record, site: Site, *, counts_ready: bool = False) -> bool:
-    """Return whether a majority of the members are voting in the latest era.
+    """Return whether a majority of the members are voting in the latest era (cluster generation).
 
     If ``counts_ready`` is true, pods that are Ready but did not respond are assumed to be voting.
     """
@@ -221,7 +224,10 @@ def works(record: Record, site: Site, *, counts_ready: bool = False) -> bool:
 
 
 def era_among(origin: str, clusters: Iterable[str]) -> int:
-    """Return the highest era of cluster ``origin`` whose UUID appears in ``clusters``, or ``NO_ERA`` if none does."""
+    """Return the highest era (cluster generation) whose UUID is in ``clusters``, or ``NO_ERA`` if none matches.
+
+    Each era's UUID is derived from ``origin``, the cluster's original UUID.
+    """
     left = {one.lower() for one in clusters if one}
     found = NO_ERA
     for era in range(ERAS_SEARCHED_MAX):
@@ -236,7 +242,8 @@ def era_among(origin: str, clusters: Iterable[str]) -> int:
 def node_settings(record: Record, site: Site, *, is_confirmed: bool) -> dict[str, str]:
     """Return the ConfigMap data that passes the cluster record to the nodes (rule 3).
 
-    If an administrator removes a cluster from the known-cluster list, it is not added back during an outage.
+    The data lists the clusters that have already been bootstrapped. If an administrator removes an entry from this
+    list, the entry is not added back while the quorum is unavailable.
     """
     data = {key: value for key, value in site.data.items() if key != KEY_RESTART}
     if record.founded > NO_ERA and (KEY_CLUSTERS not in data or works(record, site)):

@@ -53,7 +53,7 @@ def read_record(body: Json | None) -> Record | None:
 
 
 def predecessor_among(bodies: Iterable[Json], quorum: str, nodes: str) -> Record | None:
-    """Return the latest record left by another StatefulSet that used the same quorum name, or None.
+    """Return the latest cluster record left by another StatefulSet that used the same quorum name, or None.
 
     Raises:
         LeaderLeaseError: A record is corrupt.
@@ -68,7 +68,10 @@ def predecessor_among(bodies: Iterable[Json], quorum: str, nodes: str) -> Record
 
 
 def plan_store(found: Json | None, record: Record, *, origin: str, quorum: str, nodes: str) -> Action:
-    """Return the action that writes the cluster record, or that first creates its object if missing (rule 3)."""
+    """Return the action that writes the cluster record.
+
+    If the object that stores the record does not exist yet, the action creates that object instead (rule 3).
+    """
     name = record_name(origin, nodes)
     labels = {LABEL_OPERATOR: NO_OPERATOR, LABEL_RECORD_OF: quorum}
     if found is None:

@@ -99,7 +99,7 @@ class Recoverer:
                 )
 
     async def _settle(self, site: Site, body: Json) -> Plan:
-        """Alternate between planning and storing the cluster record until the record is stable or a write fails."""
+        """Repeatedly plan the recovery and store the cluster record, until the record is stable or a write fails."""
         name = record_name(site.origin, self._nodes)
         for writes_left in range(WRITES_MAX, -1, -1):
             found = self._cache.get(LEADER_QUORUM, "", name)
@@ -173,7 +173,7 @@ class Recoverer:
         )
 
     async def _ready(self, hosts: tuple[str, ...]) -> frozenset[str]:
-        """Return the hosts that are Ready. A host that cannot be read counts as not Ready."""
+        """Return the Kubernetes nodes in ``hosts`` that are Ready, omitting any that cannot be fetched."""
         ready = set()
         for name in filter(None, hosts):
             try:
@@ -192,12 +192,12 @@ def _addresses(nodes: NodeSet) -> dict[str, str]:
 
 
 def _is_of(origin: str, standing: Standing) -> bool:
-    """Return whether a node belongs to this cluster, or reports no cluster."""
+    """Return True if a node reports that it belongs to the cluster ``origin``, or does not report any cluster."""
     return standing.origin.lower() in ("", origin, cluster_of(origin, standing.era))
 
 
 def _events(body: Json, before: Record | None, plan: Plan, site: Site) -> list[Json]:
-    """Return the Events that report a rejected ``give-up`` annotation or the start of a new era."""
+    """Return the Events that report a rejected recovery request or the start of a new era (cluster generation)."""
     before = before or Record()
     era = plan.era
     verdict = plan.verdict

@@ -81,12 +81,15 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def era(self) -> int:
-        """The era that pods are configured with at startup."""
+        """The era (cluster generation) that the pods are configured with at startup."""
         return self.record.era
 
     @property
     def refusal(self) -> str:
-        """A message that explains why the ``give-up`` value was rejected and what to do; empty if not rejected."""
+        """Why the recovery request in the ``give-up`` annotation was rejected, and what to do next.
+
+        The message is empty if the request was not rejected.
+        """
         if self.verdict is None or not self.verdict.refusal:
             return ""
         return (
@@ -125,7 +128,10 @@ def plan_recovery(stored: Record | None, site: Site) -> Plan:
 
 
 def fresh_value(record: Record, origin: str) -> str:
-    """Return a previously unused ``give-up`` annotation value that identifies the latest cluster."""
+    """Return an unused value for the ``give-up`` annotation, which requests a disaster recovery.
+
+    The value is the latest cluster's UUID, with a numeric suffix if that UUID has been used before.
+    """
     cluster = cluster_of(origin, max(0, record.founded))
     judged = {one.value for one in record.verdicts}
     values = (cluster, *(f"{cluster}/{number}" for number in range(2, VERDICTS_MAX + 2)))
@@ -195,9 +201,10 @@ def _must_restart(record: Record, site: Site, pod: Pod) -> bool:
 
 
 def _retry_vetoed(record: Record, site: Site) -> Record:
-    """Schedule another restart for founding members that an outdated pod prevented from bootstrapping (F3).
+    """Schedule another restart for pods that could not bootstrap the cluster because of an outdated pod (F3).
 
-    This applies if the blocking pod was not a founding member and was itself about to be restarted.
+    This applies if the outdated pod was not one of the new cluster's initial members and was itself about to be
+    restarted.
     """
     if not record.is_founding or any((pod.name, pod.uid) in record.restart for pod in site.pods):
         return record
@@ -215,7 +222,7 @@ def _retry_vetoed(record: Record, site: Site) -> Record:
 
 
 def _is_reinstalled_blank(record: Record, site: Site) -> bool:
-    """Return whether this is a reinstallation on blank disks of a cluster that may already have granted leases."""
+    """Return whether a cluster that may already have granted leases has been reinstalled with empty disks."""
     if record.has_begun:
         is_begun_already = record.is_founding and not record.is_permitted
         if record.installation == site.installation or is_begun_already:
@@ -233,7 +240,7 @@ def _is_reinstalled_blank(record: Record, site: Site) -> bool:
 
 
 def _unready_hosts(record: Record, site: Site) -> tuple[str, ...]:
-    """Return the previous installation's hosts that are not Ready, and so may still be running an old node."""
+    """Return the previous installation's hosts that are not Ready. An old node may still be running on them."""
     before = site.predecessor if site.predecessor and site.predecessor.highest >= record.highest else Record()
     return tuple(sorted({one.host for one in (*record.members, *before.members)} - site.ready_hosts))
 
@@ -279,7 +286,7 @@ def _confirmed(record: Record, site: Site) -> int | None:
 
 
 def disks_lost(command: str, names: Sequence[str] = ()) -> str:
-    """Return the status message which reports that a majority of the disks are lost and explains how to recover."""
+    """Return a status message that reports the loss of a majority of the disks and explains how to recover."""
     whose = f" ({', '.join(names)})" if names else ""
     return (
         f"too many disks are lost{whose}, and the cluster does not start again by itself, because old holders may "
@@ -288,7 +295,10 @@ def disks_lost(command: str, names: Sequence[str] = ()) -> str:
 
 
 def _explain(record: Record, site: Site, unready_hosts: tuple[str, ...], command: str) -> tuple[str, str]:
-    """Return the condition reason and message for a missing majority, or empty strings if the cause is unknown."""
+    """Return a condition reason and message that explain why the quorum has no majority.
+
+    Both strings are empty if the cause is unknown.
+    """
     step = f"{command} (see `leaderlease help disks`)"
     if unready_hosts:
         hosts = ", ".join(host or "an unknown host" for host in unready_hosts)

@@ -42,7 +42,7 @@ class Step(msgspec.Struct, frozen=True):
 
 
 def pods_needed(stateful_set: str, members: Iterable[str]) -> int:
-    """Return the lowest number of replicas at which each member that belongs to the StatefulSet has a pod."""
+    """Return the smallest replica count at which the StatefulSet runs a pod for each of its quorum members."""
     names = pod_names(stateful_set, MEMBERS_MAX)
     return max((names.index(name) + 1 for name in members if name in names), default=0)
 

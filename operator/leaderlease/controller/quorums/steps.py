@@ -49,7 +49,7 @@ class Objects:
         self.own_quorum = own_quorum or {}
 
     async def config_map(self, suffix: str) -> Json | None:
-        """Return a ConfigMap; None if it does not exist."""
+        """Fetch the ConfigMap whose name is the StatefulSet's name plus ``suffix``, or return None if it is missing."""
         return await self.api.get(CONFIG_MAP, self.namespace, self.name + suffix)
 
     async def write(self, suffix: str, found: Json | None, data: dict[str, str]) -> None:

@@ -34,7 +34,7 @@ async def in_thread(work: Callable[[], T]) -> T:
 
 
 class MemoryWriter:
-    """Writes ``Memory`` records to the data directory in the background, one at a time.
+    """Writes cluster metadata (``Memory`` records) to the data directory in the background, one record at a time.
 
     A new record replaces any record for the same cluster that is still waiting to be written.
     """
@@ -47,7 +47,7 @@ class MemoryWriter:
         self._failure: StorageError | None = None
 
     def write(self, origin: str, memory: Memory) -> None:
-        """Start writing a cluster's ``Memory`` to disk in the background. Never blocks."""
+        """Start writing a cluster's metadata to disk in the background, without blocking."""
         self._waiting[origin] = memory
         if self._failure is None and (self._task is None or self._task.done()):
             self._task = asyncio.get_running_loop().create_task(self._run())

@@ -39,7 +39,7 @@ class Carried(msgspec.Struct, frozen=True, array_like=True):
 
 
 def carry(records: Iterable[Record], era: int) -> tuple[Carried, ...]:
-    """Select the records from a disk's ``era`` that must be preserved through a disaster recovery, sorted by key."""
+    """Return the records to preserve through a disaster recovery, tagged with ``era`` and sorted by key."""
     kept = (
         Carried(record.key, era, record.accepted, record.value)
         for record in records
@@ -58,7 +58,10 @@ def merge(copies: Iterable[Iterable[Carried]]) -> tuple[Carried, ...]:
 
 
 def first_records(carried: Iterable[Carried], configuration: Configuration) -> list[Record]:
-    """Return the initial records that each founding member stores atomically with a new era's first configuration."""
+    """Return the initial register records for a cluster that is being recreated by a disaster recovery.
+
+    Each founding member stores these records atomically with the first configuration.
+    """
     values: dict[str, Value] = {}
     for one in merge([carried]):
         if one.key.startswith(SPEC):

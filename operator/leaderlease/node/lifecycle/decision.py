@@ -1,4 +1,4 @@
-"""Pure logic that decides whether a starting node resumes, founds or joins a cluster, archives data, or waits.
+"""Pure logic that decides at startup whether to resume voting, create or join a cluster, archive data, or wait.
 
 ``decide`` mirrors the table for rule F1 in ``docs/protocol.md``, in which the first matching row applies.
 """

@@ -37,7 +37,7 @@ def open_disk(config: NodeConfig, on_failure: Callable[[StorageError], None]) ->
 
 
 def describe(storage: SqliteStorage, era: int) -> Disk:
-    """Return the facts about a newly opened disk that the startup decision needs. ``era`` is the node's ``--era``."""
+    """Summarize a newly opened data directory for the startup decision. ``era`` is the value of ``--era``."""
     configuration = storage.configuration
     # A member that resumes leaves the registers to its acceptor: reading them twice would delay its start.
     records = storage.load().records if configuration is None or era > configuration.era else ()
@@ -56,7 +56,7 @@ def describe(storage: SqliteStorage, era: int) -> Disk:
 def source_of_copy(storage: SqliteStorage) -> Configuration | None:
     """Return the configuration stored under ``SEAL_KEY``, or None if there is no such record.
 
-    On a disk written by an earlier release, only this record identifies the cluster that a learner was copying.
+    If an older version wrote the disk, this is the only record of which cluster a learner copied its registers from.
     """
     seals = [one.value for one in storage.load().records if one.key == SEAL_KEY and one.value is not None]
     return read_configuration(seals[0]) if seals else None
@@ -72,9 +72,9 @@ def starts_met(storage: Storage, configuration: Configuration | None) -> tuple[S
 
 
 async def store_configuration(storage: Storage, configuration: Configuration, records: Sequence[Record] = ()) -> None:
-    """Durably store a cluster's first configuration, both in the membership register and as the node's own.
+    """Durably store a cluster's first configuration in the membership register and in the node's metadata.
 
-    The node's own configuration is written last, so after a crash the disk still counts as never having been a member.
+    The metadata is written last. If the node crashes before then, it is treated as never having been a member.
     """
     durable = asyncio.get_running_loop().create_future()
     ballot, value = configuration_value(configuration)

@@ -87,7 +87,7 @@ def proof_against(facts: Facts) -> str:
 
 
 def note_own_disk(facts: Facts) -> Facts:
-    """Return the facts with ``memory`` updated from this node's own disk and settings (F4, F8)."""
+    """Return ``facts`` with its persistent metadata (``memory``) updated from the local disk and settings (F4, F8)."""
     memory = replace(facts.memory, mark=facts.mark)
     configuration = facts.disk.configuration
     if configuration is not None and facts.settings.locks_ended and facts.settings.era <= configuration.era:
@@ -122,10 +122,10 @@ def _veto(facts: Facts, peer: Standing) -> Facts:
 
 
 def _note_earlier_founder(facts: Facts, peer: Standing, at_s: float) -> Facts:
-    """Restart the wait for old leases to expire when a founding member on an earlier release is first seen (F3).
+    """Restart the wait for old leases to expire on first contact with a founding member running an older version (F3).
 
-    The wait restarts once for each disk identity. Such a member reports an empty disk, and the new era's cluster ID, as
-    soon as it has stopped voting.
+    Such a member reports an empty disk and the new cluster ID as soon as it has stopped voting. The wait restarts only
+    once per member UUID.
     """
     known = dict(facts.earlier_founders)
     if not peer.is_inferred or peer.name not in dict(facts.settings.peers) or known.get(peer.name) == peer.member:

@@ -98,13 +98,13 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def mark(self) -> int:
-        """The highest era known to exist, according to this node's disk and its peers."""
+        """The highest era (cluster generation) known to exist, according to this node's disk and its peers."""
         configuration = self.disk.configuration
         return max(self.memory.mark, configuration.era if configuration else NO_ERA)
 
     @property
     def latest_era(self) -> int:
-        """The highest era known to exist, according to this node's disk, its peers and ``--known-clusters``."""
+        """The highest era (cluster generation) known from this node's disk, its peers and ``--known-clusters``."""
         return max(self.mark, self.listed)
 
     @property

@@ -75,7 +75,7 @@ def replace_marks(data: Path, origin: str, memory: Memory) -> None:
 
 
 def read_copy(data: Path, name: str, origin: str) -> tuple[Carried, ...]:
-    """Read the preserved registers from the ``OWN_COPY`` or ``MERGED_COPY`` file.
+    """Read the registers saved for a disaster recovery from the ``OWN_COPY`` or ``MERGED_COPY`` file.
 
     Return an empty tuple if the file is missing or belongs to another cluster.
     """
@@ -85,7 +85,7 @@ def read_copy(data: Path, name: str, origin: str) -> tuple[Carried, ...]:
 
 
 def write_copy(data: Path, name: str, origin: str, carried: Iterable[Carried]) -> None:
-    """Durably write the preserved registers to the ``OWN_COPY`` or ``MERGED_COPY`` file."""
+    """Durably write the registers saved for a disaster recovery to the ``OWN_COPY`` or ``MERGED_COPY`` file."""
     _replace(data / name, msgspec.msgpack.encode((origin, tuple(carried))))
 
 

@@ -1,4 +1,4 @@
-"""Pure checks of whether this node and the other founding members are ready to start a new era (F3, F4)."""
+"""Pure functions that check whether all founding members are ready to bootstrap or recover a cluster (F3, F4)."""
 
 from typing import Final
 
@@ -10,7 +10,7 @@ NOT_READY: Final = "it is not ready yet"
 
 
 def asks_to_found(facts: Facts) -> bool:
-    """Return whether this node is configured to bootstrap an era that, as far as it knows, does not exist yet."""
+    """Return whether this node is configured to bootstrap an era (cluster generation) not yet known to exist."""
     settings = facts.settings
     if facts.disk.is_damaged:
         # The damaged data may be of this very era, unless a record outside it says otherwise.
@@ -21,7 +21,7 @@ def asks_to_found(facts: Facts) -> bool:
 
 
 def wait_s(facts: Facts) -> float:
-    """Return how long this node must listen for peers before bootstrapping an era.
+    """Return how many seconds this node must listen for peers before bootstrapping the cluster.
 
     During a recovery, the wait is at least as long as the longest held lease recorded on the node's disk.
     """

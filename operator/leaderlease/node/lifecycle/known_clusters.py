@@ -1,7 +1,8 @@
-"""The ``--known-clusters`` file, which records founded eras outside the data disk so that they survive a wipe (F4).
+"""Reads and writes the ``--known-clusters`` file, which lists the eras (cluster generations) created so far (F4).
 
-The file holds one cluster uuid per line, and each era has its own uuid. A node adds its era and all earlier ones. A
-read-only file, such as a mounted ConfigMap, is maintained externally. Lines are never removed automatically.
+The file is stored outside the data disk, so that it survives a disk wipe. Each line contains one era's cluster UUID. A
+node appends its current era and the earlier eras. A read-only file, such as a mounted ConfigMap, is maintained
+externally. Lines are never removed automatically.
 """
 
 import errno
@@ -23,10 +24,12 @@ _READ_ONLY: Final = (errno.EROFS, errno.EACCES, errno.EPERM)
 
 
 def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
-    """Return the cluster's highest era in the file, searching upward from era 0 and from each ``expected`` era.
+    """Return the cluster's highest era listed in the ``--known-clusters`` file, or ``NO_ERA`` if none is listed.
+
+    The search covers ``ERAS_NEARBY`` consecutive eras starting at 0, and as many starting at each era in ``expected``.
 
     Raises:
-        ConfigError: The file cannot be read, or its folder does not exist.
+        ConfigError: The file cannot be read, or its directory does not exist.
     """
     listed = _read(path) if path is not None else set()
     if not listed or not origin:
@@ -36,7 +39,7 @@ def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
 
 
 def record_eras(path: Path | None, origin: str, configuration: Configuration) -> None:
-    """Durably append a configuration's era and the earlier eras to the file, if it is writable.
+    """Durably append the cluster UUIDs of the current and earlier eras to ``--known-clusters``, if it is writable.
 
     Raises:
         ConfigError: The file cannot be read, or the disk fails.

@@ -57,9 +57,9 @@ async def ask(address: str, hello: Hello, dialer: Dialer) -> Answer:
 async def fetch_carried(
     address: str, hello: Hello, dialer: Dialer, is_founder: Callable[[str], object]
 ) -> tuple[Carried, ...]:
-    """Download the registers that the founding member at ``address`` preserved from the previous era.
+    """Download the registers that the founding member at ``address`` saved for a disaster recovery.
 
-    Return an empty tuple if that member runs an earlier release, which does not preserve registers.
+    Return an empty tuple if that member runs an older version that does not save registers.
 
     Raises:
         OSError: The node did not respond, sent invalid data, or now has a different member UUID.

@@ -65,7 +65,7 @@ def given_up(facts: Facts) -> str:
 
 
 def later_era(facts: Facts, configuration: Configuration) -> str:
-    """Explain that ``--era`` is ahead of the cluster's era, but ``--bootstrap`` is not set."""
+    """Return a message explaining that ``--era`` is higher than the cluster's era, but ``--bootstrap`` is not set."""
     return (
         f"--era is {facts.settings.era}, but the cluster is in era {configuration.era}. To take part in that era, "
         "restart this node without --era. To begin the new one, set --bootstrap on every node"
@@ -73,7 +73,7 @@ def later_era(facts: Facts, configuration: Configuration) -> str:
 
 
 def stopped(facts: Facts, proof: str) -> str:
-    """Explain why this disk is barred from voting, and how to recover."""
+    """Return a message explaining why this node must not vote with its current data, and how to recover."""
     if facts.settings.join:
         step = "It sets the data aside and joins as a learner when a majority works without it"
     else:
@@ -91,7 +91,7 @@ def needs_join(facts: Facts, configuration: Configuration) -> str:
 
 
 def listed(facts: Facts) -> str:
-    """Return a message explaining that a peer bootstrapped the cluster with this node, but no member is reachable."""
+    """Return a message explaining that this node is a founding member, but cannot reach any other member."""
     return (
         f"{facts.listed_by[1]} has founded the cluster with this node, which waits until it reaches a member. If a "
         f"majority of the disks is lost: `{recover_command(facts.origin)}`"

@@ -1,4 +1,4 @@
-"""Builds the state report that a node sends to its peers, and infers it for peers on earlier releases (F1, F4)."""
+"""Builds the state report that a node sends to its peers, and infers the state of peers on older versions (F1, F4)."""
 
 from collections.abc import Iterable
 
@@ -42,9 +42,9 @@ def standing_of(facts: Facts, state: str = WAITING) -> Standing:
 
 
 def standing_in(hello: Hello) -> Standing:
-    """Return the sender's state from a hello message, inferring the state if the sender runs an earlier release.
+    """Return the sender's state from a hello message, inferring the state if the sender runs an older version.
 
-    A bootstrapping node on an earlier release is assumed to be ready whenever it responds.
+    A bootstrapping node that runs an older version is assumed to be ready whenever it responds.
     """
     if hello.standing is not None:
         return hello.standing
@@ -61,8 +61,8 @@ def standing_in(hello: Hello) -> Standing:
 def hello_without_vote(facts: Facts, standing: Standing) -> Hello:
     """Return the hello message for a node that is neither a voting member nor a learner.
 
-    A peer on an earlier release would treat the sender as ready and bootstrap the cluster immediately. Until the sender
-    really is ready, ``initial`` therefore contains a deliberately mismatched member list, which makes such a peer wait.
+    Until this node is ready to bootstrap, ``initial`` contains a deliberately mismatched member list. Otherwise a peer
+    running an older version would treat this node as ready, and would bootstrap the cluster immediately.
     """
     settings = facts.settings
     is_founder = standing.is_ready and not standing.has_data and not settings.await_permit
@@ -79,7 +79,7 @@ def hello_without_vote(facts: Facts, standing: Standing) -> Hello:
 
 
 def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> tuple[str, ...]:
-    """Return a warning for each member whose settings could bootstrap a second quorum if it lost its disk (F4)."""
+    """Return a warning for each member that is configured to bootstrap a second quorum if it loses its disk (F4)."""
     names = {member.name for member in configuration.members}
     return tuple(
         f"{node.name} has --bootstrap and --peers {', '.join(node.founders)}: after the loss of its disk, it could "
@@ -90,7 +90,7 @@ def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> t
 
 
 def lost_members(configuration: Configuration, nodes: Iterable[Standing]) -> list[str]:
-    """Return the names of the members that report a different disk, or a disk that is unsafe for voting.
+    """Return the names of the members whose disk has been replaced or is unsafe for voting.
 
     Members that have not responded are not counted as lost (F2).
     """

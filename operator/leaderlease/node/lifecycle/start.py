@@ -299,7 +299,7 @@ class Lifecycle:
         return listed_era(self._config.known_clusters, facts.origin, (facts.mark, self._config.era))
 
     def _read_copy(self, name: str) -> tuple[Carried, ...] | StorageError:
-        """Read a file of preserved registers, returning any storage error instead of raising it.
+        """Read a file of registers saved for a disaster recovery. Return any storage error instead of raising it.
 
         The error is reported only if a founding member later requests the registers.
         """
@@ -348,7 +348,7 @@ class Lifecycle:
         return list(self._heard.values())
 
     def carried_part(self, hello: Hello) -> CarriedPart | None:
-        """Return the chunk of preserved registers that a peer's hello requests, or None if it requests no chunk."""
+        """Return the chunk of disaster recovery data requested in a peer's hello, or None if none was requested."""
         if hello.inquiry is None or hello.inquiry.carried_from is None:
             return None
         name = files.MERGED_COPY if self.facts.disk.configuration else files.OWN_COPY

@@ -56,16 +56,19 @@ class Feed:
             listener(entry)
 
     def listen(self, listener: Callable[[Entry], None]) -> None:
-        """Call ``listener`` with each event from now on."""
+        """Subscribe ``listener`` to all future lease events."""
         self._listeners.append(listener)
 
     def leave(self, listener: Callable[[Entry], None]) -> None:
-        """Stop calling ``listener``."""
+        """Unsubscribe ``listener`` from lease events."""
         if listener in self._listeners:
             self._listeners.remove(listener)
 
     def missed(self, since: Mapping[str, int]) -> tuple[list[Entry], set[str]]:
-        """Return the buffered events after the terms in ``since``, and the leases whose history has gaps (rule 2)."""
+        """Return the buffered events that a reconnecting client missed, and the leases with incomplete history.
+
+        ``since`` contains the last term that the client saw for each lease (rule 2).
+        """
         entries = [
             entry
             for entry in self._history

@@ -1,1 +1,4 @@
-"""When a sidecar reports leadership, and when it releases. ``machine.handle`` decides, and ``candidate`` acts."""
+"""The state machine that decides when a sidecar reports leadership and when it releases its lease.
+
+``machine.handle`` makes the decisions, and the ``candidate`` module carries them out.
+"""

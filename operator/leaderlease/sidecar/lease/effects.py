@@ -11,7 +11,7 @@ from leaderlease.sidecar.lease.state import Term
 
 
 class Notice(Enum):
-    """An event that the sidecar sends to its application. The value is its name in the event stream."""
+    """An event that the sidecar sends to its application. Each enum value is the name used in the event stream."""
 
     ELECTED = "elected"
     STOPPING = "stopping"
@@ -38,7 +38,7 @@ class EraseRecord(Struct, frozen=True):
 
 
 class PublishState(Struct, frozen=True):
-    """Show the new state in the API and in ``leader.json``. Also send ``notice``, if there is one."""
+    """Publish the new lease state through the API and ``leader.json``. If ``notice`` is set, also send that event."""
 
     notice: Notice | None = None
 

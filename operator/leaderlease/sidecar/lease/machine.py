@@ -1,18 +1,21 @@
 """The sidecar's state machine for one lease. Each step takes a state and an event, and returns a new state and effects.
 
-Rule 1: no other holder begins before a deadline that the sidecar has published, unless the application has released or
-        has provably ended (H23). Proof is the file lock, the drain check, or SIGTERM without either.
-Rule 2: a permanent lock has no deadline. Neither a timer nor the death of the application releases it.
-Rule 3: the death of the application does not shorten a lock delay: such a lease expires.
-Rule 4: a terminating holder keeps renewing until its application has ended.
-Rule 5: a nonce is stored before its term is announced, and marked before its end is announced (H18).
-Rule 6: an inherited nonce continues only under its own term. Otherwise its lease expires: the application may have been
-        promised more than the record says.
-Rule 7: proof counts only if ``leader.json`` stops reporting the term in the same turn. Otherwise the application, or
-        its next process, can read the term there again. After a slow write, a proof that still holds is repeated.
-Rule 8: a candidate whose application seems to be down is elected if no other waits. It steps down again unless the
-        application returns soon, because nodes never take a lease from a holder. Until then it publishes only
-        short deadlines, because its release has to wait for them.
+Rule 1: no other holder starts before a deadline that the sidecar has published, unless the application has released the
+        lease or has provably exited (H23). Proof comes from the file lock or the drain check. If neither is in use,
+        SIGTERM counts as proof.
+Rule 2: a permanent lock has no deadline. It is not released on a timer or when the application dies.
+Rule 3: if the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
+Rule 4: a terminating sidecar keeps renewing the lease until its application has exited.
+Rule 5: the nonce is saved before leadership is announced, and is marked as released before the loss of leadership is
+        announced (H18).
+Rule 6: a nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
+        expire, because the application may have been given a later deadline than the saved record shows.
+Rule 7: proof that the application has stopped is valid only if ``leader.json`` stops reporting leadership in the same
+        event loop iteration. Otherwise the application, possibly after a restart, could read the old term from the
+        file. After a slow write, the proof is submitted again if it still holds.
+Rule 8: a candidate whose application appears to be down is elected if no other candidate is waiting. Because nodes
+        never take a lease from a holder, the sidecar steps down unless the application recovers soon. Meanwhile it
+        publishes only short deadlines, because it cannot release the lease until they have passed.
 
 | Event                   | LEADING              | STOPPING             | RESUMING             | ABANDONED |
 |-------------------------|----------------------|----------------------|----------------------|-----------|
@@ -114,9 +117,9 @@ def limit_ms(state: State, context: StepContext) -> float:
 
 
 def horizon_ms(state: State, context: StepContext) -> float:
-    """Return how far past this process's exit a deadline reported to the application can extend.
+    """Return how long after this sidecar exits the application may still consider itself the leader.
 
-    This includes deadlines that a previous sidecar process reported.
+    The result also covers deadlines that a previous sidecar process reported.
     """
     return max(context.remaining_max_ms, state.inherited_until_ms - context.now_ms)
 

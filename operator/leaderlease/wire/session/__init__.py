@@ -1,9 +1,10 @@
-"""The messages between clients and nodes in one session.
+"""The messages that a client and a node exchange during a session.
 
-The client numbers its messages (``seq``) and reads its clock *before* it sends each one. Grants and keepalive replies
-carry the ``seq`` of the message that preceded their round, so validity is always measured on the client's clock (R6).
+The client gives each message a sequence number (``seq``) and records the time *before* sending it. A grant or keepalive
+response contains the ``seq`` of the client message that preceded the Paxos round. The client measures the lease's
+validity from when it sent that message, using only its own clock (R6).
 
-Messages are encoded as arrays, so new fields must go at the end.
+Messages are encoded as arrays, so new fields must be added at the end.
 """
 
 from leaderlease.wire.session.admin import (

@@ -44,7 +44,7 @@ class SpecsRequest(SessionMessage, frozen=True, tag="specs"):
 
 
 class KeysRequest(SessionMessage, frozen=True, tag="keys"):
-    """Write the public keys (a JSON web key set) that ServiceAccount tokens are verified with."""
+    """Store the public keys (a JSON Web Key Set) that nodes use to verify ServiceAccount tokens."""
 
     request: int
     issuer: str

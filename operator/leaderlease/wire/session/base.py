@@ -8,7 +8,7 @@ class SessionMessage(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=
 
 
 class Done(SessionMessage, frozen=True, tag="OK"):
-    """The request took effect; ``term`` is the resulting term or generation."""
+    """The response to a successful request. ``term`` is the resulting lease term or register generation."""
 
     request: int
     term: int = 0

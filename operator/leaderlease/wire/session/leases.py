@@ -59,7 +59,10 @@ class AcquireRequest(SessionMessage, frozen=True, tag="acq"):
 
 
 class ResumeRequest(SessionMessage, frozen=True, tag="res"):
-    """Renew each (name, nonce, term) in ``leases`` once, at any node. Later keepalives do not include them."""
+    """Request a one-time renewal of the given leases through any node.
+
+    Each entry in ``leases`` is a (name, nonce, term) tuple. Later keepalives on this session do not renew these leases.
+    """
 
     request: int
     leases: tuple[tuple[str, str, int], ...]
@@ -126,7 +129,10 @@ class Granted(SessionMessage, frozen=True, tag="G"):
 
 
 class Denied(SessionMessage, frozen=True, tag="D"):
-    """Another client holds the lease. ``holder`` may be stale; ``retry_after_ms`` is None if no expiry is known."""
+    """The response to an acquire request when another client holds the lease.
+
+    ``holder`` may be out of date. ``retry_after_ms`` is None if the lease has no known expiry time.
+    """
 
     request: int
     name: str

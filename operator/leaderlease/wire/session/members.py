@@ -96,7 +96,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, tag="MB", gc=False):
     floor: int | None = None
 
     def member(self, name: str) -> MemberInfo:
-        """Return the member with this name or uuid.
+        """Return the member with the given name or UUID.
 
         Raises:
             ConfigError: No such member exists.

@@ -119,7 +119,7 @@ def test_simultaneous_ballot_timeouts_are_processed_in_batches() -> None:
     assert len(ended) == FEW
 
 
-def test_superseded_changes_are_pruned_in_batches() -> None:
+def test_superseded_change_log_entries_are_pruned_in_batches() -> None:
     changes, keys = Changes(0), [str(number) for number in range(2 * PRUNED_MAX)]
     sizes = []
     for key in keys * 6:

@@ -57,7 +57,7 @@ def test_restarted_node_rejects_prepare_below_persisted_ballot_ceiling() -> None
     assert [type(reply) for reply in sent if isinstance(reply, Nack | Promise)] == [Nack]
 
 
-def test_restarted_node_protects_lease_for_full_duration_from_startup() -> None:
+def test_restarted_node_reserves_lease_for_holder_for_full_duration_after_startup() -> None:
     """After a restart, the lease timer counts from the clock reading at startup (H6, R5)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
@@ -112,7 +112,7 @@ def test_client_message_from_peer_raises_protocol_error() -> None:
         Cluster()[1].driver.on_message("2", KeepAlive(1))
 
 
-def test_resuming_invalid_term_is_denied_immediately_when_ballot_is_prepared() -> None:
+def test_request_to_resume_invalid_term_is_denied_immediately_when_ballot_is_prepared() -> None:
     """The prepared ballot fails as soon as it tries to propose, so the client waits for no timeout (H18, R6)."""
     cluster = Cluster()
     client = cluster[1].client()

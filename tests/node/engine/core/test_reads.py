@@ -78,7 +78,7 @@ def test_s6_read_fails_at_first_timeout_if_no_majority_is_connected() -> None:
 
 
 def test_h16_read_request_ids_are_not_reused_after_restart() -> None:
-    """Otherwise, a reply from before the restart could count toward a new read."""
+    """If request IDs were reused, a reply from before the restart could count toward a new read."""
     cluster = Cluster()
     first, _ = _read(cluster)
     cluster.restart(1)
@@ -87,7 +87,7 @@ def test_h16_read_request_ids_are_not_reused_after_restart() -> None:
 
 
 def test_r3_next_ballot_exceeds_promise_seen_in_read() -> None:
-    """Otherwise, the member that reported the promise would reject the ballot."""
+    """A lower ballot would be rejected by the member that reported the promise."""
     cluster = Cluster()
     number, _ = _read(cluster)
     cluster[1].driver.on_message("2", Peeked(KEY, number, Ballot(70, "3", 1), ZERO, None, 0))
@@ -174,7 +174,7 @@ def test_k7_read_waiting_for_next_epoch_completes_exactly_once() -> None:
 
 
 def test_k7_restarted_reads_get_unique_request_ids() -> None:
-    """Otherwise, a reply from an earlier epoch would be counted."""
+    """If request IDs were reused, a reply from an earlier epoch would count toward the restarted read."""
     cluster = Cluster()
     cluster.holds = of_kind(Peek, target="2")
     reads = cluster[1].sessions.reads

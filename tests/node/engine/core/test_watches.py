@@ -135,7 +135,7 @@ def test_failover_time_is_measured_from_last_renewal() -> None:
     ("term", "holder", "reason", "has_released"),
     [(4, None, "released", True), (5, BOB, "transferred", True), (4, None, "revoked", False), (5, BOB, "", False)],
 )
-def test_has_released_is_true_only_after_release_or_transfer(
+def test_holder_counts_as_having_released_lease_only_after_release_or_transfer(
     term: int, holder: Holder | None, reason: str, has_released: bool
 ) -> None:
     """If Alice's term ends without a release or a transfer, she may still request the lease (H18)."""

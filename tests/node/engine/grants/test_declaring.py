@@ -38,7 +38,7 @@ def _failed(ends: list[End], code: str, *what: str) -> None:
     names(ends[0][2], *what)
 
 
-def test_generation_keeps_increasing_across_withdrawal_and_restart() -> None:
+def test_declaration_generation_keeps_increasing_across_withdrawal_and_restart() -> None:
     """A withdrawn declaration leaves a tombstone that keeps its generation (R7)."""
     cluster = Cluster()
     assert cluster[1].sessions.declarations.generation(NAME) == 0
@@ -136,7 +136,7 @@ def test_node_applies_its_own_write_even_if_local_acceptor_rejected_it() -> None
 
 @pytest.mark.parametrize("undeclared", [None, AUTOMATIC])
 def test_node_finds_missed_declaration_after_negative_cache_expires(undeclared: Spec | None) -> None:
-    """Later lookups use the local copy, unless the caller requests a majority read."""
+    """Later lookups use the cached declaration, unless the caller requests a majority read."""
     cluster = Cluster()
     cluster[3].sessions.declarations.is_automatic = undeclared is not None
     cluster.loses = of_kind(Accept, target="3")

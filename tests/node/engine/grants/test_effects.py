@@ -64,7 +64,7 @@ def test_request_without_majority_reports_how_many_nodes_replied(lost: type) -> 
 @pytest.mark.parametrize(
     ("duration_ms", "late", "count"), [(1_000, Accepted, 2), (1_000, Promise, 1), (None, Accepted, 0)]
 )
-def test_release_is_also_sent_for_in_flight_ballot_that_may_have_been_accepted(
+def test_lease_release_also_covers_in_flight_ballot_that_may_have_been_accepted(
     duration_ms: int | None, late: type, count: int
 ) -> None:
     """A permanent lock is released by a write, so it needs no Release messages (S7)."""
@@ -184,7 +184,7 @@ def test_closing_session_is_not_granted_any_lease(monkeypatch: pytest.MonkeyPatc
         ("transferred", Value(1, ALICE, None), False),
     ],
 )
-def test_pending_request_fails_when_same_holder_releases_at_another_node_h18(
+def test_pending_acquire_fails_when_same_client_releases_lease_through_another_node_h18(
     reason: str, value: Value, is_refused: bool
 ) -> None:
     cluster = Cluster()
@@ -259,7 +259,7 @@ def test_repeatedly_acquired_lease_respects_limit_on_prepared_ballots(monkeypatc
     assert cluster[1].leases.prepared.prepared == {}
 
 
-def test_waiting_candidate_acquires_lease_even_if_chosen_messages_are_lost() -> None:
+def test_waiting_candidate_acquires_lease_even_if_announcements_of_chosen_values_are_lost() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
     alice, bob = holding(cluster, 2), cluster[1].client()

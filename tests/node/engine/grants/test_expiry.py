@@ -193,7 +193,7 @@ def test_node_without_majority_removes_released_lease_from_expiry_heap() -> None
     assert cluster[3].expiries._heap == []
 
 
-def test_prepare_with_released_nonce_leaves_no_expiry_timer() -> None:
+def test_prepare_for_client_that_already_released_lease_starts_no_expiry_timer() -> None:
     """Promising a ballot clears the register's released flag, but must not start an expiry timer."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).release(ALICE)

@@ -46,7 +46,7 @@ def locks_wait(cluster: Cluster) -> list[bool]:
     return [node.sessions.status().locks_wait for node in cluster.nodes.values()]
 
 
-def test_cluster_that_was_never_recovered_grants_locks_without_confirm_locks() -> None:
+def test_cluster_that_was_never_recovered_grants_locks_without_admin_confirmation() -> None:
     cluster = Cluster()
     assert ask(cluster, is_waiting=False).got(wire.Granted)
     assert confirm(cluster, era=0) == DONE
@@ -54,7 +54,7 @@ def test_cluster_that_was_never_recovered_grants_locks_without_confirm_locks() -
     assert LOCKS_KEY not in cluster[1].disk.records
 
 
-def test_waiting_candidate_receives_hint_and_acquires_lock_after_confirm_locks() -> None:
+def test_candidate_receives_wait_reason_and_acquires_lock_once_old_locks_are_confirmed_ended() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -68,7 +68,7 @@ def test_waiting_candidate_receives_hint_and_acquires_lock_after_confirm_locks()
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_older_client_waits_for_confirm_locks_without_being_notified() -> None:
+def test_older_client_is_not_notified_while_lock_awaits_admin_confirmation() -> None:
     cluster = recovered()
     bob = client_at(cluster, 2, level=wire.LOCKS_LEVEL - 1)
     bob.acquire(BOB, duration_ms=None)
@@ -78,7 +78,7 @@ def test_older_client_waits_for_confirm_locks_without_being_notified() -> None:
     assert [type(one) for one in bob.inbox] == [wire.KeptAlive, wire.Granted]
 
 
-def test_unresponsive_candidate_is_not_granted_lock_after_confirm_locks() -> None:
+def test_unresponsive_candidate_is_not_granted_lock_after_admin_confirmation() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -89,12 +89,12 @@ def test_unresponsive_candidate_is_not_granted_lock_after_confirm_locks() -> Non
     assert bob.got(wire.Granted)
 
 
-def test_nonblocking_acquire_is_rejected_with_confirm_locks_hint() -> None:
+def test_nonblocking_acquire_after_recovery_fails_and_suggests_the_confirm_locks_command() -> None:
     (failed,) = ask(recovered(), is_waiting=False).inbox
     assert (failed.code, COMMAND in failed.text, NAME in failed.text) == ("refused", True, True)
 
 
-def test_acquire_fails_with_quorum_error_if_confirm_locks_record_is_unreadable() -> None:
+def test_acquire_fails_with_quorum_error_if_admin_confirmation_cannot_be_read() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Peek)
     bob = ask(cluster, is_waiting=False)
@@ -102,7 +102,7 @@ def test_acquire_fails_with_quorum_error_if_confirm_locks_record_is_unreadable()
     assert [failed.code for failed in bob.inbox] == ["quorum"]
 
 
-def test_timed_lease_is_not_blocked_by_candidate_waiting_for_confirm_locks() -> None:
+def test_timed_lease_is_not_blocked_by_candidate_whose_lock_awaits_admin_confirmation() -> None:
     cluster = recovered()
     bob = ask(cluster, 1)
     holding(cluster, 1, duration_ms=1_000)
@@ -111,7 +111,7 @@ def test_timed_lease_is_not_blocked_by_candidate_waiting_for_confirm_locks() -> 
 
 @pytest.mark.parametrize("successor", ["", BOB.name], ids=["standby", "transfer"])
 @pytest.mark.parametrize("member", [1, 2])
-def test_handover_after_recovery_does_not_grant_permanent_lock_before_confirm_locks(
+def test_handover_after_recovery_does_not_grant_permanent_lock_before_admin_confirmation(
     member: int, successor: str
 ) -> None:
     cluster = recovered()
@@ -139,7 +139,7 @@ def test_holder_resuming_pre_recovery_term_is_not_chosen_as_successor() -> None:
     assert [type(one) for one in bob.inbox] == [wire.Denied]
 
 
-def test_candidate_waits_for_confirm_locks_when_lease_is_redeclared_as_permanent() -> None:
+def test_candidate_waits_for_admin_confirmation_when_lease_is_redeclared_as_permanent() -> None:
     cluster = recovered()
     alice, bob = holding(cluster, 1), ask(cluster, duration_ms=1_000)
     declare(cluster, wire.Spec(None))
@@ -169,7 +169,7 @@ def test_holder_can_switch_nodes_after_timed_lease_is_redeclared_as_permanent() 
     assert [grant.duration_ms for grant in alice.inbox] == [60_000]
 
 
-def test_holder_is_not_asked_to_step_down_for_candidate_waiting_for_confirm_locks() -> None:
+def test_holder_is_not_asked_to_step_down_for_candidate_that_awaits_admin_confirmation() -> None:
     cluster = recovered()
     alice = holding(cluster, 1)
     declare(cluster, wire.Spec(None, preference="Priority"))
@@ -183,7 +183,7 @@ def test_holder_is_not_asked_to_step_down_for_candidate_waiting_for_confirm_lock
 
 @pytest.mark.parametrize("without_records", ["2", "23"])
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_node_without_confirm_locks_record_does_not_grant_permanent_lock(
+def test_recovered_node_does_not_grant_permanent_lock_if_its_confirmation_record_is_missing(
     without_records: str, is_waiting: bool
 ) -> None:
     cluster = Cluster()
@@ -195,7 +195,7 @@ def test_node_without_confirm_locks_record_does_not_grant_permanent_lock(
     assert [COMMAND in one.text for one in bob.inbox] == [True]
 
 
-def test_node_without_confirm_locks_record_waits_for_quorum_read_before_replying() -> None:
+def test_recovered_node_waits_for_quorum_read_if_its_confirmation_record_is_missing() -> None:
     cluster = Cluster()
     cluster.loses = lambda at, to, message: isinstance(message, SyncPage) or about(LOCKS_KEY, Peek)(at, to, message)
     recover(cluster, without_records="2")
@@ -204,21 +204,21 @@ def test_node_without_confirm_locks_record_waits_for_quorum_read_before_replying
     assert bob.inbox == []
 
 
-def test_cluster_recovered_by_older_version_does_not_require_confirm_locks() -> None:
+def test_cluster_recovered_by_older_version_grants_locks_without_admin_confirmation() -> None:
     cluster = Cluster()
     recover(cluster, without_records="123")
     assert ask(cluster, is_waiting=False).got(wire.Granted)
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_node_that_missed_confirm_locks_write_grants_lock_without_delay() -> None:
+def test_node_that_missed_admin_confirmation_grants_lock_without_delay() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
     assert confirm(cluster) == DONE
     assert ask(cluster, is_waiting=False).got(wire.Granted)
 
 
-def test_waiting_candidate_acquires_lock_on_node_that_missed_confirm_locks_write() -> None:
+def test_waiting_candidate_acquires_lock_on_node_that_missed_admin_confirmation() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
@@ -227,7 +227,7 @@ def test_waiting_candidate_acquires_lock_on_node_that_missed_confirm_locks_write
 
 
 @pytest.mark.parametrize("era", [0, 2, -1])
-def test_confirm_locks_with_wrong_era_is_rejected_and_changes_nothing(era: int) -> None:
+def test_confirm_locks_command_with_wrong_era_is_rejected_and_changes_nothing(era: int) -> None:
     cluster = recovered(is_held=True)
     before = dict(cluster[1].disk.records)
     (failed,) = confirm(cluster, era=era, run_ms=LONG_MS)
@@ -235,7 +235,7 @@ def test_confirm_locks_with_wrong_era_is_rejected_and_changes_nothing(era: int) 
     assert cluster[1].disk.records == before
 
 
-def test_confirm_locks_fails_without_majority_and_is_not_applied_later() -> None:
+def test_confirm_locks_command_fails_without_majority_and_is_not_applied_later() -> None:
     cluster = recovered()
     cluster.crash(2)
     cluster.crash(3)
@@ -258,7 +258,7 @@ def test_number_of_pending_confirm_locks_requests_is_limited() -> None:
     )
 
 
-def test_confirm_locks_at_startup_waits_for_majority() -> None:
+def test_confirmation_given_at_startup_takes_effect_once_majority_is_reachable() -> None:
     cluster = recovered(is_held=True)
     cluster.crash(2)
     cluster.crash(3)
@@ -283,7 +283,7 @@ def test_concurrent_confirm_locks_requests_succeed_on_all_members() -> None:
 # --- locks carried over by a recovery ---
 
 
-def test_recovered_lock_cannot_be_acquired_as_timed_lease_before_confirm_locks() -> None:
+def test_lock_held_before_recovery_is_not_granted_as_timed_lease_until_admin_confirms() -> None:
     cluster = recovered(is_held=True)
     (denied,) = ask(cluster, 3, duration_ms=1_000, is_waiting=False).inbox
     assert (denied.holder.name, denied.retry_after_ms) == (f"{ALICE.name} (era 0)", None)
@@ -318,7 +318,7 @@ def test_acquire_rejects_nonce_reserved_for_recovered_locks() -> None:
     assert [type(one) for one in client.inbox] == [wire.Failed]
 
 
-def test_confirm_locks_is_still_required_after_recovered_lock_is_revoked() -> None:
+def test_admin_confirmation_is_still_required_after_recovered_lock_is_revoked() -> None:
     cluster = recovered(is_held=True)
     admin = client_at(cluster, 1)
     admin.tell(wire.RevokeRequest(1, NAME, FLOOR))
@@ -328,7 +328,7 @@ def test_confirm_locks_is_still_required_after_recovered_lock_is_revoked() -> No
     assert ask(cluster, duration_ms=1_000, is_waiting=False).got(wire.Granted)
 
 
-def test_confirm_locks_returns_after_all_recovered_locks_are_released() -> None:
+def test_confirm_locks_command_returns_after_all_recovered_locks_are_released() -> None:
     cluster = Cluster()
     alice = cluster[1].client()
     for number in range(2 * ENDING_MAX + 1):
@@ -341,7 +341,7 @@ def test_confirm_locks_returns_after_all_recovered_locks_are_released() -> None:
     assert [info.name for info in cluster[2].sessions.queries.local_view() if info.state == "held"] == [NAME]
 
 
-def test_confirm_locks_reports_unknown_outcome_if_recovered_lock_cannot_be_released() -> None:
+def test_confirm_locks_command_reports_unknown_outcome_if_a_lock_cannot_be_released() -> None:
     cluster = recovered(is_held=True)
     cluster.loses = about(KEY, Peek)
     assert [failed.code for failed in confirm(cluster, run_ms=CHECK_MS)] == ["unknown"]
@@ -351,7 +351,7 @@ def test_confirm_locks_reports_unknown_outcome_if_recovered_lock_cannot_be_relea
 
 
 @pytest.mark.parametrize("member", [1, 3], ids=["same node", "node that missed the end"])
-def test_repeating_confirm_locks_preserves_lock_granted_after_recovery(member: int) -> None:
+def test_repeating_the_confirm_locks_command_preserves_lock_granted_after_recovery(member: int) -> None:
     cluster = recovered(is_held=True)
     cluster.loses = lambda at, to, message: to == "3"
     confirm(cluster, run_ms=CHECK_MS)
@@ -378,7 +378,7 @@ def test_delayed_cleanup_of_recovered_lock_preserves_new_grant() -> None:
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("messages", range(26))
-def test_confirm_locks_is_atomic_when_node_crashes_at_any_point(messages: int, restarts: bool) -> None:
+def test_confirm_locks_command_is_atomic_when_node_crashes_at_any_point(messages: int, restarts: bool) -> None:
     cluster = recovered(is_held=True)
     sent = iter(range(10**6))
     cluster.loses = lambda at, to, message: "1" in (at, to) and next(sent) >= messages
@@ -399,7 +399,7 @@ def test_confirm_locks_is_atomic_when_node_crashes_at_any_point(messages: int, r
 
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
-def test_confirm_locks_state_survives_restarts_compaction_and_member_replacement(is_confirmed: bool) -> None:
+def test_lock_confirmation_state_survives_restarts_compaction_and_member_replacement(is_confirmed: bool) -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     declare(cluster, wire.Spec(None))
@@ -424,7 +424,7 @@ def test_confirm_locks_state_survives_restarts_compaction_and_member_replacement
     assert bob.got(wire.Granted)
 
 
-def test_second_recovery_requires_running_confirm_locks_again() -> None:
+def test_second_recovery_requires_running_the_confirm_locks_command_again() -> None:
     cluster = recovered()
     confirm(cluster)
     recover(cluster, "123")
@@ -459,7 +459,7 @@ def test_recovery_preserves_generation_of_withdrawn_declaration_without_restorin
     assert (cluster[2].sessions.declarations.generation(NAME), cluster[2].sessions.status().carried) == (2, 0)
 
 
-def test_new_members_do_not_grant_locks_before_copying_data() -> None:
+def test_new_members_do_not_grant_locks_before_copying_state_from_old_members() -> None:
     """The two new members form a majority of the next configuration, but lack the ``confirm-locks`` record (K4)."""
     cluster = recovered()
     for name in "123":

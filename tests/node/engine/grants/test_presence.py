@@ -1,4 +1,4 @@
-"""Tests that a step-down requires a responsive successor and applies only to the intended term."""
+"""Tests that a step-down request needs a responsive successor and applies only to the intended term."""
 
 from typing import Any
 
@@ -49,7 +49,7 @@ def successors(holder: Client) -> list[str]:
 
 
 @pytest.mark.parametrize("member", [1, 2])
-def test_s13_frozen_candidate_causes_no_step_down_until_it_responds(member: int) -> None:
+def test_s13_holder_is_not_asked_to_step_down_until_frozen_candidate_responds(member: int) -> None:
     cluster, alice = preferring()
     cluster.run(990)
     bob = Waiter(cluster[member], BOB, 9, delay_ms=None)
@@ -127,7 +127,7 @@ def test_s13_step_down_request_for_earlier_term_is_rejected(member: int, success
     assert (operator.inbox[-1], successors(bob)) == (wire.Done(1, 2), [successor])
 
 
-def test_s13_step_down_for_disconnected_holder_is_not_sent_to_next_holder() -> None:
+def test_s13_step_down_request_for_disconnected_holder_is_not_sent_to_next_holder() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     bob, operator = Waiter(cluster[1], BOB), cluster[2].client()

@@ -98,7 +98,7 @@ def test_stale_read_does_not_restore_replaced_keys() -> None:
     assert authenticator._keys.issuer == "the new issuer"
 
 
-def test_restarted_node_learns_declaration_whose_accept_it_rejected() -> None:
+def test_restarted_node_learns_declaration_even_after_rejecting_its_accept_message() -> None:
     """The restarted node rejects the Accept because the ballot is below its ballot ceiling.
 
     Once read repair has fetched the new declaration, the node rejects Bob, who is no longer an allowed candidate.

@@ -159,7 +159,7 @@ def test_candidate_stays_unready_after_new_declaration(cluster: Cluster) -> None
     assert [who.info.is_unready for who in cluster[1].leases.states[KEY].queue] == [True]
 
 
-def test_report_of_maximum_size_reaches_every_node(cluster: Cluster) -> None:
+def test_readiness_report_of_maximum_size_reaches_every_node(cluster: Cluster) -> None:
     pods = ("x" * 64, *map(str, range(wire.UNREADY_MAX - 1)))
     cluster[1].client("operator").tell(wire.StatusRequest(1, pods))
     cluster.run()

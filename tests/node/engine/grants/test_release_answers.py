@@ -74,7 +74,7 @@ def test_releasing_permanent_lock_requires_a_ballot(is_holder: bool) -> None:
 @pytest.mark.parametrize(
     ("nonce", "is_holder", "ballots"), [(BOB.nonce, True, 1), (BOB.nonce, False, 0), ("x", True, 0)]
 )
-def test_release_of_unknown_nonce_starts_ballot_only_if_sent_by_its_owner(
+def test_release_request_with_unknown_nonce_starts_ballot_only_if_sender_claims_to_be_holder(
     nonce: str, is_holder: bool, ballots: int
 ) -> None:
     cluster = Cluster()
@@ -84,7 +84,7 @@ def test_release_of_unknown_nonce_starts_ballot_only_if_sent_by_its_owner(
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
-def test_release_without_majority_is_retried_only_if_sent_by_holder(is_holder: bool) -> None:
+def test_release_request_without_majority_is_retried_only_if_sent_by_holder(is_holder: bool) -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.loses = of_kind(Peek, Prepare)
@@ -108,7 +108,7 @@ def test_revoke_requires_current_term_of_a_permanent_lock() -> None:
 
 
 @pytest.mark.parametrize("is_stopping", [False, True])
-def test_s7_every_release_is_written_to_disk(is_stopping: bool) -> None:
+def test_s7_every_lease_release_is_written_to_disk(is_stopping: bool) -> None:
     cluster = Cluster()
     client = cluster[1].client()
     for batch in ("abcd", "ef"):

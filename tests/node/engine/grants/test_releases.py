@@ -43,7 +43,7 @@ def test_h19_release_with_wrong_nonce_is_rejected(member: int, duration_ms: int 
 
 
 @DURATIONS
-def test_h23_holder_can_release_through_another_node(duration_ms: int | None) -> None:
+def test_h23_holder_can_release_lease_through_another_node(duration_ms: int | None) -> None:
     """The holder's original node may be down. The release of a permanent lock must also survive restarts (R2)."""
     cluster = Cluster()
     holding(cluster, duration_ms=duration_ms)
@@ -200,7 +200,10 @@ def test_release_reports_unknown_outcome_when_queue_is_full(monkeypatch: pytest.
 
 
 def test_h23_release_frees_lease_when_holders_new_ballot_was_not_acknowledged() -> None:
-    """The members accepted a new ballot for Alice, but their replies were lost. The release must cover it too (R2)."""
+    """The members accepted a new ballot for Alice, but their replies were lost.
+
+    Releasing the lease must also stop the timers of that ballot (R2).
+    """
     cluster = Cluster()
     alice = holding(cluster)
     cluster.loses = of_kind(Accepted)
@@ -274,7 +277,7 @@ def test_delayed_duplicate_release_is_ignored() -> None:
     assert told == []
 
 
-def test_h23_third_party_release_leaves_timers_running_when_members_disagree() -> None:
+def test_h23_release_by_third_party_does_not_stop_lease_timers_when_members_disagree() -> None:
     """One member missed Bob's grant and another does not reply, so the read finds no chosen value (R2)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, target="1")
@@ -292,7 +295,7 @@ def test_h23_third_party_release_leaves_timers_running_when_members_disagree() -
 
 
 @pytest.mark.parametrize("kind", [Renewed, Promise, Accepted])
-def test_h23_third_party_release_leaves_timers_running_while_holder_switches_nodes(kind: type[Any]) -> None:
+def test_h23_release_by_third_party_does_not_stop_lease_timers_while_holder_switches_nodes(kind: type[Any]) -> None:
     """A holder that is switching nodes keeps relying on its lease until it is notified of the loss (R2)."""
     cluster = Cluster()
     holding(cluster, duration_ms=60_000)

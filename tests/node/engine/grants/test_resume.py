@@ -21,7 +21,7 @@ def _resume(cluster: Cluster, request: ResumeRequest = REQUEST, pod: Principal |
     return client
 
 
-def test_resume_restarts_lease_timers_without_storing_state() -> None:
+def test_resume_request_restarts_lease_timers_without_storing_state() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.run(2_000)
@@ -34,7 +34,7 @@ def test_resume_restarts_lease_timers_without_storing_state() -> None:
 
 
 @pytest.mark.parametrize("lease", [(NAME, BOB.nonce, 1), (NAME, ALICE.nonce, 2), ("shop/other", ALICE.nonce, 1)])
-def test_resume_does_not_renew_with_wrong_name_nonce_or_term(lease: tuple[str, str, int]) -> None:
+def test_resume_request_with_wrong_name_nonce_or_term_does_not_renew_lease(lease: tuple[str, str, int]) -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.run(2_000)
@@ -43,7 +43,7 @@ def test_resume_does_not_renew_with_wrong_name_nonce_or_term(lease: tuple[str, s
 
 
 @pytest.mark.parametrize("end", ["expired", "released", "promised to another"])
-def test_resume_does_not_revive_expired_released_or_preempted_lease(end: str) -> None:
+def test_resume_request_does_not_restore_expired_released_or_preempted_lease(end: str) -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=3_000)
     if end == "released":
@@ -57,7 +57,7 @@ def test_resume_does_not_revive_expired_released_or_preempted_lease(end: str) ->
 
 
 @pytest.mark.parametrize("request_", [REQUEST, ResumeRequest(7, (("shop/other", ALICE.nonce, 1),))])
-def test_resume_fails_immediately_without_majority(request_: ResumeRequest) -> None:
+def test_resume_request_fails_immediately_without_majority(request_: ResumeRequest) -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.crash(1)

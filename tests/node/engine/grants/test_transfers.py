@@ -77,7 +77,7 @@ def test_delayed_third_party_release_does_not_affect_next_holder() -> None:
     assert cluster[1].holder() == BOB.name
 
 
-def test_step_down_is_rejected_while_lease_is_paused() -> None:
+def test_step_down_request_is_rejected_while_lease_is_paused() -> None:
     """A paused lease accepts no candidates, so a step-down would leave it without a holder."""
     cluster = Cluster()
     declare(cluster, Spec(3_000))

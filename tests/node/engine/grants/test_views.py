@@ -32,7 +32,7 @@ def seen(watcher: Client) -> list[str]:
         (None, True, ["resync"]),
     ],
 )
-def test_watchers_are_notified_even_if_chosen_message_is_lost(
+def test_watchers_are_notified_even_if_announcement_of_grant_is_lost(
     duration_ms: int | None, releases: bool, expected: list[str]
 ) -> None:
     cluster = Cluster()
@@ -44,7 +44,7 @@ def test_watchers_are_notified_even_if_chosen_message_is_lost(
     assert seen(watcher) == expected
 
 
-def test_release_arriving_before_chosen_message_is_still_reported() -> None:
+def test_lease_release_is_reported_even_if_it_arrives_before_announcement_of_grant() -> None:
     cluster = Cluster()
     cluster.holds = of_kind(Chosen, target="3")
     watcher = watching(cluster)
@@ -78,7 +78,7 @@ def test_unanswered_quorum_read_is_retried(duration_ms: int) -> None:
     assert seen(watcher)[0] == "acquired"
 
 
-def test_no_quorum_read_is_needed_when_chosen_message_arrives() -> None:
+def test_no_quorum_read_is_needed_when_announcement_of_grant_arrives() -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.holds = of_kind(Peek)
@@ -131,7 +131,7 @@ def test_new_watch_starts_with_state_restored_from_disk_or_peers(source: str, re
     assert not cluster[3].driver.stats.leader_changes.total()
 
 
-def test_watchers_are_notified_immediately_of_term_copied_from_peers() -> None:
+def test_watchers_are_notified_immediately_of_term_learned_during_membership_change() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="3")
     watcher = watching(cluster)
@@ -140,7 +140,7 @@ def test_watchers_are_notified_immediately_of_term_copied_from_peers() -> None:
     assert seen(watcher) == ["acquired", "released"]
 
 
-def test_compaction_does_not_report_copied_lease_as_expired() -> None:
+def test_held_lease_first_seen_during_compaction_is_not_reported_as_expired() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="3")
     watcher = watching(cluster)

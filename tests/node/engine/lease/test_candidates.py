@@ -77,7 +77,7 @@ def test_unpinned_candidate_returns_to_its_ranked_position() -> None:
 
 
 @pytest.mark.parametrize(("replicas", "first"), [(REPLICAS_MAX - 1, "b"), (REPLICAS_MAX, "a")])
-def test_replicaset_age_ignores_pods_that_join_after_replica_limit_is_reached(replicas: int, first: str) -> None:
+def test_replicaset_age_is_computed_from_a_limited_number_of_its_first_candidates(replicas: int, first: str) -> None:
     queue = EMPTY_QUEUE.ranked("NewestReplicaSet", "").joined(candidate(100, "app-b-0", since_ms=20))
     for number in range(replicas):
         queue = queue.joined(candidate(number, f"app-a-{number}", since_ms=30))

@@ -37,7 +37,7 @@ def test_h18_loss_is_reported_immediately_when_reacquisition_finds_another_holde
     assert not bob.got(Lost)
 
 
-def test_holder_loses_lease_when_chosen_message_names_another_holder() -> None:
+def test_holder_loses_lease_when_peer_announces_another_holder() -> None:
     """Another node granted the lease to Bob. Alice's node notifies her immediately and stops renewing (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -46,7 +46,7 @@ def test_holder_loses_lease_when_chosen_message_names_another_holder() -> None:
     assert lease_at(cluster).tenure is None
 
 
-def test_holder_keeps_lease_when_chosen_message_has_older_ballot() -> None:
+def test_holder_keeps_lease_when_peer_announces_value_with_older_ballot() -> None:
     """The delayed message predates Alice's grant (R6)."""
     cluster = Cluster()
     cluster[1].driver.proposer.observe(Ballot(7, "1", 1))
@@ -56,7 +56,7 @@ def test_holder_keeps_lease_when_chosen_message_has_older_ballot() -> None:
     assert lease_at(cluster).tenure is not None
 
 
-def test_h18_holder_loses_lease_when_chosen_message_has_its_nonce_but_newer_term() -> None:
+def test_h18_holder_loses_lease_when_peer_announces_newer_term_with_same_nonce() -> None:
     """A client holds at most one term under a given nonce (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -64,7 +64,7 @@ def test_h18_holder_loses_lease_when_chosen_message_has_its_nonce_but_newer_term
     assert [lost.reason for lost in alice.got(Lost)] == [said.TERM_ENDED]
 
 
-def test_chosen_message_for_non_lease_register_does_not_affect_leases() -> None:
+def test_value_chosen_for_non_lease_register_does_not_affect_leases() -> None:
     """Configurations and declarations are also chosen values, but they are not leases (H21)."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, "s/shop/lock", Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
@@ -72,7 +72,7 @@ def test_chosen_message_for_non_lease_register_does_not_affect_leases() -> None:
     assert cluster[1].leases.states == {}
 
 
-def test_r3_next_ballot_exceeds_ballot_seen_in_chosen_message() -> None:
+def test_r3_next_ballot_exceeds_ballot_that_peer_announced_as_chosen() -> None:
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(70, "2", 1), Value(2, BOB, 1_000), "acquired"))
     assert cluster[1].driver.proposer.next_ballot().counter == 71

@@ -1,4 +1,4 @@
-"""The state table lists exactly the transitions that the state machine can make."""
+"""Tests that the state table lists exactly the transitions that the lease state machine can make."""
 
 from collections import deque
 from collections.abc import Hashable, Iterator

@@ -116,7 +116,10 @@ def test_h35_holder_reconnecting_to_same_node_regains_lease_without_waiting() ->
 
 
 def test_h35_holder_regains_lease_without_waiting_on_node_that_missed_accept() -> None:
-    """Node 2 knows the holder only from a Chosen message. Bob must wait there, but Alice need not (R1)."""
+    """Node 2 knows the holder only from a ``Chosen`` message.
+
+    Another candidate, Bob, must wait at node 2, but the holder, Alice, does not have to (R1).
+    """
     cluster = Cluster()
     cluster.loses = of_kind(Accept, target="2")
     holding(cluster, duration_ms=60_000).cut()
@@ -190,7 +193,7 @@ def test_h8_nonblocking_acquire_of_held_lease_is_denied_without_a_ballot() -> No
     assert sum(cluster[n].driver.stats.ballots_started for n in (1, 2, 3)) == before
 
 
-def test_no_ballot_starts_while_local_acceptor_has_an_active_holder() -> None:
+def test_no_ballot_starts_while_local_acceptor_considers_lease_held() -> None:
     """The acceptors would reject the ballot anyway (H8)."""
     cluster = Cluster()
     holding(cluster, duration_ms=60_000)
@@ -214,7 +217,7 @@ def test_ballot_rejected_for_held_lease_is_not_retried_before_expiry() -> None:
 
 
 def test_preempted_ballot_is_retried_after_backoff() -> None:
-    """A higher promise must neither fail the candidate's request nor cause an immediate retry (R3)."""
+    """A rejection due to a higher ballot must neither fail the acquire request nor cause an immediate retry (R3)."""
     cluster = Cluster()
     for member in (2, 3):
         cluster[member].driver.on_message("3", Prepare(1, KEY, Ballot(30, "3", 1), ""))
@@ -247,7 +250,10 @@ def test_rejected_accept_is_retried_without_waiting_for_crashed_member(is_prepar
 
 
 def test_h35_nonblocking_acquire_reports_unknown_outcome_when_replies_are_lost() -> None:
-    """The value may have been accepted, so the node can neither grant nor deny the request and drops it (R6)."""
+    """The value may have been accepted, so the node can neither grant nor deny the request (R6).
+
+    The node drops the request instead.
+    """
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.loses = of_kind(Accepted, target="1")
@@ -269,7 +275,7 @@ def test_nonblocking_acquire_without_majority_fails_and_starts_no_ballot() -> No
     assert cluster[1].driver.stats.ballots_started == 0
 
 
-def test_r7_node_announces_permanent_lock_grant_it_completed_for_another_node() -> None:
+def test_r7_node_announces_grant_of_permanent_lock_after_completing_another_nodes_proposal() -> None:
     """The announcement goes to all peers, including the node that started the grant."""
     cluster = Cluster()
     for member, who in (("1", ALICE), ("3", CHARLIE)):
@@ -345,8 +351,7 @@ def test_ballot_prepared_in_advance_is_discarded_when_preempted() -> None:
     assert lease_at(cluster).prepared is None
 
 
-def test_replies_to_timed_out_read_are_ignored() -> None:
-    """Covers rule H16."""
+def test_h16_replies_to_timed_out_read_are_ignored() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000)
     bob = cluster[2].client("bob")

@@ -23,7 +23,10 @@ SETTLED_MS = 100
 
 
 class Network(Cluster):
-    """A cluster that counts messages and delays each by ``HOP_MS``. Its nodes already know their round-trip times."""
+    """A test cluster that counts messages and delays each one by ``HOP_MS``.
+
+    The nodes have already measured their round-trip times.
+    """
 
     def __init__(self, size: int = 3) -> None:
         self.sent: Counter[str] = Counter()
@@ -38,7 +41,7 @@ class Network(Cluster):
         self.at(HOP_MS, lambda: Cluster._deliver(self, source, target, message))
 
     def ask(self, who: Holder, at: int, duration_ms: int | None = 60_000) -> Client:
-        """Request the lease from a new client, let the cluster settle, and return the client."""
+        """Create a client that requests the lease, let the cluster settle, and return the client."""
         client = self[at].client(who.name)
         client.acquire(who, duration_ms=duration_ms)
         self.run(SETTLED_MS)
@@ -107,7 +110,10 @@ def test_standby_waits_for_expiry_after_third_party_release() -> None:
 
 @pytest.mark.parametrize("is_early", [True, False])
 def test_release_of_earlier_ballot_does_not_free_lease_held_under_later_one(is_early: bool) -> None:
-    """An older client may cancel and then acquire with the same nonce. Node 2 knows only the first ballot (S7)."""
+    """A client running an older version may cancel a request and then acquire the lease with the same nonce.
+
+    Node 2 knows only the first of the two resulting ballots (S7).
+    """
     net = Network()
     net.ask(ALICE, 1)
     register = net[2].register()
@@ -123,8 +129,8 @@ def test_release_of_earlier_ballot_does_not_free_lease_held_under_later_one(is_e
     assert (terms(bob), net[1].holder(), net[3].holder()) == ([], "alice", "alice")
 
 
-def test_standby_node_ignores_release_of_unrelated_unpersisted_ballot() -> None:
-    """A node that has prepared a handover reacts only to the release of the ballot that it is waiting for (S7)."""
+def test_standby_node_ignores_release_of_ballot_that_it_is_not_waiting_for() -> None:
+    """The release refers to a ballot that the node has received but not yet written to disk (S7)."""
     net = Network()
     net.ask(ALICE, 1)
     net.ask(BOB, 2)
@@ -217,7 +223,7 @@ def test_standby_ballot_does_not_start_until_current_grant_is_chosen() -> None:
     assert net.ballots(2) == 1
 
 
-def test_standby_ballot_starts_even_if_accept_arrives_after_chosen_message() -> None:
+def test_standby_ballot_starts_even_if_accept_arrives_after_value_is_announced_as_chosen() -> None:
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 3)
     net.holds = of_kind(Accept, Release, target="3")
@@ -257,7 +263,7 @@ def test_standby_ballot_restarts_after_delay_when_holder_gets_new_ballot() -> No
 
 
 def test_no_standby_ballot_is_prepared_for_permanent_lock() -> None:
-    """Releasing a permanent lock requires a ballot of its own."""
+    """A permanent lock can be released only by running a separate ballot."""
     net = Network()
     net.ask(ALICE, 1, None)
     net.ask(BOB, 2)
@@ -330,7 +336,7 @@ def test_idle_candidate_is_probed_for_liveness_before_grant(is_there: bool) -> N
 
 @pytest.mark.parametrize(("at", "took_ms"), [(1, 4 * HOP_MS), (2, HANDOVER_MS), (3, 5 * HOP_MS)])
 def test_named_successor_takes_precedence_over_standby_candidate(at: int, took_ms: int) -> None:
-    """The handover takes one round trip if the successor waits on the standby node, and two otherwise."""
+    """The handover takes one round trip if the successor's node has prepared a ballot, and two otherwise."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, at)
     alice.release(ALICE, successor="charlie")

@@ -77,7 +77,7 @@ RELEASED = (StopTimers(frozenset({BALLOT}), HELD), AnswerRelease(0, TERM))
 FIRST_PAUSE_MS = 1 + BACKOFF_FIRST_MS
 
 
-def test_grant_notifies_peers_then_holder_then_denies_nonblocking_candidates() -> None:
+def test_node_notifies_peers_and_holder_of_grant_before_denying_nonblocking_candidates() -> None:
     turn = {"pinned": ALICE.nonce, "pause": Pause.LEASE_HELD, "failures": 2, "consecutive_grants": 2}
     next_turn = {"pinned": "", "pause": None, "failures": 0, "consecutive_grants": 3}
     assert on(reading(ALICE, BOB, POLLER, attempt=Acquiring(ALICE), **turn), WON) == gives(
@@ -103,7 +103,7 @@ def test_slow_grant_is_renewed_before_client_is_notified() -> None:
     assert on(before, replace(WON, took_ms=slow_ms)) == expected
 
 
-def test_new_ballot_follows_grant_confirmation_only_if_a_member_rejected_it() -> None:
+def test_node_starts_new_ballot_after_confirming_grant_only_if_a_member_rejected_confirmation() -> None:
     before = lease(ALICE, attempt=CONFIRMING)
     assert on(before, ConfirmationFinished(True, Rejections.NONE, SEQ))[0] == [HOLD]
     after, effects = stepped(before, ConfirmationFinished(True, Rejections.SOME, SEQ))
@@ -159,14 +159,14 @@ def test_holder_resuming_expired_term_is_denied_instead_of_queued() -> None:
     assert on(before, BallotFinished(Outcome.LIVE, BALLOT, seen=BOBS, free_in_ms=600)) == expected
 
 
-def test_node_announces_grant_to_another_candidate_only_if_its_ballot_completed_it() -> None:
+def test_node_announces_another_candidates_grant_only_if_it_completed_the_proposal() -> None:
     before = lease(BOB, attempt=Acquiring(BOB), failures=2)
     for outcome, effects in ((Outcome.COMPLETED, [ANNOUNCE]), (Outcome.LIVE, [])):
         expected = waits(Pause.LEASE_HELD, 600 + YIELD_MS, *effects, attempt=None, failures=0)
         assert on(before, BallotFinished(outcome, BALLOT, HELD, HELD, 600)) == expected
 
 
-def test_no_candidate_is_denied_when_ballot_finds_holder_in_local_queue() -> None:
+def test_no_candidate_is_denied_when_phase_1_shows_that_a_queued_candidate_is_the_holder() -> None:
     found = BallotFinished(Outcome.LIVE, BALLOT, seen=HELD)
     assert on(lease(BOB, ALICE, attempt=Acquiring(BOB)), found) == tries(ALICE, queue=(ALICE, BOB), pinned=ALICE.nonce)
     assert on(lease(MOVED, attempt=Acquiring(MOVED)), found) == waits(
@@ -187,7 +187,7 @@ def test_departing_candidate_does_not_affect_another_candidates_attempt(event: E
     assert on(lease(BOB, ALICE, attempt=Acquiring(BOB)), event) == gives(queue=(BOB,))
 
 
-def test_cancel_releases_lease_only_if_marked_final_and_request_id_matches() -> None:
+def test_cancellation_releases_lease_only_if_it_is_final_and_request_id_matches() -> None:
     before, cancel = lease(tenure=tenure()), AcquireCancelled(ALICE.session, ALICE.request, True)
     assert on(before, cancel, value=HELD) == gives(EndTenure(tenure(), TEXT), *RELEASED, tenure=None)
     assert on(before, replace(cancel, is_final=False)) == NOTHING
@@ -210,7 +210,7 @@ def test_cancel_releases_partially_accepted_permanent_lock(before: Lease, event:
         assert on(before, event, value=other)[0] == []
 
 
-def test_lease_acquired_after_candidate_left_is_released_only_if_cancel_was_final() -> None:
+def test_lease_acquired_after_candidate_left_is_released_only_if_cancellation_was_final() -> None:
     assert on(lease(attempt=Acquiring(ALICE, Cancel.FINAL)), WON) == gives(ANNOUNCE, *RELEASED, attempt=None)
     assert on(lease(attempt=replace(CONFIRMING, cancel=Cancel.FINAL)), ConfirmationFinished(True)) == gives(
         *RELEASED, attempt=None

@@ -164,7 +164,7 @@ def test_timed_out_or_preempted_reacquisition_is_retried_after_random_backoff(
     ("value", "reason"),
     [(BOBS, said.OTHER_HOLDER), (VACANT, said.REVOKED), (replace(HELD, term=TERM + 2), said.TERM_ENDED)],
 )
-def test_holder_loses_lease_to_different_chosen_value_only_if_ballot_is_higher(value: Value, reason: str) -> None:
+def test_holder_loses_lease_only_if_conflicting_value_is_chosen_with_higher_ballot(value: Value, reason: str) -> None:
     assert on(lease(tenure=TENURE), ValueChosen(NEWER, value)) == gives(EndTenure(TENURE, reason), tenure=None)
     assert on(lease(tenure=TENURE), ValueChosen(OLDER, value)) == NOTHING
 
@@ -175,7 +175,7 @@ def test_reacquisition_is_cancelled_when_holder_moves_to_another_node() -> None:
     assert on(before, ValueChosen(BALLOT, HELD)) == NOTHING
 
 
-def test_grant_on_another_node_resets_grant_count_and_discards_prepared_ballot() -> None:
+def test_grant_on_another_node_resets_count_of_consecutive_grants_and_discards_prepared_ballot() -> None:
     before = lease(consecutive_grants=3, pinned=BOB.nonce, prepared=BALLOT)
     assert on(before, ValueChosen(NEWER, HELD)) == gives(consecutive_grants=0, pinned="", prepared=None)
     assert on(before, ValueChosen(OLDER, VACANT)) == gives(consecutive_grants=0)
@@ -200,7 +200,9 @@ def test_only_holders_session_can_abandon_lease_and_expiry_timers_keep_running()
 
 
 @pytest.mark.parametrize(("copy", "ballots"), [(HELD, BALLOTS | {NEWER}), (BOBS, BALLOTS)])
-def test_release_stops_timers_for_all_known_ballots_of_its_value(copy: Value, ballots: frozenset[Ballot]) -> None:
+def test_releasing_lease_stops_expiry_timers_of_all_ballots_with_same_value(
+    copy: Value, ballots: frozenset[Ballot]
+) -> None:
     expected = gives(EndTenure(TENURE, TEXT), StopTimers(ballots, HELD), DONE, tenure=None)
     assert on(lease(tenure=TENURE), RELEASE, accepted=NEWER, value=copy) == expected
 
@@ -219,7 +221,7 @@ def test_third_party_release_does_not_stop_expiry_timers() -> None:
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
-def test_release_of_permanent_lock_is_written_before_it_is_acknowledged(is_holder: bool) -> None:
+def test_release_of_permanent_lock_is_persisted_before_it_is_acknowledged(is_holder: bool) -> None:
     lock = tenure(LOCKED)
     expected = gives(
         EndTenure(lock, TEXT), StartBallot(ALICE.nonce, Vacate(ALICE.nonce)), tenure=None, attempt=Vacating(PENDING)
@@ -317,7 +319,7 @@ def test_committed_release_drops_holder_only_if_nonce_matches() -> None:
         pytest.param(PENDING, Outcome.FAILED, HELD, False, id="continued under a higher ballot"),
     ],
 )
-def test_release_that_writes_nothing_succeeds_or_fails_based_on_stored_value(
+def test_result_of_release_request_depends_on_stored_value_when_nothing_is_written(
     release: PendingRelease, outcome: Outcome, seen: Value | None, is_done: bool
 ) -> None:
     answer = DONE if is_done else AnswerRelease(CALLER, 0, "not_holder", TEXT)
@@ -326,7 +328,7 @@ def test_release_that_writes_nothing_succeeds_or_fails_based_on_stored_value(
     )
 
 
-def test_release_is_retried_if_preempted_while_completing_tombstone() -> None:
+def test_release_request_is_retried_if_preempted_while_committing_tombstone() -> None:
     again = replace(PENDING, tries=2, due_ms=NOW + 2 + VACATE_PAUSE_MS / 2)
     before = lease(attempt=Vacating(replace(PENDING, tries=1)))
     assert on(before, BallotFinished(Outcome.PREEMPTED, NEWER, seen=VACANT)) == gives(
@@ -358,7 +360,7 @@ def test_ballot_starts_immediately_for_named_successor_while_others_wait() -> No
     assert on(lease(CAROL), event) == waits(Pause.YIELDING, SUCCESSOR_GRACE_MS)
 
 
-def test_releasing_node_has_priority_until_consecutive_grant_limit() -> None:
+def test_node_that_released_lease_proposes_first_until_it_reaches_limit_on_consecutive_grants() -> None:
     mine, others = TimersStopped(BALLOT, HELD, True), TimersStopped(BALLOT, HELD, False)
     assert on(lease(BOB, consecutive_grants=1, pause=Pause.LEASE_HELD), mine) == tries(BOB, pause=None)
     assert on(lease(BOB, consecutive_grants=1), others) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
@@ -425,6 +427,6 @@ def test_wakeup_is_scheduled_for_earliest_possible_action(before: Lease, wake_ms
     assert stepped(before, LOOK)[0].wake_ms == wake_ms
 
 
-def test_third_party_release_does_not_override_final_cancel() -> None:
+def test_release_by_third_party_does_not_override_final_cancellation() -> None:
     before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
     assert on(before, replace(RELEASE, is_holder=False)) == gives(pending_releases=(replace(PENDING, is_holder=False),))

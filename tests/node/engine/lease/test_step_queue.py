@@ -110,7 +110,7 @@ def test_queue_orders_pinned_candidate_first_then_by_readiness_preference_and_ar
     assert on(reading(UNREADY, pinned=UNREADY.nonce), AcquireRequested(BOB)) == gives(queue=(UNREADY, BOB))
 
 
-def test_holder_is_delayed_only_by_backoff_after_failed_ballot() -> None:
+def test_request_from_current_holder_is_delayed_only_by_backoff_after_failed_ballot() -> None:
     assert on(reading(MOVED, pause=Pause.LEASE_HELD), LOOK, value=BOBS, remaining_ms=600) == tries(MOVED)
     assert on(reading(ALICE, pause=Pause.YIELDING), LOOK, **GUARDED) == tries(ALICE)
     assert on(lease(MOVED, pause=Pause.BACKOFF), LOOK) == NOTHING
@@ -163,7 +163,7 @@ def test_read_does_not_interfere_with_ballot_in_progress() -> None:
     assert on(before, ReadFinished(True, HELD, True)) == gives(is_reading=False)
 
 
-def test_candidate_moves_to_front_when_read_shows_it_is_the_holder() -> None:
+def test_candidate_moves_to_front_of_queue_when_quorum_read_shows_it_is_the_holder() -> None:
     expected = tries(ALICE, queue=(ALICE, BOB), pinned=ALICE.nonce, pause=None, is_reading=False)
     assert on(reading(BOB, ALICE, pause=Pause.LEASE_HELD), ReadFinished(True, HELD)) == expected
 
@@ -199,14 +199,14 @@ def test_node_defers_to_better_remote_candidate_once_per_term(
     assert on(reading(who), equal, preference=preference) == goes
 
 
-def test_new_declaration_updates_reorders_and_rejects_candidates() -> None:
+def test_waiting_candidates_are_updated_reordered_or_rejected_when_declaration_changes() -> None:
     event, failed = CandidatesChanged((PREFERRED,), ((ALICE, "no more"),)), FailRequest(ALICE, "refused", "no more")
     own, other = (lease(ALICE, BOB, CAROL, attempt=Acquiring(who)) for who in (ALICE, BOB))
     assert on(own, event) == gives(failed, queue=(BOB, PREFERRED), attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
     assert on(other, event, preference="Priority") == gives(failed, queue=(PREFERRED, BOB))
 
 
-def test_idle_candidate_is_probed_during_phase_1() -> None:
+def test_idle_candidate_is_probed_for_liveness_during_phase_1() -> None:
     ask = AwaitResponse(BOB.session, True)
     assert on(lease(BOB), LOOK, value=HELD, silence=Silence.NEEDS_PROBE) == gives(
         ask, StartBallot("", None), attempt=Probing(BOB)
@@ -216,7 +216,7 @@ def test_idle_candidate_is_probed_during_phase_1() -> None:
     assert on(lease(BOB, standby=READY), LOOK, silence=Silence.NEEDS_PROBE, promised=NEWER) == only_asks
 
 
-def test_idle_holder_is_not_probed() -> None:
+def test_idle_holder_is_not_probed_for_liveness() -> None:
     assert on(lease(ALICE), LOOK, value=HELD, silence=Silence.NEEDS_PROBE) == tries(ALICE)
     assert on(lease(MOVED), LOOK, silence=Silence.NEEDS_PROBE) == tries(MOVED)
     assert on(lease(MOVED), LOOK, silence=Silence.PRESUMED_DEAD) == tries(MOVED)
@@ -298,7 +298,7 @@ def test_scheduled_standby_ballot_is_cancelled_when_preconditions_no_longer_hold
     assert on(reading(*queue, standby=Standby(BALLOT, TERM, NOW)), LOOK, **STEADY | other) == gives(standby=None)
 
 
-def test_standby_ballot_is_scheduled_without_chosen_message_if_holder_is_local() -> None:
+def test_holders_own_node_schedules_standby_ballot_without_waiting_for_grant_announcement() -> None:
     context = STEADY | {"chosen": OLDER}
     assert stepped(reading(BOB, tenure=tenure()), LOOK, **context)[0].standby is not None
     assert on(reading(BOB, tenure=tenure(HELD, OLDER)), LOOK, **context) == NOTHING
@@ -313,7 +313,7 @@ def test_promises_collected_in_advance_are_used_once_and_only_for_new_term() -> 
     assert on(lease(MOVED, prepared=NEWER), LOOK) == tries(MOVED, prepared=None)
 
 
-def test_standby_node_proposes_first_after_release() -> None:
+def test_standby_node_proposes_first_after_lease_is_released() -> None:
     event, before = TimersStopped(BALLOT, HELD, False), lease(BOB, pause=Pause.LEASE_HELD)
     mine, others = replace(ORDER, promised_place=ORDER.place), replace(ORDER, promised_place=1)
     assert on(before, event, order=mine) == tries(BOB, pause=None)
@@ -329,12 +329,12 @@ def test_handover_order_starts_with_next_node_after_holders_node() -> None:
     assert [places(ranks, member, removed, removed)[0] for member in "2319"] == [1, 2, 3, 3]
 
 
-def test_losing_majority_does_not_discard_other_effects_of_same_step() -> None:
+def test_state_machine_step_returns_all_its_effects_when_majority_is_unreachable() -> None:
     effects, _ = on(lease(POLLER, tenure=tenure()), LeaseAbandoned(ALICE.session, ALICE.nonce), is_connected=False)
     assert effects == [EndTenure(tenure(), TEXT), FailRequest(POLLER, "quorum", "")]
 
 
-def test_final_cancel_is_not_overridden_by_later_events() -> None:
+def test_final_cancellation_is_not_overridden_by_later_events() -> None:
     """If the cancelled candidate's ballot succeeds, the node must still release the lease immediately."""
     before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
     assert on(before, CandidatesChanged((), ((ALICE, "no more"),))) == gives(FailRequest(ALICE, "refused", "no more"))

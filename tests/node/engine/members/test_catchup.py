@@ -55,7 +55,7 @@ def test_member_is_caught_up_only_after_reading_last_page(monkeypatch: pytest.Mo
 
 
 def test_lost_catchup_page_is_requested_again() -> None:
-    """Only connected peers are retried. A disconnected peer is asked again when it reconnects."""
+    """The request is resent only to connected peers. A disconnected peer receives it after reconnecting."""
     cluster = Cluster()
     _with_leases(cluster)
     cluster.loses = of_kind(SyncPage)
@@ -150,7 +150,7 @@ def test_catchup_after_reconnect_reads_only_changed_registers() -> None:
     assert [entry.key for _, _, page in cluster.held for entry in page.entries] == [KEY]
 
 
-def test_catchup_from_older_version_falls_back_to_key_order(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_catchup_reads_registers_in_key_order_if_peer_runs_older_version(monkeypatch: pytest.MonkeyPatch) -> None:
     """An older peer ignores the cursor field of the request (H36)."""
     monkeypatch.setattr(
         catchup, "SyncRequest", lambda epoch, request, after, **_: SyncRequest(epoch, request, after, 2)
@@ -173,8 +173,8 @@ def test_interval_between_full_reads_doubles_while_digests_differ() -> None:
     assert {(request.after, request.cursor) for request in sent.messages} == {("", 0)}
 
 
-def test_catchup_copies_missed_grant_together_with_its_release() -> None:
-    """When the member copies Bob's grant, the only release that it already knows of is Alice's (S7)."""
+def test_catchup_copies_missed_lease_as_released_if_holder_has_released_it() -> None:
+    """The member misses two consecutive terms, and must learn of the release of each one (S7)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and not isinstance(message, SyncPage)
     for copied, who in enumerate((ALICE, BOB), 1):
@@ -186,7 +186,10 @@ def test_catchup_copies_missed_grant_together_with_its_release() -> None:
 
 
 def test_catchup_completes_while_peer_keeps_accepting_writes() -> None:
-    """Catch-up only needs to reach the latest change reported in a peer's first page. Change numbers are per peer."""
+    """Catch-up completes at the latest change that the peer reported in its first page.
+
+    Each peer numbers its changes independently.
+    """
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(SyncRequest, source="3"), lost=of_kind(SyncRequest))
     cluster.restart(3)
@@ -197,7 +200,7 @@ def test_catchup_completes_while_peer_keeps_accepting_writes() -> None:
     assert cluster[3].catchup.is_caught_up()
 
 
-def test_pause_between_copies_doubles_up_to_a_limit_while_digests_differ() -> None:
+def test_delay_between_catchups_doubles_up_to_a_limit_while_digests_differ() -> None:
     cluster = Cluster()
     requests = Traffic(cluster, of_kind(SyncRequest, source="3", target="1"))
     cluster[1].driver.acceptor.digest ^= 1

@@ -97,9 +97,9 @@ def test_dry_run_accepts_caught_up_learner_without_changing_membership() -> None
 
 
 def test_compaction_reports_progress_of_each_step(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Other changes are rejected during a compaction.
+    """Membership changes are rejected during a compaction.
 
-    A node that did not run the change checks with the members before it reports completion.
+    A node that did not run the compaction checks with the other members before reporting it as complete.
     """
     monkeypatch.setattr("leaderlease.node.engine.members.compaction.DROPS_PER_TURN", 1)
     monkeypatch.setattr("leaderlease.node.engine.members.compaction.REST_MIN_MS", 2 * STEP_MS)
@@ -187,7 +187,7 @@ def test_proposal_chosen_after_deadline_still_succeeds(monkeypatch: pytest.Monke
 def test_membership_change_reports_error_if_new_epoch_never_starts(monkeypatch: pytest.MonkeyPatch) -> None:
     """The change must not be reported as complete, because the removed members' disks are still needed.
 
-    A removed member only requests progress reports, which does not make other nodes start copying registers.
+    A removed member requests only progress reports. Such requests do not cause other nodes to copy registers.
     """
     monkeypatch.setattr(changes, "OPEN_MAX_MS", WATCH_MS)
     cluster = Cluster()

@@ -1,4 +1,4 @@
-"""A membership change requires a connected majority of the new members (F11), and its caller receives the outcome."""
+"""Tests that a membership change requires a connected majority of the new members and reports its result (F11)."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""How a node learns of the next epoch, copies the registers and starts voting (``node/engine/members/epochs.py``)."""
+"""Tests for how a node learns of the next epoch, copies the registers and starts voting (``members/epochs.py``)."""
 
 from typing import Any
 
@@ -131,7 +131,7 @@ def test_registers_copied_by_new_member_survive_restart() -> None:
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_copy_page_for_outdated_request_is_ignored(is_restarted: bool) -> None:
+def test_page_of_registers_is_ignored_if_it_answers_outdated_request(is_restarted: bool) -> None:
     """A node applies pages only in the order in which its current process requested them (K3)."""
     cluster = Cluster(1)
     cluster.holds = of_kind(CopyPage)
@@ -151,10 +151,13 @@ def test_copy_page_for_outdated_request_is_ignored(is_restarted: bool) -> None:
 
 
 @pytest.mark.parametrize(("epoch", "expected"), [(0, []), (1, [Moved]), (2, []), (3, [CopyRequest])])
-def test_node_notifies_peers_in_older_epoch_and_copies_from_peers_in_newer_epoch(
+def test_node_notifies_peers_in_older_epoch_and_copies_registers_from_peers_in_newer_epoch(
     epoch: int, expected: list[type]
 ) -> None:
-    """Versions without membership changes report epoch 0. Such peers could not decode the messages, so none is sent."""
+    """A peer whose version does not support membership changes reports epoch 0.
+
+    The node sends such a peer neither message, because the peer could not decode them.
+    """
     cluster = Cluster()
     _propose(cluster)
     sent = Traffic(cluster, of_kind(Moved, CopyRequest, source="1", target="3"))
@@ -195,7 +198,7 @@ def test_member_stops_prefetching_registers_after_time_limit() -> None:
     assert node.progress() == (0, 0), "the copy is freed"
 
 
-def test_learner_is_no_longer_caught_up_when_pages_stop_arriving() -> None:
+def test_learner_is_no_longer_caught_up_when_it_stops_receiving_registers() -> None:
     """If the learner's data were stale, a membership change would interrupt the service for longer."""
     cluster = Cluster()
     learner = cluster.add_learner(4).membership
@@ -206,7 +209,7 @@ def test_learner_is_no_longer_caught_up_when_pages_stop_arriving() -> None:
     assert not learner.is_close()
 
 
-def test_stopped_learner_sends_no_copy_requests() -> None:
+def test_stopped_learner_does_not_request_registers() -> None:
     """A node's timers can still fire after it has stopped (R9)."""
     cluster = Cluster()
     cluster.add_learner(4).driver.stop()
@@ -216,10 +219,10 @@ def test_stopped_learner_sends_no_copy_requests() -> None:
 
 
 @pytest.mark.parametrize(("reader", "rest_ms"), [("4", LEARNER_REST_FACTOR), ("1", 0)])
-def test_copying_is_throttled_for_learners_but_not_for_members_changing_epoch(
+def test_copying_of_registers_is_throttled_for_learners_but_not_for_members_changing_epoch(
     monkeypatch: pytest.MonkeyPatch, reader: str, rest_ms: int
 ) -> None:
-    """No lease can be renewed until the members finish copying. In this test, the first page takes 1 ms."""
+    """No lease can be renewed until the members have copied the registers. Here, the first page takes 1 ms to copy."""
     monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
     cluster = _with_leases(2)
     cluster.holds = of_kind(CopyPage)
@@ -291,7 +294,7 @@ def test_stopped_node_does_not_delete_compacted_registers() -> None:
     assert KEY in cluster[1].disk.records
 
 
-def test_large_register_copy_is_freed_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_of_copied_registers_is_freed_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     """The last few entries are not freed in a batch, but together with the dictionary that contains them."""
     monkeypatch.setattr(compaction, "FREES_PER_TURN", 2)
     cluster, copy = Cluster(1), dict.fromkeys("abcdef")

@@ -90,7 +90,7 @@ def test_learner_can_be_added_after_an_intervening_membership_change() -> None:
 
 
 def test_watcher_is_notified_of_grant_copied_during_membership_change() -> None:
-    """Otherwise, the watcher would receive the end of a term without having received its start."""
+    """Without this notification, the watcher would see a term end without having seen it start."""
     cluster = Cluster()
     watcher = cluster[3].client("watcher")
     watcher.tell(WatchRequest(1, NAME))

@@ -129,7 +129,7 @@ def test_lost_member_is_replaced_by_learner_with_same_name() -> None:
 
 
 def test_grant_pending_during_membership_change_requires_ballot_in_new_epoch() -> None:
-    """Before the membership change, the pending grant may have expired and another ballot may have started (K5)."""
+    """The pending grant may have expired before the membership change, allowing another ballot to start (K5)."""
     cluster = Cluster()
     cluster.add_learner(4)
     alice = cluster[1].client("alice")

@@ -1,4 +1,7 @@
-"""Tests for increasing the minimum term of all leases by compaction. It must stay within the current era (K9)."""
+"""Tests for increasing the minimum term of all leases through a compaction.
+
+The new minimum term must stay within the current era (K9).
+"""
 
 from typing import Any
 

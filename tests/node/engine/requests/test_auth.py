@@ -1,4 +1,4 @@
-"""Client authentication and authorization, with real keys, real tokens, and a quorum that verifies them over TLS."""
+"""Tests for client authentication and authorization, using real keys, real tokens and TLS."""
 
 import asyncio
 import base64
@@ -203,8 +203,8 @@ def test_key_encoding_round_trips_issuer_audience_and_keys() -> None:
     assert (keys.issuer, keys.audience, [key["kid"] for key in keys.jwks["keys"]]) == (ISSUER, "leaderlease", ["k1"])
 
 
-def test_lease_admits_only_declared_service_accounts_and_pods() -> None:
-    """By default, every pod in the namespace is admitted. An empty list of pods admits only administrators."""
+def test_only_declared_service_accounts_and_pods_may_acquire_lease() -> None:
+    """By default, every pod in the namespace is allowed. If the list of pods is empty, only administrators are."""
     admits = lambda **spec: admission_refusal(POD, "shop/lock", wire.Spec(3000, **spec)) == ""  # noqa: E731
     assert admits()
     assert admits(service_accounts=("billing", "other"))
@@ -273,7 +273,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
         yield made
 
 
-async def test_pod_token_can_acquire_only_leases_that_admit_the_pod(secured: Secured) -> None:
+async def test_pod_can_acquire_only_leases_for_which_it_is_authorized(secured: Secured) -> None:
     """Real nodes verify the token over TLS using their stored keys, without an API server."""
     good = token(now_s=time.time())
     with pytest.raises(leaderlease.ConnectionFailed, match=said.NO_KEYS):

@@ -1,4 +1,4 @@
-"""Tests for a node's replies to step-downs, verifications, and acquire requests that need a declaration lookup."""
+"""Tests for how a node responds to step-down requests, verify requests and acquire requests for declared leases."""
 
 from typing import Any
 
@@ -29,7 +29,10 @@ def _step_down(cluster: Cluster, member: int, successor: str = "bob") -> list[An
 
 @pytest.mark.parametrize("member", [1, 3])
 def test_step_down_request_for_declared_lease_reaches_holder_immediately(member: int) -> None:
-    """The holder is connected to node 3, which needs no quorum read. If node 1 is asked, node 3 replies to it last."""
+    """The holder is connected to node 3, so node 3 can deliver the request without a quorum read.
+
+    If the request is sent to node 1 instead, node 3 is the last node to respond to node 1.
+    """
     cluster = Cluster()
     declare(cluster, wire.Spec(60_000))
     holding(cluster, 3, who=BOB).release(BOB)
@@ -50,7 +53,7 @@ def test_step_down_request_is_broadcast_when_holders_node_is_unknown() -> None:
     assert (ends, alice.inbox[-1]) == ([(1, "", "")], wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
 
 
-def test_failed_step_down_returns_error_code_and_no_term() -> None:
+def test_failed_step_down_request_returns_error_code_and_no_term() -> None:
     cluster = Cluster()
     assert _step_down(cluster, 1) == [(0, "not_holder", TEXT)]
     holding(cluster).cut()
@@ -84,7 +87,7 @@ def test_s4_verify_revoke_and_acquire_return_quorum_error_without_majority(
     assert client.inbox == [wire.Failed(7, "quorum", cluster[1].driver.quorum.missing("1"))]
 
 
-def test_verify_is_false_for_unused_lease_and_unknown_cancel_is_ignored() -> None:
+def test_verify_returns_false_for_unused_lease_and_cancelling_unknown_request_has_no_effect() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(wire.CancelRequest(6, is_final=True))
@@ -123,7 +126,7 @@ def test_s4_holder_of_paused_lease_reconnects_with_declared_settings() -> None:
 
 
 @pytest.mark.parametrize(("spec", "expected"), [(None, (60_000, 0)), (replace(PAUSED, mode="Active"), (1_000, 200))])
-def test_s4_node_with_stale_declaration_uses_current_one_for_grant(
+def test_s4_node_with_stale_declaration_grants_lease_according_to_current_declaration(
     spec: wire.Spec | None, expected: tuple[int, int]
 ) -> None:
     cluster = Cluster()
@@ -135,7 +138,7 @@ def test_s4_node_with_stale_declaration_uses_current_one_for_grant(
     assert (granted.duration_ms, granted.retry_period_ms) == expected
 
 
-def test_pausing_lease_rejects_candidate_with_ballot_in_progress() -> None:
+def test_candidate_is_rejected_if_lease_is_paused_while_its_ballot_is_in_progress() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     cluster.holds = lambda source, target, message: isinstance(message, Prepare) and message.key == KEY
@@ -149,7 +152,7 @@ def test_pausing_lease_rejects_candidate_with_ballot_in_progress() -> None:
     assert not client.got(wire.Granted)
 
 
-def test_pausing_lease_rejects_candidate_before_its_first_ballot() -> None:
+def test_candidate_is_rejected_if_lease_is_paused_before_its_first_ballot() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(1_000, preference="Priority"))
     cluster.holds = lambda source, target, message: isinstance(message, Peek) and message.key == KEY

@@ -110,7 +110,7 @@ def test_h21_term_of_released_lock_fails_verification() -> None:
     assert _verify(cluster, 2, 1) == [Verified(1, False, 1)]
 
 
-def test_h21_verify_get_and_step_down_fail_without_majority() -> None:
+def test_h21_verify_get_and_step_down_requests_fail_without_majority() -> None:
     """A node must not answer from its local register alone."""
     cluster = Cluster()
     holding(cluster)
@@ -124,7 +124,7 @@ def test_h21_verify_get_and_step_down_fail_without_majority() -> None:
     assert _codes(asker) == ["quorum", "quorum"]
 
 
-def test_h21_get_reports_held_in_transition_and_vacant_states() -> None:
+def test_h21_get_reports_whether_lease_is_held_in_transition_or_vacant() -> None:
     """A vacant lease has a term but no holder, so a step-down request for it fails."""
     cluster = Cluster()
     alice, asker = holding(cluster), cluster[3].client("somebody")
@@ -402,8 +402,7 @@ def test_pending_acquires_watches_and_page_size_are_limited_per_session(monkeypa
     assert [(len(answer.items), answer.after) for answer in other.got(LeasesAnswer)] == [(2, "shop/other-0")]
 
 
-def test_acquire_is_dropped_if_client_disconnects_during_declaration_lookup() -> None:
-    """Covers rule H35."""
+def test_h35_acquire_request_is_dropped_if_client_disconnects_during_declaration_lookup() -> None:
     cluster = Cluster()
     cluster.holds = of_kind(Peeked)
     gone = cluster[1].client("gone")

@@ -1,4 +1,4 @@
-"""Administrator actions and accidents. An action is a verb with arguments, such as ``found abc 1``.
+"""Models of administrator actions and failures. An action is a verb with arguments, such as ``found abc 1``.
 
 If an action is not possible in the given model state (``World``), the state is returned unchanged.
 """
@@ -77,7 +77,7 @@ def configure(world: World, names: str, option: str) -> World:
 
 
 def downgrade(world: World, names: str) -> World:
-    """Stop the named nodes and downgrade them to an earlier release."""
+    """Stop the named nodes and downgrade them to an earlier version."""
     return world.put(*(host.stopped().but(is_earlier=True) for host in world.named(names)))
 
 

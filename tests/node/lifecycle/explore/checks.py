@@ -1,4 +1,7 @@
-"""The invariants, and the ground truth that they need. Nothing here relies on the production code's conclusions."""
+"""The invariants of the lifecycle model, and the ground truth against which they are checked.
+
+The checks do not rely on any conclusion drawn by the production code.
+"""
 
 from collections.abc import Iterator
 
@@ -25,7 +28,7 @@ from node.lifecycle.explore.world import (
 
 
 def note_hellos(world: World, me: Host, heard: tuple[Host, ...]) -> Host:
-    """Return ``me`` with its ground truth updated to include everything it could have learned from ``heard``."""
+    """Return the host ``me`` with its ground truth updated after receiving hello messages from ``heard``."""
     truth, settings, mine = me.truth, me.settings, me.configuration
     met = max([truth.met, *(one.truth.held for one in heard)])
     is_warned = truth.is_warned or (mine is not None and (met > mine.era or _has_witness(world, me, heard)))
@@ -75,7 +78,7 @@ def note_entry(me: Host, era: int, sources: list[Host]) -> Host:
 
 
 def note_holders(world: World) -> World:
-    """Return the world after each quorum has renewed its leases."""
+    """Return the model state after each quorum has renewed its leases."""
     near = {one for quorum in quorums(world) for voter in quorum.voters for one in (voter, *contacts(world, voter))}
     grants = {one: max(GRANT_S, one.settings.longest_grant_s, one.facts.disk.longest_grant_s) for one in near}
     return world.put(*(one.but(holder_s=grant_s) for one, grant_s in grants.items() if grant_s > one.holder_s))
@@ -167,7 +170,7 @@ def check_record(world: World, record: Record) -> None:
 
 
 def is_majority_visible(world: World, viewer: str) -> bool:
-    """Return whether the operator, or the API server, reaches a majority of a quorum in the latest era."""
+    """Return whether ``viewer`` (the operator or the API server) can reach a majority of voters in the latest era."""
     pods = set(world.reached(viewer, world.kubernetes.pods))
     latest = [quorum for quorum in quorums(world) if quorum.era == max(world.founded)]
     return any(2 * len(pods.intersection(quorum.voters)) > len(quorum.configuration.members) for quorum in latest)

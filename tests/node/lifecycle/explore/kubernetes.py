@@ -97,7 +97,7 @@ def step(world: World) -> World:
 
 
 def _pods(world: World) -> tuple[tuple[Host, bool, bool], ...]:
-    """Return the host of each pod, whether it answers the operator, and whether Kubernetes shows it as Ready."""
+    """Return each pod's host, whether the pod responds to the operator, and whether the pod is Ready."""
     answering, serving = world.reached(OPERATOR), {one for quorum in quorums(world) for one in quorum.voters}
     hosts, ready = map(world.host, world.kubernetes.pods), ready_hosts(world)
     return tuple((host, host in answering, host in serving and host.name in ready) for host in hosts)
@@ -164,7 +164,7 @@ def without_deleted_pods(world: World) -> World:
 
 
 def forget(world: World) -> World:
-    """Delete the CRDs, after an uninstall."""
+    """Simulate deleting the CRDs. This has no effect unless the chart has been uninstalled."""
     return world if world.kubernetes.pods else changed(world, record=None, is_forgotten=True)
 
 

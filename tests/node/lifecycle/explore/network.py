@@ -1,4 +1,4 @@
-"""A model of which nodes exchange hello messages, and of their contents."""
+"""A model of which nodes exchange hello messages and what those messages contain."""
 
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -57,7 +57,10 @@ class Dialer(NamedTuple):
 
 
 def contacts(world: World, me: Host, *, has_listened: bool = True) -> tuple[Host, ...]:
-    """Return the hosts that this node dials or, if ``has_listened``, all hosts that exchange hellos with it."""
+    """Return the hosts that ``me`` dials.
+
+    If ``has_listened`` is true, return all hosts that exchange hello messages with ``me``.
+    """
     dialed, linked = _links(tuple(_dialer(host) for host in world.hosts if host.state != DOWN), world.cut)[me.name]
     return tuple(world.named(linked if has_listened else dialed))
 

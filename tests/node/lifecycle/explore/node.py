@@ -1,4 +1,7 @@
-"""A model of a node's I/O. In one step, it exchanges hellos, calls the real ``decide``, and executes the decision."""
+"""A model of a node's I/O.
+
+In each step, the node exchanges hello messages, calls the real ``decide`` function, and executes the decision.
+"""
 
 from msgspec.structs import replace
 
@@ -72,7 +75,7 @@ def _think(me: Host, heard: tuple[Host, ...]) -> tuple[Host, Decision | None]:
 
 
 def _in_state(me: Host, state: str) -> Host:
-    """Return the node in a new state, without the facts that it keeps only while waiting."""
+    """Return ``me`` in the given lifecycle state, discarding the information that it collected while waiting."""
     old = me.facts
     facts = Facts(settings=old.settings, disk=old.disk, memory=old.memory, listed=old.listed, answers=())
     return me.but(facts=facts, state=state, joined=me.joined if state == LEARNING else None, saw_quorum=False)
@@ -143,7 +146,7 @@ def _set_aside(me: Host, *, carries: bool) -> Host:
 
 
 def _as_earlier_release(world: World, me: Host) -> Host:
-    """Run one step of a node from an earlier release.
+    """Run one step of a node that runs an earlier version.
 
     Such a node does not record the highest known era. It moves its data aside as soon as a later era is requested, and
     waits for another node to create the cluster.

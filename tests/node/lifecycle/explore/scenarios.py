@@ -1,4 +1,4 @@
-"""The scenarios to explore: the initial setup of each, and its possible actions."""
+"""The scenarios for the state space search. Each defines an initial setup and a set of possible actions."""
 
 from typing import Final
 

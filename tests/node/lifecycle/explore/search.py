@@ -12,13 +12,13 @@ STEPS_MAX: Final = 200
 
 
 class Scenario(NamedTuple):
-    """A ``setup``, after which any of the ``actions`` can happen. Both are comma-separated lists.
+    """An initial ``setup`` and the ``actions`` that may follow it, both given as comma-separated lists.
 
     Attributes:
-        short: The sequence length in a normal test run.
-        full: The sequence length in the nightly run.
-        harms: The cases under "Never" in ``docs/disks.md`` that the full-length sequences reach.
-        has_races: The nodes take their steps in every order, and an action can occur between any two steps.
+        short: The length of the action sequences in a normal test run.
+        full: The length of the action sequences in the nightly run.
+        harms: The documented violations (under "Never" in ``docs/disks.md``) that the nightly run must find.
+        has_races: Whether to try the nodes' steps in every order, with actions allowed between any two steps.
     """
 
     setup: str

@@ -1,4 +1,4 @@
-"""An immutable model of five hosts, their disks and network partitions. Each host holds the real ``Facts``."""
+"""An immutable model of five hosts, their disks and network partitions, built on the production ``Facts`` class."""
 
 from functools import lru_cache
 from pathlib import Path
@@ -187,13 +187,13 @@ class Kubernetes(Struct, frozen=True, kw_only=True, cache_hash=True):
     """The Kubernetes objects of an installation, and the quorum record, which survives an uninstall.
 
     Attributes:
-        pods: The hosts of its pods; empty after an uninstall.
-        data: The ConfigMap of the nodes.
-        give_up, locks_ended: The values of these annotations.
+        pods: The hosts that run the installation's pods. Empty after an uninstall.
+        data: The contents of the nodes' ConfigMap.
+        give_up, locks_ended: The values of the annotations with these names.
         longest_grant_s: The longest duration of any declared lease.
-        is_judged: Ground truth: the operator has seen this value of ``give_up``.
-        has_worked: Ground truth: the operator has recorded a working quorum in this installation.
-        is_forgotten: Ground truth: the CRDs were deleted.
+        is_judged: Whether the operator has seen the current value of ``give_up`` (ground truth).
+        has_worked: Whether the operator has recorded a working quorum in this installation (ground truth).
+        is_forgotten: Whether the CRDs were deleted (ground truth).
     """
 
     pods: str = ""
@@ -246,7 +246,10 @@ class World(NamedTuple):
 
 
 class Quorum(NamedTuple):
-    """A majority of voters, all reachable from one of them. Paxos is not modeled: a quorum grants immediately."""
+    """A majority of voters that are all reachable from one voter.
+
+    Paxos is not modeled, so a quorum grants leases immediately.
+    """
 
     configuration: Configuration
     voters: tuple[Host, ...]

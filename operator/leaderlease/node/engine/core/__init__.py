@@ -1,1 +1,1 @@
-"""Runs ballots and quorum reads, and holds the state that the other parts of a node share."""
+"""Runs Paxos ballots and quorum reads, and stores the state shared by the node's other components."""

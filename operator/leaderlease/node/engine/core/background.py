@@ -29,7 +29,7 @@ class Background:
         self._is_planned = False
 
     def run(self, job: Job) -> None:
-        """Run one step of a job, and schedule the next."""
+        """Run one step of a background job now, and schedule its next step."""
         pause_ms = next(job, None)
         if pause_ms:
             self._ports.call_later(pause_ms, partial(self._queue, job))
@@ -55,7 +55,7 @@ class Background:
 def in_steps(items: Iterable[T], handle: Callable[[T], int | None]) -> Job:
     """Return a background job that calls ``handle`` for each item, yielding after every ``STEP_ITEMS`` items.
 
-    ``handle`` may return a number of additional items to count towards that limit.
+    If ``handle`` returns a number, the job counts that many additional items as processed in the current step.
     """
     done = 0
     for item in items:

@@ -29,9 +29,10 @@ CONGESTED_MS: Final = 10
 
 
 def released_term(value: Value, reason: str) -> int | None:
-    """Return the term that this chosen value released or transferred, or None if ``reason`` is anything else.
+    """Return the term that ended when a lease was released or transferred, or None for any other ``reason``.
 
-    Announcements can arrive out of order, so the result may differ from the latest term that the node knows.
+    The term is derived from the chosen ``value``. It may differ from the latest term known to this node, because
+    announcements of chosen values can arrive out of order.
     """
     return value.term if reason == "released" else value.term - 1 if reason == "transferred" else None
 
@@ -100,7 +101,10 @@ class ChosenValues:
             self._emit(name, view, kind=kind, holder=value.holder)
 
     def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None) -> None:
-        """Record that a term was ``released`` or ``expired``. On expiry, ``renewed_ms`` is the last renewal time."""
+        """Record the end of a lease term. ``kind`` is either ``released`` or ``expired``.
+
+        For an expired lease, ``renewed_ms`` is the time of its last renewal.
+        """
         view = self._view(name)
         if view.term == term and view.holder is not None and not view.ended:
             self._end(name, view, term=term, kind=kind)
@@ -109,7 +113,7 @@ class ChosenValues:
                 view.ended_at_ms = renewed_ms
 
     def forget(self, name: str) -> None:
-        """Remove a lease whose register was deleted. If it still appears held, notify watchers that it expired."""
+        """Stop tracking a lease that was deleted from storage. If it appears held, notify watchers that it expired."""
         view = self.views.get(name)
         # A later term may be chosen that this member has not accepted yet.
         if view is not None and view.term <= self.floor:
@@ -118,7 +122,10 @@ class ChosenValues:
             self._remove(name)
 
     def replace(self, name: str, ballot: Ballot, value: Value | None) -> None:
-        """Reset a lease to the value copied during an epoch change, discarding a local value that was never chosen."""
+        """Overwrite a lease's cached state with the value copied from other members during a reconfiguration.
+
+        This discards any local value that Paxos never chose.
+        """
         view = self._view(name)
         term, holder = (value.term, value.holder) if value is not None else (0, None)
         view.ballot = ballot
@@ -138,7 +145,7 @@ class ChosenValues:
         return view is not None and view.holder is not None and view.holder.nonce == holder.nonce
 
     def has_released(self, name: str, holder: Holder) -> bool:
-        """Return whether the holder with this nonce has released the lease, which makes its messages stale (H18)."""
+        """Return whether ``holder`` has already released the lease, in which case its messages are stale (H18)."""
         view = self.views.get(name)
         history = view.history or () if view is not None else ()
         nonce = holder.nonce
@@ -163,7 +170,7 @@ class ChosenValues:
             watch.push(transition)
 
     def replay(self, watch: Watch, since: int, is_congested: Callable[[], bool]) -> Job:
-        """Send the initial state of every lease that matches a prefix watch, pausing while the client is congested.
+        """Send a prefix watch the initial state of every matching lease, pausing while the connection is congested.
 
         New transitions are delivered immediately, even while the replay is in progress.
         """

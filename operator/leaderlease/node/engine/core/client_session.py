@@ -1,4 +1,4 @@
-"""The state that a node keeps for each client session, and the prefixes of register keys."""
+"""A node's state for each client session, and the key prefixes for Paxos registers."""
 
 from typing import Any, Final, Protocol
 
@@ -24,7 +24,10 @@ SETTLED_MS: Final = 1_000
 
 
 def answer_ms(shortest_ms: int) -> int:
-    """Return how long to wait for members' replies before responding to a renewal, given the shortest duration."""
+    """Return how many milliseconds to wait for other members' replies before responding to a renewal request.
+
+    ``shortest_ms`` is the shortest duration among the leases being renewed.
+    """
     return min(ANSWER_MAX_MS, shortest_ms * ANSWER_PERCENT // 100)
 
 
@@ -32,7 +35,7 @@ class Outbox(Protocol):
     """The outgoing message queue for a client."""
 
     def push(self, message: Any) -> None:
-        """Queue a message. It is dropped if the connection is lost."""
+        """Queue a message for the client. The message is dropped if the connection is lost."""
 
 
 class Session:
@@ -119,7 +122,8 @@ class Session:
     def hold(self, key: str, tenure: Tenure) -> None:
         """Start renewing a lease for this session.
 
-        Repeating the same grant increments ``ordinal`` but does not change the ``mark`` checksum.
+        Calling this again for the same grant increments the change counter (``ordinal``), but does not affect the
+        checksum of held leases (``mark``).
         """
         before = self.tenures.get(key)
         if before is None or before.nonce != tenure.nonce:
@@ -150,7 +154,7 @@ class Session:
             self.ordinal += 1
 
     def answer_ms(self) -> int:
-        """Return how long to wait for members before responding to a keepalive with partial results."""
+        """Return how many milliseconds to wait for other members before sending a partial keepalive response."""
         if self.shortest_ms is None:
             durations = (tenure.value.duration_ms for tenure in self.tenures.values())
             self.shortest_ms = min((duration for duration in durations if duration is not None), default=ANSWER_MAX_MS)

@@ -187,7 +187,7 @@ class Driver:
             self._drain()
 
     def send(self, member: str, message: Any) -> None:
-        """Send a request or notice. Messages to this member use the local queue."""
+        """Send a request or notification to a member. Messages addressed to this node go through a local queue."""
         if member == self.member:
             self._to_self(message)
         else:
@@ -200,9 +200,9 @@ class Driver:
                 self.ports.send(member, message)
 
     def reply(self, origin: str, message: Any) -> None:
-        """Send a reply to ``origin``, using the local queue if ``origin`` is this member.
+        """Send a reply to the member ``origin``. Replies addressed to this node go through a local queue.
 
-        Nothing is sent if ``origin`` is empty, as it is for records applied during catch-up.
+        Nothing is sent if ``origin`` is empty, which is the case for records that this node applies while catching up.
         """
         if origin == self.member:
             self._to_self(message)
@@ -226,15 +226,15 @@ class Driver:
         return self.quorum.is_met(self.connected) and (self.acceptor.next is None or self.is_moving())
 
     def is_moving(self) -> bool:
-        """Return whether an epoch change started recently enough that requests should wait for it to finish."""
+        """Return whether a reconfiguration is in progress and is recent enough that requests should wait for it."""
         return self.acceptor.next is not None and self.ports.now_ms() - self.sealed_ms < MOVE_MAX_MS
 
     def is_disk_stalled(self) -> bool:
-        """Return whether a disk commit has been pending so long that this node should not propose holders (H26)."""
+        """Return whether a disk commit has stalled for so long that this node should stop proposing grants (H26)."""
         return self.storage.oldest_pending_ms() > STALL_MS
 
     def stop(self) -> None:
-        """Stop handling messages and discard all running attempts."""
+        """Stop handling messages and discard all Paxos attempts in progress."""
         self.is_stopped = True
         if self._sweep is not None:
             self._sweep.cancel()
@@ -276,7 +276,7 @@ class Driver:
                 return
 
     def learn(self, learned: Learned) -> None:
-        """Store a chosen value that this member has missed, unless its register is being written (F8)."""
+        """Store a chosen Paxos value that this member missed, unless a write to its register is in progress (F8)."""
         record = None if self.is_stopped else self.acceptor.learn(learned)
         if record is not None:
             self.storage.append(record, partial(self._durable, record, is_learned=True))
@@ -304,7 +304,10 @@ class Driver:
         self._carry_out(self.acceptor.seal(configuration))
 
     def open(self, configuration: Configuration, planned: Plan) -> None:
-        """Start serving a new epoch once its registers are durable (K4). Ballots in progress are restarted (K7)."""
+        """Switch to a new configuration epoch once the registers for that epoch are safely on disk (K4).
+
+        Ballots in progress are restarted (K7).
+        """
         now_ms = self.ports.now_ms()
         planned = planned.at(now_ms)
         changed = self.acceptor.open(
@@ -342,7 +345,10 @@ class Driver:
         self._carry_out(effects)
 
     def _with_waiting(self, peek: Peek, effects: list[Effect]) -> list[Effect]:
-        """Extend a Peek reply with this node's waiting candidates and whether this node serves the lease holder."""
+        """Add this node's client information to its reply to a quorum read (``Peek``).
+
+        The reply lists the candidates waiting at this node, and indicates whether this node serves the lease holder.
+        """
         waiting = self.hooks.waiting(peek)
         serves = self.hooks.serves(peek.key)
         return [
@@ -418,14 +424,14 @@ class Driver:
     def resume(
         self, attempt: Attempt, intent: Intent, on_end: AttemptEnd, on_accept: Callable[[], None] = lambda: None
     ) -> None:
-        """Run phase 2 of an attempt that completed phase 1 in advance, so that only one round trip is needed."""
+        """Run phase 2 of a Paxos attempt that completed phase 1 in advance, so that only one round trip is needed."""
         attempt.awaited = frozenset(self.connected)
         sends = attempt.propose(intent)
         self._run(attempt, on_end=on_end, on_accept=on_accept, sends=sends)
         self._after_step(attempt)
 
     def abandon(self, key: str) -> Attempt | None:
-        """Cancel and return the running attempt for ``key``, without sending more messages or calling its callback."""
+        """Cancel and return the running Paxos attempt for ``key``, without sending messages or calling its callback."""
         running = self.attempts.pop(key, None)
         return running.attempt if running is not None else None
 
@@ -456,7 +462,7 @@ class Driver:
             self.send(member, message)
 
     def _expire_old(self) -> None:
-        """Retransmit or fail the attempts that have timed out, and schedule the next timeout check."""
+        """Retransmit or fail the Paxos attempts that have timed out, and schedule the next timeout check."""
         now_us = self.ports.now_us()
         overdue = (running for running in self.attempts.values() if running.due_us <= now_us)
         for running in list(islice(overdue, STEP_ITEMS)):

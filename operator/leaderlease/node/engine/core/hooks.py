@@ -10,7 +10,7 @@ from leaderlease.paxos.messages import Accept, CandidateInfo, Peek
 
 
 class Hooks:
-    """The driver's callbacks. Each one defaults to a no-op."""
+    """The callbacks through which the Paxos driver calls other node components. Each defaults to a no-op."""
 
     def __init__(self) -> None:
         self.waiting: Callable[[Peek], tuple[CandidateInfo, ...]] = lambda peek: ()

@@ -98,6 +98,6 @@ class PeerStats:
         self.clock.observe(sent_us, received_us, peer_us)
 
     def disconnected(self) -> None:
-        """Record that the connection was lost (rule 3)."""
+        """Record that the connection to the peer was lost, and restart the clock drift measurement (rule 3)."""
         self.disconnects += 1
         self.clock = ClockRate()

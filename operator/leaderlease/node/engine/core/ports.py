@@ -8,10 +8,10 @@ from typing import Any, Protocol
 
 
 class Timer(Protocol):
-    """A scheduled call."""
+    """A handle for cancelling a scheduled callback."""
 
     def cancel(self) -> None:
-        """Cancel the call. Idempotent."""
+        """Cancel the scheduled callback. This method is idempotent."""
 
 
 class Ports(Protocol):

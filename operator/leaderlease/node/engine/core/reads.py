@@ -62,11 +62,11 @@ class Reading(msgspec.Struct, frozen=True):
 
     @property
     def waiting(self) -> list[CandidateInfo]:
-        """The candidates waiting at any of the members that responded."""
+        """The lease candidates queued on any of the members that responded to the read."""
         return [info for _, info in self.candidates]
 
     def waiting_elsewhere(self, member: str) -> list[CandidateInfo]:
-        """Return the candidates waiting at members other than ``member``."""
+        """Return the lease candidates queued on members other than ``member``."""
         return [info for at, info in self.candidates if at != member]
 
 
@@ -74,7 +74,10 @@ OnRead = Callable[[Reading], object]
 
 
 class Read:
-    """One read under way. ``identity`` and ``heard_within_ms`` select the candidates that members report."""
+    """The state of a quorum read in progress.
+
+    ``identity`` and ``heard_within_ms`` filter the waiting candidates that members include in their responses.
+    """
 
     __slots__ = ("answers", "heard_within_ms", "identity", "is_complete", "key", "on_read", "timer", "until_ms")
 
@@ -131,10 +134,10 @@ class Reads:
         self._ask(number)
 
     def read_vacancy(self, key: str, on_read: OnRead) -> None:
-        """Read from a majority, then from all members if the missing replies could show that the lease is vacant.
+        """Check whether a lease is vacant by reading from a majority, and from all members if that is inconclusive.
 
-        After a restart, a member restarts its timers even for expired leases. The first majority to respond can
-        therefore report a vacant lease as held.
+        A restarted member resets its expiry timers, even for leases that have already expired. The first majority to
+        respond can therefore report a vacant lease as held.
         """
 
         def on_first(reading: Reading) -> None:
@@ -146,7 +149,10 @@ class Reads:
         self.read(key, on_first)
 
     def _ask(self, number: int) -> None:
-        """Send a Peek to the members that have not replied yet. A slow reply does not count as a rejection (S6)."""
+        """Send the read request (``Peek``) to the members that have not replied yet.
+
+        A slow reply is not treated as a rejection (S6).
+        """
         read = self._reads[number]
         driver = self._driver
         left_ms = read.until_ms - driver.ports.now_ms()
@@ -218,7 +224,7 @@ class Reads:
             read.on_read(reading)
 
     def _release_again(self, read: Read) -> None:
-        """Resend a Release message to members that still consider a lease held when others report it released (S7)."""
+        """Resend ``Release`` to members that still consider a lease held although others report it released (S7)."""
         released = {answer.accepted for answer in read.answers.values() if answer.released}
         for member, answer in read.answers.items():
             if answer.accepted in released and answer.remaining_ms and answer.value is not None:
@@ -280,7 +286,10 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
 
 
 def _guard_ms(answers: dict[str, Peeked], answer: Peeked) -> int | None:
-    """Return how much longer the acceptor that sent ``answer`` blocks new holders, or None if indefinitely (R1)."""
+    """Return how many more milliseconds the acceptor that sent ``answer`` will reject new lease holders (R1).
+
+    Return None if the acceptor will reject them indefinitely.
+    """
     if answer.value is not None:
         accepted = (Evidence(one.accepted, one.value.nonce) for one in answers.values() if one.value is not None)
         if lifts_guard(accepted, answer.accepted, answer.value.nonce):

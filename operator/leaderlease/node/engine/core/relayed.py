@@ -1,6 +1,6 @@
-"""Sanitizes text that a node relays between clients. Older clients and nodes do not validate it.
+"""Sanitizes text that a node relays between clients, because older clients and nodes do not validate that text.
 
-The text must not inject a line into a log, or make a message too large for its frame.
+Unsanitized text could inject lines into a log or make a message exceed the frame size limit.
 """
 
 from typing import Final

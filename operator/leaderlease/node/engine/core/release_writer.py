@@ -1,4 +1,4 @@
-"""Applies releases of expiring leases in memory immediately, and writes them to disk later (protocol, S7).
+"""Releases non-permanent leases in memory immediately, and records the releases on disk later (protocol, S7).
 
 Rule 1: no ballot or response waits for the disk write. If the node restarts before the write, it waits for the full
         lease duration again.
@@ -20,7 +20,7 @@ NOTES_MAX: Final = 256
 
 
 class ReleaseWriter:
-    """Applies releases to one acceptor, and writes them to disk."""
+    """Applies lease releases to an acceptor's in-memory state, and writes them to disk later."""
 
     def __init__(self, acceptor: Acceptor, storage: Storage, ports: Ports) -> None:
         self._acceptor = acceptor
@@ -29,24 +29,27 @@ class ReleaseWriter:
         self._is_noting = False
 
     def take(self, message: Release) -> Value | None:
-        """Apply a release and return the released value, or None if the acceptor currently stores a different value."""
+        """Apply a ``Release`` message to the acceptor, and return the released lease's value.
+
+        Return None if the message does not match the value that the acceptor currently stores.
+        """
         value = self._acceptor.release(message)
         self.note_soon()
         return value
 
     def note_soon(self) -> None:
-        """Schedule a batched write of the pending release records."""
+        """Schedule a batched disk write of the pending lease releases."""
         if self._acceptor.unnoted and not self._is_noting:
             self._is_noting = True
             self._ports.call_later(NOTE_AFTER_MS, self._note)
 
     def note_all(self) -> None:
-        """Write all pending release records immediately. Called before the process exits."""
+        """Write all pending lease releases to disk immediately. Called before the process exits."""
         for record in self._acceptor.notes(len(self._acceptor.unnoted)):
             self._storage.append(record, lambda: None)
 
     def _note(self) -> None:
-        """Write one batch of release records, and start the next batch once this one is durable."""
+        """Write one batch of lease releases to disk, and start the next batch when the write is durable."""
         records = self._acceptor.notes(NOTES_MAX)
         for record in records[:-1]:
             self._storage.append(record, lambda: None)

@@ -1,4 +1,4 @@
-"""Statistics since the start of this process. ``metrics.py`` reads them on each scrape."""
+"""Node statistics collected since the process started. ``metrics.py`` reads them on each scrape."""
 
 from collections import Counter, deque
 from typing import Final

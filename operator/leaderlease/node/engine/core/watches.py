@@ -1,4 +1,4 @@
-"""The watches of all sessions, indexed by name or prefix, so that a transition touches only the matching watches."""
+"""Indexes all sessions' watches by lease name or prefix, so that the watches for a changed lease are found quickly."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -21,7 +21,7 @@ class Watch:
 
 
 class Watches:
-    """A set of watches."""
+    """A set of client watches, indexed by lease name or prefix."""
 
     def __init__(self) -> None:
         self._watches: dict[tuple[str, bool], dict[Watch, None]] = {}

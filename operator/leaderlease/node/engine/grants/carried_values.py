@@ -1,7 +1,7 @@
-"""Creates and recognizes the register values that are carried over into a new era after a recovery (F8, F9).
+"""Creates and recognizes register values that are preserved across a disaster recovery (F8, F9).
 
-A carried-over value is identified by a marker in the value itself. The marker therefore survives new ballots, copying
-and compaction, and is cleared by the next write. Older releases treat these values as ordinary values.
+These "carried" values contain a marker. Because the marker is part of the value, it survives new ballots, copying
+between nodes and compaction, and is cleared by the next write. Older versions treat marked values as ordinary values.
 """
 
 from typing import Final
@@ -42,15 +42,18 @@ def carried_lock(before: Value | None, era: int, floor: int) -> Value:
 
 
 def is_carried_lock(value: Value | None) -> bool:
-    """Return whether ``value`` is a permanent lock that was carried over from an earlier era."""
+    """Return whether ``value`` is a permanent lock that was preserved from before a disaster recovery."""
     return value is not None and value.nonce == CARRIED_NONCE
 
 
 def carried_declaration(value: Value) -> Value:
-    """Return a copy of a declaration, with the same generation, marked as carried over and so possibly stale."""
+    """Return a copy of a lease declaration, marked as possibly stale because it predates a disaster recovery.
+
+    The declaration's generation is unchanged.
+    """
     return Value(value.term, None, None, acquired_at_ms=CARRIED_AT_MS, body=value.body)
 
 
 def is_carried_declaration(value: Value) -> bool:
-    """Return whether this declaration was carried over from an earlier era and has not been rewritten since."""
+    """Return whether a lease declaration predates a disaster recovery and has not been rewritten since."""
     return value.acquired_at_ms == CARRIED_AT_MS

@@ -56,7 +56,7 @@ _decoder = msgspec.msgpack.Decoder(Spec)
 
 
 class _WriteRequest(NamedTuple):
-    """A write in progress. ``is_named`` is true if the client specified the generation to replace."""
+    """A register write in progress. ``is_named`` is true if the client specified which generation to replace."""
 
     key: str
     body: bytes
@@ -118,7 +118,7 @@ class Declarations:
             self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
 
     def page(self, prefix: str, after: str) -> tuple[tuple[tuple[str, Spec], ...], str]:
-        """Return a page of locally known specifications, sorted by name, and the ``after`` value for the next page."""
+        """Return a page of this node's lease declarations, sorted by name, and the cursor for the next page."""
         found: list[tuple[str, Spec]] = []
         size = 0
         for name in self._names.page(prefix, after, PAGE_ITEMS_MAX + 1):
@@ -236,12 +236,12 @@ class Declarations:
                 self._store_declaration(SPEC + name, register.accepted, register.value)
 
     def on_accepted(self, record: Record) -> None:
-        """Update the cache if the record that this member has accepted is a declaration."""
+        """Update the declaration cache if a newly accepted Paxos record contains a lease declaration."""
         if record.key.startswith(SPEC) and record.value is not None:
             self._store_declaration(record.key, record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
-        """Handle a declaration that other members have accepted, but that this member's acceptor had to reject."""
+        """Cache a lease declaration that other members accepted but that the local acceptor had to reject."""
         if key.startswith(SPEC):
             self._store_declaration(key, ballot, value)
 

@@ -207,14 +207,17 @@ class Leases:
         return Silence.PRESUMED_DEAD if now_ms - session.heard_ms >= GONE_MS else None
 
     def spoke(self, session: Session) -> None:
-        """Notify the leases that were waiting for a probed client that the client has responded."""
+        """Notify the waiting lease state machines that a client has responded to a liveness probe."""
         asked, session.asked = session.asked, set()
         self._driver.background.run(
             in_steps(sorted(asked), lambda key: self.take(key, events.SessionResponded(session.number)))
         )
 
     def ask(self, key: str, session: Session) -> None:
-        """Send a liveness probe to a client, unless one is pending. A single response covers all its leases."""
+        """Send a liveness probe to a client, unless a probe is already pending.
+
+        A single response counts for all of the client's leases.
+        """
         if not session.asked:
             session.push(KeptAlive(0, 0, asks=True))
         session.asked.add(key)
@@ -245,7 +248,7 @@ class Leases:
             self.take(key, events.LeaseExpired(is_local))
 
     def on_accepted(self, record: Record) -> None:
-        """Wake waiting candidates if a value was stored locally after it had already been announced as chosen."""
+        """Wake a lease's waiting candidates when the local acceptor stores a value already known to be chosen."""
         lease = self.states.get(record.key)
         if lease is not None and lease.queue.size and lease.attempt is None:
             view = self._driver.chosen.views.get(record.key[len(LEASE) :])
@@ -269,7 +272,7 @@ class Leases:
         self._driver.background.run(close_all())
 
     def update(self, key: str, requests: Collection[tuple[int, int]], described: Describe) -> Job:
-        """Return a background job that applies ``described`` to the given queued candidates, in queue order."""
+        """Return a background job that updates the given waiting candidates in queue order, using ``described``."""
         lease = self.states.get(key)
         ordered = (
             [request_key(candidate) for candidate in lease.queue if request_key(candidate) in requests]
@@ -286,7 +289,7 @@ class Leases:
             self.take(key, events.CandidatesChanged(described(found)))
 
     def end_for_others(self, key: str, nonce: str) -> None:
-        """Handle a release requested by someone other than the holder.
+        """Handle a request to release a lease that was not sent by the lease's holder.
 
         This stops renewals and acquire attempts for ``nonce``, and notifies the client that uses the nonce.
         """
@@ -530,9 +533,10 @@ def _uses_prepared(to_do: list[effects.Effect]) -> bool:
 
 
 def _free_in_ms(attempt: Attempt) -> int | None:
-    """Return the time until enough acceptors' lease timers expire to retry ``attempt``, or None if not applicable.
+    """Return the milliseconds until a Paxos attempt that was blocked by an unexpired lease can be retried.
 
-    The result is also None if the blocking timers never expire.
+    A retry is possible once the lease has expired on enough acceptors. Return None if the attempt was not blocked, or
+    if the lease never expires.
     """
     if not attempt.guarded or attempt.outcome is Outcome.COMPLETED:
         return None

@@ -69,7 +69,7 @@ class Locks:
 
     @property
     def may_be_granted(self) -> bool:
-        """Whether this node has established that permanent locks may be granted in the current era (rule 1)."""
+        """Whether this node has verified that permanent locks are not blocked by a disaster recovery (rule 1)."""
         return self._is_confirmed or (self._is_absent and not self._has_register)
 
     @property
@@ -89,7 +89,7 @@ class Locks:
         return f"{name}: {self._explanation()}"
 
     def explain(self, key: str, who: Candidate) -> None:
-        """Notify a queued candidate if its lock is blocked pending an administrator's confirmation (rule 4)."""
+        """Notify a queued candidate if the permanent lock it requested awaits ``confirm-locks`` (rule 4)."""
         if self.are_waiting and (who.is_barred or key in self._carried):
             self._tell(who, self.refusal(key.removeprefix(LEASE)))
 
@@ -130,7 +130,7 @@ class Locks:
     # --- learning --------------------------------------------------------------------------------------------
 
     def look_up(self, on_end: Callable[[str], None]) -> None:
-        """Read the confirmation register from all reachable members, and update the local state.
+        """Query all reachable members for an administrator's ``confirm-locks`` record, and cache the result.
 
         ``on_end`` is called with an empty string on success, or an error message if no majority responded.
         """
@@ -150,7 +150,7 @@ class Locks:
         self._reads.read(LOCKS_KEY, on_read, is_complete=True)
 
     def on_accepted(self, record: Record) -> None:
-        """Update the local state if a stored record affects the confirmation or a lock from an earlier era."""
+        """Track a newly accepted record if it concerns ``confirm-locks`` or a lock from before a disaster recovery."""
         if record.key == LOCKS_KEY or record.key in self._carried or is_carried_lock(record.value):
             before = self._state()
             self._take(record.key, record.value)
@@ -201,14 +201,14 @@ class Locks:
             self.look_up(lambda missing: None)
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Retry any pending read or write of the confirmation when a peer connects and a majority is reachable."""
+        """Retry any pending read or write of the ``confirm-locks`` record once a majority is reachable."""
         if is_up:
             self._continue()
 
     # --- confirming ------------------------------------------------------------------------------------------
 
     def confirm_when_possible(self) -> None:
-        """Unblock permanent locks for the current era as soon as a majority is reachable."""
+        """Unblock permanent locks after a disaster recovery, as soon as a majority is reachable."""
         if self._driver.configuration.era:
             self._is_wanted = True
             self._continue()
@@ -238,7 +238,7 @@ class Locks:
             self._finish()
 
     def _finish(self) -> None:
-        """Store the confirmation on a majority (rule 2), then revoke the locks from earlier eras (rule 3)."""
+        """Write the ``confirm-locks`` record to a majority, then revoke the pre-recovery locks (rules 2 and 3)."""
         if self._is_finishing:
             return
         self._is_finishing = True
@@ -263,7 +263,7 @@ class Locks:
         self.look_up(on_read)
 
     def _end_some(self, keys: list[str]) -> None:
-        """Revoke the given locks from an earlier era in batches of ``ENDING_MAX``."""
+        """Revoke the given permanent locks, which predate a disaster recovery, in batches of ``ENDING_MAX``."""
         if not keys:
             self._finished("", "")
             return
@@ -289,7 +289,7 @@ class Locks:
             self._end(key, partial(on_end, key))
 
     def _end(self, key: str, on_end: Callable[[str], None]) -> None:
-        """Revoke a lock from an earlier era, unless a majority already stores a different value.
+        """Revoke a permanent lock that predates a disaster recovery, unless its value has already been replaced.
 
         ``on_end`` is called with an empty string on success, or with an error message.
         """

@@ -64,7 +64,7 @@ class Preferences:
         return "" if spec is None or spec.preference == "None" else spec.preference
 
     def look_for_better(self, key: str) -> None:
-        """Start checking periodically for a candidate preferred over the holder that this node serves (rule 3)."""
+        """Start checking periodically whether any candidate outranks the lease's locally connected holder (rule 3)."""
         if self.of(key[len(LEASE) :]):
             self._led.setdefault(key)
             self._arm()

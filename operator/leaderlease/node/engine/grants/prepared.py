@@ -36,14 +36,17 @@ class PreparedLeases:
         self._next()
 
     def ended(self, key: str, prepared: Prepared | None) -> None:
-        """Record the result of phase 1 and start the next queued lease. ``prepared`` is None on failure."""
+        """Record the result of Paxos phase 1 for a lease, and start phase 1 for the next lease in the queue.
+
+        ``prepared`` is None if phase 1 failed.
+        """
         self.preparing.discard(key)
         if prepared is not None:
             self.prepared[key] = prepared
         self._next()
 
     def take(self, key: str) -> Prepared | None:
-        """Remove and return the prepared ballot of a lease; None if there is none."""
+        """Remove and return the ballot that was prepared in advance for a lease, or None if there is no such ballot."""
         return self.prepared.pop(key, None)
 
     def clear(self) -> None:

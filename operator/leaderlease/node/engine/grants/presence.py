@@ -28,7 +28,7 @@ PAUSE_FIRST_MS: Final = 2
 
 
 class Presence:
-    """Probes whether candidates are alive, both at this node and through the other nodes."""
+    """Checks whether candidates are alive, regardless of which node they are connected to."""
 
     def __init__(self, driver: Driver, reads: Reads, leases: Leases) -> None:
         self._driver = driver
@@ -36,10 +36,12 @@ class Presence:
         self._leases = leases
 
     def waiting(self, peek: Peek) -> tuple[CandidateInfo, ...]:
-        """Return this node's waiting candidates, best first, for a Peek reply. Probe them if the Peek requires it.
+        """Return the candidates waiting at this node, highest-ranked first, for the response to a ``Peek`` request.
 
-        Candidates are reported even if the lease has no preference. Ready candidates always take priority, and this
-        node cannot know whether another node's candidate is unready.
+        If ``peek.heard_within_ms`` is set, candidates that have sent nothing within that time are omitted and probed.
+
+        Candidates are reported even if the lease has no preference policy, because they may outrank an unready
+        candidate at another node.
         """
         lease = self._leases.states.get(peek.key)
         if lease is None or not lease.queue:

@@ -44,7 +44,10 @@ class _Missed:
 
 
 class ReadRepair:
-    """Fetches values that the local acceptor rejected, reports them to ``on_learned``, and stores them if chosen."""
+    """Reads back the values that the local acceptor rejected, and stores those that a majority has accepted.
+
+    The values are also reported to ``on_learned``.
+    """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
         self._driver = driver
@@ -54,7 +57,7 @@ class ReadRepair:
         self._reading = 0
 
     def begin(self) -> None:
-        """Discard pending repairs after an epoch change, which has already copied every chosen value."""
+        """Discard pending repairs after an epoch change, because all chosen values were copied during the change."""
         self._missed.clear()
         self._due.clear()
 

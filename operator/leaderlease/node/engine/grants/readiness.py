@@ -53,7 +53,7 @@ class Readiness:
         self.take(pods)
 
     def marked(self, who: Candidate) -> Candidate:
-        """Return the candidate with ``info.is_unready`` set if it or the operator reports it as unready."""
+        """Return the candidate with ``info.is_unready`` updated from its own report and the operator's report."""
         is_unready = who.says_unready or who.holder.pod_uid in self.unready
         return who if who.info.is_unready == is_unready else replace(who, info=replace(who.info, is_unready=is_unready))
 

@@ -190,7 +190,7 @@ class Renewals:
         self._attempt = driver.proposer.incarnation << PER_BOOT_BITS
 
     def keepalive(self, session: Session, seq: int, *, wants_list: bool = False) -> None:
-        """Queue a renewal of all leases that the session holds through this node."""
+        """Queue a renewal for every lease that belongs to the client session."""
         if not self._queue:
             self._driver.ports.call_soon(self._flush)
         self._queue.append((session, seq, wants_list))
@@ -242,7 +242,7 @@ class Renewals:
         self._start_in_turn(rounds)
 
     def confirm(self, key: str, ballot: Ballot, value: Value, on_count: OnCount) -> None:
-        """Send a single renewal for ``value`` and pass the result to ``on_count``. The ballot may be another node's."""
+        """Renew a lease once, and pass the result to ``on_count``. ``ballot`` may belong to another node."""
         round_ = Round((ballot.member, ballot.incarnation))
         round_.items.append(renew_item(key, ballot, value))
         round_.on_count = on_count
@@ -273,7 +273,7 @@ class Renewals:
         self._start_in_turn(rounds)
 
     def _start_in_turn(self, rounds: list[Round]) -> None:
-        """Start one Renew per iteration of the event loop, so that a large session does not delay the others."""
+        """Start one renewal round per event loop iteration, so that a session with many leases cannot delay others."""
         if rounds and not self._driver.is_stopped:
             self._start(rounds[0])
             if len(rounds) > 1:
@@ -365,7 +365,10 @@ class Renewals:
         self._check_quorum(message.attempt, round_)
 
     def _check_quorum(self, attempt: int, round_: Round) -> None:
-        """Respond to the clients once every item has a result. Finish the round when all connected members reply."""
+        """Respond to the clients once the outcome is known for every lease in a renewal round.
+
+        The round is finished when all connected members have replied.
+        """
         driver = self._driver
         is_over = round_.refused.keys() >= driver.connected & driver.quorum.members
         if not round_.is_counted and (is_over or self._is_decided(round_)):
@@ -397,7 +400,7 @@ class Renewals:
             self._arm(attempt, round_)
 
     def _hurry(self, attempt: int, round_: Round) -> None:
-        """Shorten a round's timeout after conflicting replies, to leave time for a new ballot."""
+        """Shorten a renewal round's timeout when the members' replies disagree, to leave time for a new ballot."""
         due_ms = self._driver.ports.now_ms() + round_.divided_ms
         if due_ms < round_.due_ms:
             round_.due_ms = due_ms
@@ -441,7 +444,10 @@ class Renewals:
             self._end(attempt, round_)
 
     def _count(self, round_: Round, asks: int) -> None:
-        """Tally the replies separately for each lease, and report the results to the first ``asks`` keepalives."""
+        """Determine which leases a majority renewed, and pass the results to the round's oldest pending keepalives.
+
+        ``asks`` is the number of keepalives to process.
+        """
         driver = self._driver
         stats = self._driver.stats
         is_answered = driver.quorum.is_met(round_.refused.keys())
@@ -484,7 +490,7 @@ class Renewals:
                 self._leases.take(round_.items[position].key, RenewalRejected(tenure))
 
     def _tenure_at(self, round_: Round, position: int) -> Tenure | None:
-        """Return the held lease at index ``position`` in a round, or None if its holder or ballot has changed."""
+        """Return the held lease at ``position`` in a renewal round, or None if its holder or ballot has changed."""
         if position >= len(round_.items):
             return None
         item = round_.items[position]

@@ -1,4 +1,4 @@
-"""Delivers step-down requests to the node that serves the holder, or reports the failure to the caller.
+"""Routes step-down requests to the node that the holder is connected to, and reports delivery failures.
 
 Rule 1: a lease that allows no new holder is not transferred, because it would be left without a leader.
 Rule 2: a request is complete when it reaches a node that serves the holder. The holder may be switching nodes, so the

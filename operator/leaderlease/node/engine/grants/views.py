@@ -22,7 +22,10 @@ READS_MAX: Final = 128
 
 
 class Views:
-    """Updates ``ChosenValues`` with values loaded at startup, copied in an epoch change, or never announced."""
+    """Keeps ``ChosenValues`` up to date when no ``Chosen`` message announces a value.
+
+    This covers values loaded at startup, values copied during an epoch change, and lost announcements.
+    """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
         self._driver = driver
@@ -38,7 +41,7 @@ class Views:
                 )
 
     def on_copied(self, record: Record) -> None:
-        """Notify watchers of a value that was copied for a new epoch."""
+        """Record a lease value copied from another member during an epoch change, and notify the lease's watchers."""
         if record.key.startswith(LEASE) and record.value is not None:
             chosen = self._driver.chosen
             name = record.key[len(LEASE) :]
@@ -53,7 +56,10 @@ class Views:
                 )
 
     def on_removed(self, key: str) -> None:
-        """Remove a lease that is missing after an epoch change because it was compacted or never chosen."""
+        """Discard the cached state of a lease whose register was removed during an epoch change.
+
+        A register is removed if it was compacted, or if its value was never chosen.
+        """
         chosen = self._driver.chosen
         name = key[len(LEASE) :]
         if key.startswith(LEASE):
@@ -62,7 +68,7 @@ class Views:
                 chosen.replace(name, ZERO, None)
 
     def on_accepted(self, record: Record) -> None:
-        """Schedule a check that this accepted value is announced as chosen."""
+        """Schedule a check that a ``Chosen`` message arrives for a value that the local acceptor has just accepted."""
         self._expect(record.key)
 
     def _expect(self, key: str) -> None:

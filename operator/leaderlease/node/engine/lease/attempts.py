@@ -132,7 +132,10 @@ def _start_probing(step: Step, candidate: Candidate) -> None:
 
 
 def finish_probe_ballot(step: Step, attempt: Probing, event: events.BallotFinished) -> None:
-    """Handle the end of phase 1 for a probed candidate. Phase 2 starts once the candidate has responded."""
+    """Handle the result of a Paxos phase 1 that ran concurrently with a candidate's liveness probe.
+
+    Phase 2 starts once the candidate has responded to the probe.
+    """
     if not event.is_prepared:
         finish_acquiring(step, attempt, event)
         return
@@ -147,7 +150,10 @@ def finish_probe_ballot(step: Step, attempt: Probing, event: events.BallotFinish
 
 
 def on_session_responded(step: Step, event: events.SessionResponded) -> None:
-    """Make a session's candidates eligible again once it responds, and resume any attempt that was probing it."""
+    """Handle a message from a session that was being probed or had been skipped as unresponsive.
+
+    The session's candidates become eligible again, and any attempt that was waiting for the response continues.
+    """
     lease = step.lease
     attempt = step.lease.attempt
     skipped = lease.queue.silent(event.session)
@@ -211,7 +217,7 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
 
 
 def finish_transferring(step: Step, attempt: Transferring, event: events.BallotFinished) -> None:
-    """Grant the lease to the successor. If the ballot failed, fall back to an ordinary release."""
+    """Grant the lease to the successor if the transfer ballot succeeded. Otherwise release the lease normally."""
     released = attempt.released
     if event.outcome is Outcome.CHOSEN and event.value is not None:
         _handle_chosen(step, attempt, event, value=event.value, reason="transferred")
@@ -224,7 +230,11 @@ def finish_transferring(step: Step, attempt: Transferring, event: events.BallotF
 
 
 def on_confirmation_finished(step: Step, event: events.ConfirmationFinished) -> None:
-    """Grant the lease if a majority has renewed it. If too many members rejected it, try a ballot for the same term."""
+    """Handle the result of the renewal that checks whether a candidate already holds the lease.
+
+    If a majority acknowledged the renewal, grant the lease. If too many members rejected the renewal, try to reacquire
+    the same term with a new ballot.
+    """
     attempt, step.lease.attempt = step.lease.attempt, None
     if not isinstance(attempt, Confirming):
         return
@@ -333,7 +343,7 @@ def report_no_quorum(step: Step, missing: str) -> None:
 
 
 def _remove_non_waiting(step: Step) -> list[Candidate]:
-    """Remove and return the candidates with non-blocking requests, except one whose attempt is in progress."""
+    """Dequeue and return all non-blocking candidates, except the candidate for which an attempt is in progress."""
     lease = step.lease
     attempt = step.lease.attempt
     in_progress = request_key(attempt.candidate) if isinstance(attempt, CandidateAttempt) else None

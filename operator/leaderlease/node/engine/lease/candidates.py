@@ -79,12 +79,14 @@ class _Entry(Struct, frozen=True, eq=False, gc=False):
 
 
 class Candidates:
-    """The candidates of one lease at one node. Two queues are equal if they have the same ones in the same order.
+    """An immutable queue of the candidates that are waiting for a lease at this node.
+
+    Two queues are equal if they contain the same candidates in the same order.
 
     Attributes:
-        size: The number of candidates. Every step reads it, and ``len`` or a truth test would cost a function call.
-        next: The candidate whose turn it is: the first that is neither silent nor barred from a new term.
-        has_non_waiting: At least one candidate does not wait.
+        size: The number of candidates. Stored as an attribute to avoid a ``len`` call on every state machine step.
+        next: The first candidate that is responsive and is not blocked from receiving a new term.
+        has_non_waiting: Whether any candidate made a non-blocking request.
     """
 
     __slots__ = ("_items", "_preference", "_tickets", "has_non_waiting", "next", "size")
@@ -127,11 +129,11 @@ class Candidates:
         return (entry.candidate for entry in self._entries(_NON_WAITING, 0))
 
     def with_nonce(self, nonce: str) -> Iterator[Candidate]:
-        """Yield, in order, the candidates with this nonce."""
+        """Yield the candidates that have the given nonce, in queue order."""
         return (entry.candidate for entry in self._entries(_NONCE, nonce))
 
     def named(self, name: str) -> Iterator[Candidate]:
-        """Yield, in order, the candidates with this identity."""
+        """Yield the candidates that have the given name, in queue order."""
         return (entry.candidate for entry in self._entries(_NAME, name))
 
     def silent(self, session: int) -> Iterator[Candidate]:
@@ -152,7 +154,10 @@ class Candidates:
         return first is not None and (first[1] != nonce or (after is not None and after[0] == _NONCE))
 
     def _head(self) -> _Entry:
-        """Return the first entry of a queue that is not empty. The index ``_ALL`` sorts before the others."""
+        """Return the first entry in the queue, which must not be empty.
+
+        This relies on the ``_ALL`` index sorting before all other indexes.
+        """
         entry: _Entry = self._items[0][0][3]
         return entry
 
@@ -200,7 +205,7 @@ class Candidates:
         return queue._with_updated_ages(candidate for _, candidate in found)
 
     def without_one(self, candidate: Candidate) -> "Candidates":
-        """Return the queue without the request of this candidate."""
+        """Return a new queue with the given candidate removed."""
         return EMPTY_QUEUE if self.size == 1 and candidate is self.next else self.without((candidate,))
 
     def updated(self, candidates: Iterable[Candidate]) -> "Candidates":

@@ -1,4 +1,4 @@
-"""The state table of a lease at one node.
+"""The phases and allowed transitions of a node's per-lease state machine.
 
 A step has two parts. First the event is handled (``EVENT_TRANSITIONS``). Then, if no attempt is in progress, the node
 starts the work that is due (``DUE_WORK_TRANSITIONS``). Either part can also leave the phase unchanged. The usual path:
@@ -117,7 +117,7 @@ _PHASE_OF_ATTEMPT: Final = {
 
 
 def phase_of(lease: Lease) -> Phase:
-    """Return the phase of a lease."""
+    """Derive the current state machine phase from a lease's state."""
     if lease.attempt is not None:
         return _PHASE_OF_ATTEMPT[type(lease.attempt)]
     if lease.tenure is not None:

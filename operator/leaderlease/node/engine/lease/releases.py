@@ -118,7 +118,7 @@ def release_partial_lock(step: Step, nonce: str) -> None:
 
 
 def on_release_queued(step: Step, event: events.ReleaseQueued) -> None:
-    """Queue a release or revocation from another part of the node."""
+    """Queue a release or revocation that was requested from outside the lease state machine."""
     queue_release(step, event.release)
 
 
@@ -140,7 +140,7 @@ def next_due(step: Step) -> PendingRelease | None:
 
 
 def start_vacating(step: Step, release: PendingRelease) -> None:
-    """Start the ballot that writes a release."""
+    """Start a Paxos ballot to durably record that the lease has been released."""
     step.lease.pending_releases = tuple(other for other in step.lease.pending_releases if other is not release)
     intent = Vacate(release.nonce, release.at_most, release.is_holder)
     start_ballot(step, Vacating(release), StartBallot(release.nonce, intent))

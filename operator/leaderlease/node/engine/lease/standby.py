@@ -30,7 +30,7 @@ STAND_BY_AGAIN_MS: Final = 1_000
 
 
 def plan_or_start(step: Step) -> None:
-    """Schedule an early phase 1 for this node's next candidate, or start the scheduled phase 1 if it is due."""
+    """Schedule Paxos phase 1 ahead of the next handover, or start phase 1 if it is already due."""
     lease = step.lease
     context = step.context
     candidate = lease.queue.next
@@ -63,14 +63,14 @@ def _may_stand_by(step: Step, candidate: Candidate) -> bool:
 
 
 def on_standby_prepared(step: Step, event: events.StandbyPrepared) -> None:
-    """Store the promises from an early phase 1, provided that they report the holder's expected ballot."""
+    """Store the promises collected ahead of a handover, unless the holder's ballot has changed in the meantime."""
     standby = step.lease.standby
     if standby is not None and standby.accepted == event.accepted == event.prepared.accepted:
         step.lease.standby = replace(standby, prepared=event.prepared)
 
 
 def record_release(step: Step, ballot: Ballot) -> None:
-    """Record that ``ballot`` was released, so that a handover prepared for that release can proceed."""
+    """Record that the holder has released the lease held under ``ballot``, so that a prepared handover can proceed."""
     standby = step.lease.standby
     if standby is not None and standby.accepted == ballot:
         step.lease.standby = replace(standby, is_released=True)

@@ -35,7 +35,7 @@ class Step(Struct):
 
 
 def start_ballot(step: Step, attempt: LeaseAttempt, effect: StartBallot) -> None:
-    """Start a ballot. It uses or replaces any promises that were collected in advance."""
+    """Start a Paxos ballot, which consumes or supersedes any promises that were collected in advance."""
     lease = step.lease
     lease.attempt = attempt
     lease.prepared = None
@@ -46,7 +46,7 @@ def start_ballot(step: Step, attempt: LeaseAttempt, effect: StartBallot) -> None
 
 
 def schedule_check(step: Step, delay_ms: float) -> None:
-    """Check the lease again after a delay. This replaces the check that was scheduled before."""
+    """Schedule a check of the lease after ``delay_ms``, replacing any previously scheduled check."""
     step.lease.check_ms = step.now_ms + delay_ms
 
 
@@ -57,7 +57,7 @@ def pause_queue(step: Step, reason: Pause, delay_ms: float) -> None:
 
 
 def pin_first(step: Step, candidates: Iterable[Candidate]) -> bool:
-    """Move the first of these candidates to the head of the queue. Return False if there is none."""
+    """Move the first item in ``candidates`` to the front of the queue. Return False if ``candidates`` is empty."""
     candidate = next(iter(candidates), None)
     if candidate is None:
         return False

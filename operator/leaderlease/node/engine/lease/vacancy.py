@@ -92,7 +92,7 @@ def on_lease_expired(step: Step, event: events.LeaseExpired) -> None:
 
 
 def on_prepare_allowed(step: Step, event: events.PrepareAllowed) -> None:
-    """Run phase 1 in advance, if the lease is still vacant and unused."""
+    """Run Paxos phase 1 in advance if the lease is still vacant and has no candidates or pending work."""
     lease = step.lease
     context = step.context
     is_unused = not (lease.attempt or lease.tenure or lease.queue.size or lease.pending_releases or lease.prepared)

@@ -49,7 +49,7 @@ class CatchUp:
         return self._driver.quorum.is_met(self._driver.quorum.members - self._behind)
 
     def begin(self) -> None:
-        """Reset the catch-up state for a new epoch. This member has already copied all the data that it needs."""
+        """Reset the catch-up state for a new epoch, whose registers this member has already copied."""
         self._behind.clear()
         self._waiting.clear()
         self._mismatches.clear()

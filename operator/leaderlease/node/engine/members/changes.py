@@ -264,7 +264,7 @@ class MemberChanges:
             self.on_dismissed.pop()()
 
     def _replace_lost(self, now_ms: int) -> None:
-        """Replace a member that has been unreachable for too long with the learner of the same name.
+        """Replace a member that has been unreachable for too long with a joining node that has the same name.
 
         Only the connected member with the lowest UUID starts the replacement.
         """
@@ -318,7 +318,10 @@ class MemberChanges:
         return target
 
     def _check_nodes(self, target: Configuration) -> None:
-        """Check that all members support changes, and that every new member and a majority of ``target`` respond."""
+        """Check that all members support membership changes, and that enough nodes are reachable.
+
+        Every node being added must respond, as must a majority of the ``target`` configuration.
+        """
         driver = self._driver
         known = self._membership.known
         for member in (*target.members, *known.members):
@@ -367,7 +370,7 @@ class MemberChanges:
         return why_divided(target, driver.reachable | {driver.member}, {**reaches, driver.member: driver.reachable})
 
     def change(self, wanted: Wanted, *, is_dry_run: bool = False) -> _Change | None:
-        """Start a change unless it is already running, and return its state. Return None if there is nothing to do.
+        """Start a membership change unless it is already running. Return its state, or None if no change is needed.
 
         Raises:
             LeaderLeaseError: ``check`` rejected the change, or the change has failed since it was first requested.
@@ -396,7 +399,7 @@ class MemberChanges:
         return change
 
     def _step(self) -> None:
-        """Advance the change by one step, if possible."""
+        """Advance the current membership change if possible, and schedule the next check."""
         driver = self._driver
         change = self._change
         if change is None or driver.is_stopped:
@@ -419,7 +422,7 @@ class MemberChanges:
             driver.ports.call_later(STEP_MS, self._step)
 
     def _prepare(self, change: _Change, now_ms: int) -> None:
-        """Ask the target members to copy the registers, and propose the change once they have caught up.
+        """Ask the new configuration's members to copy the registers, and propose the change once they have caught up.
 
         Copying in advance keeps the switch to the new configuration short.
         """
@@ -512,7 +515,7 @@ class MemberChanges:
             self._end(QuorumUnavailable(f"the membership was changed, but leases cannot be granted yet: {missing}"))
 
     def _wait_until_dropped(self, change: _Change) -> None:
-        """Complete the change once all reachable members have finished deleting compacted registers."""
+        """Complete a compaction once all reachable members have finished deleting their unused registers."""
         reports = [state for member, state in change.states.items() if member in self._driver.connected]
         left = max((state.to_check or 0 for state in reports), default=0)
         if not left:

@@ -66,7 +66,7 @@ class Compaction:
             rest()
 
     def free(self, garbage: Garbage) -> None:
-        """Empty large containers gradually, after the epoch change, so that freeing them does not block the loop."""
+        """Gradually empty the large containers left over from an epoch change, to avoid blocking the event loop."""
         if any(len(container) > FREES_PER_TURN for container in garbage):
             self._driver.ports.call_later(DROP_AFTER_MS, lambda: self._free(garbage))
 

@@ -155,7 +155,10 @@ class Membership:
             self._driver.reply(origin, Moved(self.known))
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Handle a peer connecting or disconnecting. Either node may have missed an epoch while disconnected."""
+        """Handle a peer connecting or disconnecting. If this node is behind, request a connecting peer's registers.
+
+        Either node may have missed an epoch change while they were disconnected.
+        """
         self._told.pop(member, None)
         if is_up and (self.is_behind or self.is_learner):
             self._ask(member)
@@ -303,7 +306,7 @@ class Membership:
         self.compaction.free([followed.copy.entries, followed.copy.differing])
 
     def on_copy_request(self, origin: str, message: CopyRequest) -> None:
-        """Send a page of this node's registers."""
+        """Respond to a peer's ``CopyRequest`` with a page of this node's registers."""
         self._driver.reply(origin, copy_page(self._driver.acceptor, message, self._driver.ports.now_ms()))
         self.on_behind(origin)
 
@@ -378,7 +381,11 @@ class Membership:
         driver.storage.configure(target, lambda: self._open(target, planned), dropped)
 
     def _waits_for_more(self, chosen: tuple[str, ...]) -> bool:
-        """Return whether to keep waiting for registers from a reachable member that is not in ``chosen`` (rule 6)."""
+        """Return whether to delay entering the new epoch until another member has sent its registers (rule 6).
+
+        ``chosen`` lists the members already selected as sources. The node waits only if another member of the previous
+        epoch is reachable, and for at most ``DISPUTE_MS``.
+        """
         driver = self._driver
         target = self.known
         if not any(member.uuid in driver.reachable and member.uuid not in chosen for member in target.before):

@@ -1,1 +1,1 @@
-"""Authenticates clients, checks their requests, and passes each to its handler."""
+"""Authenticates clients, validates their requests, and dispatches each request to its handler."""

@@ -35,7 +35,7 @@ LEASES_MAX: Final = 50_000
 
 
 class Admission:
-    """Decides which clients become candidates, and which stay candidates when a declaration changes."""
+    """Admits eligible clients as lease candidates, and rechecks them when the lease declaration changes."""
 
     def __init__(
         self,

@@ -80,7 +80,7 @@ class Keys(msgspec.Struct, frozen=True, omit_defaults=True):
     previous: tuple[tuple[str, int], ...] = ()
 
     def issuers(self, now_s: float) -> list[str]:
-        """Return the values that the ``iss`` claim may have now."""
+        """Return the token issuers (``iss`` claim values) that are accepted at ``now_s``."""
         return [self.issuer, *(issuer for issuer, until_s in self.previous if now_s < until_s)]
 
 
@@ -173,7 +173,7 @@ class Authenticator:
             self._store_keys(record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
-        """Cache verification keys that other members accepted but that the local acceptor had to reject."""
+        """Cache token verification keys that were read from other members after the local acceptor rejected them."""
         if key == KEYS_KEY:
             self._store_keys(ballot, value)
 

@@ -175,7 +175,7 @@ class Queries:
         self._declarations.look_up(name, on_spec, is_sure=True)
 
     def on_watch(self, session: Session, message: WatchRequest) -> None:
-        """Start a watch. It replaces a watch with the same request number."""
+        """Start a watch, replacing any existing watch that has the same request ID."""
         if len(session.watches) >= WATCHES_MAX:
             raise ConfigError(f"watch: a session can have at most {WATCHES_MAX} watches; open another session")
         if message.is_exact:
