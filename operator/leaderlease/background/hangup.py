@@ -1,4 +1,4 @@
-"""SIGHUP handling. On SIGHUP, a long-running command checks its certificate files immediately instead of exiting."""
+"""SIGHUP handling. On SIGHUP, a service command checks its certificate files immediately instead of exiting."""
 
 import asyncio
 import contextlib

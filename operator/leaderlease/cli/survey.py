@@ -1,4 +1,4 @@
-"""Queries the state of every node, including nodes that are waiting to join a quorum or have stopped voting."""
+"""Queries the state of every endpoint, including nodes that are waiting to join a quorum or have stopped voting."""
 
 import asyncio
 import time

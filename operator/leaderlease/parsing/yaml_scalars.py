@@ -118,7 +118,7 @@ def spell(value: Any) -> str:
 
 
 def escape_unprintable(text: str) -> str:
-    """Escape unprintable characters in JSON text, so that the text can also be parsed as YAML.
+    """Escape unprintable characters in JSON text, so that the text has the same meaning when parsed as YAML.
 
     This is needed because kubectl parses JSON as YAML if it follows a ``---`` separator.
     """

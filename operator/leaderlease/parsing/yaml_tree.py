@@ -71,7 +71,7 @@ class Node:
     depth: int = 0
 
     def entry(self, key: Any) -> "tuple[Node, Node] | None":
-        """Return the key and value nodes for ``key``, or None if the key is missing or comes from a ``<<`` merge."""
+        """Return the last key and value nodes for ``key``, or None if it is missing or comes from a ``<<`` merge."""
         for place in range(len(self.parts) - 2, -1, -2):
             name, value = self.parts[place : place + 2]
             if name.is_merge_key:

@@ -176,7 +176,7 @@ def _standing_term(view: View) -> int | None:
 
 
 def _is_wrong(claims: list[Claim], standing: dict[str, int | None]) -> bool:
-    """Return whether any of the ``leader.json`` entries reports leadership for a term that is already over."""
+    """Return whether any of the ``leader.json`` entries reports a term in which this sidecar no longer leads."""
     return any(standing.get(claim.lease) not in (None, claim.term) for claim in claims)
 
 

@@ -274,7 +274,7 @@ class StateDir:
     def extend_horizon(self, lease: str, horizon_ms: float) -> None:
         """Increase the ``horizon_ms`` field in a lease's saved record, if it is lower than the given value.
 
-        The field limits how long after the sidecar exits the application may still act as the leader. Call this method
+        The field limits how far past the sidecar's exit a reported lease deadline can extend. Call this method
         before reporting any deadline to the application, because later writes may be delayed.
         """
         record = self._records.get(lease)

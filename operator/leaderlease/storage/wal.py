@@ -4,7 +4,8 @@ SQLite stops recovery at the first frame with a bad checksum, and treats the rem
 After a bit flip in the middle of the log, SQLite would silently drop acknowledged writes (H25).
 
 Rule 1: a transaction is appended only after the previous transaction was fsynced, so a crash can tear only the last
-        transaction. If frames follow the commit frame of a damaged transaction, the disk has lost durable data.
+        transaction. If frames with this log's salts follow the commit frame of a damaged transaction, the disk has lost
+        durable data.
 Rule 2: nothing is written. ``image`` applies the log to an in-memory copy, so the files are preserved for diagnosis.
 
 Three kinds of corruption cannot be detected:

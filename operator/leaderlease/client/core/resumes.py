@@ -21,7 +21,7 @@ LEASE_BYTES: Final = 46
 
 
 class Asked(NamedTuple):
-    """A record of a sent resume request, with its sequence number, its send time and the leases that it renews."""
+    """A sent resume request's sequence number, the clock reading taken before it was sent, and its leases."""
 
     seq: int
     basis: Instant

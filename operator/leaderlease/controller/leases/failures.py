@@ -16,7 +16,7 @@ QUOTE_CHARS_MAX: Final = 1_000
 
 
 def stops_traffic(failure: Failure) -> bool:
-    """Return whether a failed write may prevent traffic from reaching the leader pod."""
+    """Return whether a failed read or write may prevent traffic from reaching the leader pod."""
     verb = failure.target.verb
     kind = failure.target.kind
     return (verb, kind) == (READ, POD.name) or (kind in (SERVICE.name, ENDPOINT_SLICE.name) and verb != Delete.__name__)

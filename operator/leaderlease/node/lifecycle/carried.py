@@ -58,7 +58,7 @@ def merge(copies: Iterable[Iterable[Carried]]) -> tuple[Carried, ...]:
 
 
 def first_records(carried: Iterable[Carried], configuration: Configuration) -> list[Record]:
-    """Return the initial register records for a cluster that is being recreated by a disaster recovery.
+    """Return the initial register records for a new cluster, or for one that a disaster recovery recreates.
 
     Each founding member stores these records atomically with the first configuration.
     """

@@ -22,7 +22,7 @@ def reason_to_wait(data: Path, wait_s: float, wall_s: float) -> str:
 
 
 async def wait_for_last_owner(storage: SqliteStorage, clock: Callable[[], float] = unslewed_s) -> None:
-    """Wait until the process that last used the disk can no longer vote, then record this process as the owner."""
+    """Wait until the process that last used the disk can no longer respond, then record this process as the owner."""
     end_s = clock() + storage.wait_s
     while (left_s := end_s - clock()) > 0:  # noqa: ASYNC110  (it waits for another clock)
         await asyncio.sleep(left_s)

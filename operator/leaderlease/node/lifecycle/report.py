@@ -79,7 +79,7 @@ def hello_without_vote(facts: Facts, standing: Standing) -> Hello:
 
 
 def warnings_about(configuration: Configuration, nodes: Iterable[Standing]) -> tuple[str, ...]:
-    """Return a warning for each member that is configured to bootstrap a second quorum if it loses its disk (F4)."""
+    """Return a warning for each member whose settings could bootstrap a second quorum if it lost its disk (F4)."""
     names = {member.name for member in configuration.members}
     return tuple(
         f"{node.name} has --bootstrap and --peers {', '.join(node.founders)}: after the loss of its disk, it could "

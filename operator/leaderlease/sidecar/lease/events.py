@@ -27,7 +27,7 @@ class TermInherited(Struct, frozen=True, kw_only=True):
 
 
 class TermGranted(Struct, frozen=True):
-    """The quorum has granted the lease. In the ``RESUMING`` phase, this continues the previous process's term."""
+    """The quorum has granted the lease. In the ``RESUMING`` phase, the grant is for the previous process's nonce."""
 
     term: Term
 

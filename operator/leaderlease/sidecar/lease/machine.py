@@ -1,12 +1,12 @@
 """The sidecar's state machine for one lease. Each step takes a state and an event, and returns a new state and effects.
 
 Rule 1: no other holder starts before a deadline that the sidecar has published, unless the application has released the
-        lease or has provably exited (H23). Proof comes from the file lock or the drain check. If neither is in use,
-        SIGTERM counts as proof.
+        lease or has provably stopped working (H23). Proof comes from the file lock or the drain check. If neither is in
+        use, SIGTERM counts as proof.
 Rule 2: a permanent lock has no deadline. It is not released on a timer or when the application dies.
 Rule 3: if the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
-Rule 4: a terminating sidecar keeps renewing the lease until its application has exited.
-Rule 5: the nonce is saved before leadership is announced, and is marked as released before the loss of leadership is
+Rule 4: a terminating sidecar keeps renewing the lease until its application has stopped working.
+Rule 5: the nonce is saved before leadership is announced, and is marked for release before the loss of leadership is
         announced (H18).
 Rule 6: a nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
         expire, because the application may have been given a later deadline than the saved record shows.
@@ -117,7 +117,7 @@ def limit_ms(state: State, context: StepContext) -> float:
 
 
 def horizon_ms(state: State, context: StepContext) -> float:
-    """Return how long after this sidecar exits the application may still consider itself the leader.
+    """Return how far past this sidecar's exit a lease deadline reported to the application can extend.
 
     The result also covers deadlines that a previous sidecar process reported.
     """

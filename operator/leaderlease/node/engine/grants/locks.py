@@ -289,7 +289,7 @@ class Locks:
             self._end(key, partial(on_end, key))
 
     def _end(self, key: str, on_end: Callable[[str], None]) -> None:
-        """Revoke a permanent lock that predates a disaster recovery, unless its value has already been replaced.
+        """Revoke a permanent lock that predates a disaster recovery, unless a majority already stores another value.
 
         ``on_end`` is called with an empty string on success, or with an error message.
         """

@@ -444,9 +444,9 @@ class Renewals:
             self._end(attempt, round_)
 
     def _count(self, round_: Round, asks: int) -> None:
-        """Determine which leases a majority renewed, and pass the results to the round's oldest pending keepalives.
+        """Determine which leases a majority renewed, and pass the results to the round's pending keepalives.
 
-        ``asks`` is the number of keepalives to process.
+        Only the first ``asks`` entries of ``round_.asks`` are processed.
         """
         driver = self._driver
         stats = self._driver.stats

@@ -30,7 +30,7 @@ STAND_BY_AGAIN_MS: Final = 1_000
 
 
 def plan_or_start(step: Step) -> None:
-    """Schedule Paxos phase 1 ahead of the next handover, or start phase 1 if it is already due."""
+    """Schedule Paxos phase 1 ahead of a handover to this node's next candidate, or start phase 1 if it is due."""
     lease = step.lease
     context = step.context
     candidate = lease.queue.next
@@ -63,7 +63,7 @@ def _may_stand_by(step: Step, candidate: Candidate) -> bool:
 
 
 def on_standby_prepared(step: Step, event: events.StandbyPrepared) -> None:
-    """Store the promises collected ahead of a handover, unless the holder's ballot has changed in the meantime."""
+    """Store the promises collected ahead of a handover, provided that they report the holder's expected ballot."""
     standby = step.lease.standby
     if standby is not None and standby.accepted == event.accepted == event.prepared.accepted:
         step.lease.standby = replace(standby, prepared=event.prepared)

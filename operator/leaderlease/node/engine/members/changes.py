@@ -515,7 +515,7 @@ class MemberChanges:
             self._end(QuorumUnavailable(f"the membership was changed, but leases cannot be granted yet: {missing}"))
 
     def _wait_until_dropped(self, change: _Change) -> None:
-        """Complete a compaction once all reachable members have finished deleting their unused registers."""
+        """Complete a membership change or compaction once no reachable member has compacted registers to delete."""
         reports = [state for member, state in change.states.items() if member in self._driver.connected]
         left = max((state.to_check or 0 for state in reports), default=0)
         if not left:
