@@ -83,7 +83,7 @@ def _stop(client: Client) -> Step:
 
 
 def _finish(client: Client) -> Step:
-    """Handle the completion of the client's work. If the lease was lost, send "drop" instead of "release"."""
+    """Handle the completion of the client's work. If the lease was lost, disconnect without releasing it."""
     ended = replace(client, phase="ended", left=0)
     if client.how == "released" and rule("S7"):
         return replace(ended, is_owing=True), (Said("release", client.nonce),)

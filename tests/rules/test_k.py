@@ -151,10 +151,9 @@ def test_k2_configuration_accepted_by_minority_does_not_stop_voting_in_current_e
 
 
 def test_k3_state_is_copied_from_majority_of_old_epoch_or_one_member_of_new_epoch() -> None:
-    """State may be copied from a member of the old epoch only after that member has stopped voting.
+    """A member of the old epoch counts toward the majority only after it has stopped voting.
 
-    A member counts toward the majority once all its registers have been read. A member that never entered the old epoch
-    does not count.
+    All its registers must also have been read. A member that never entered the old epoch does not count.
     """
     sealed, open_ = _copy(1), _copy(1, is_sealed=False)
     half = _copy(1)

@@ -65,8 +65,8 @@ def _last_renewal_ms(alice: Client, sent_ms: dict[int, int]) -> int:
 def test_r9_member_cannot_vote_twice_when_its_volume_moves_to_another_machine(is_kept: bool, timeout_s: float) -> None:
     """A process that cannot write to disk stops responding after a timeout.
 
-    Its replacement waits for that timeout before voting. With this rule disabled, two clients hold the lease at the
-    same time.
+    Its replacement waits more than twice that long before voting. With this rule disabled, two clients hold the lease
+    at the same time.
     """
     cluster = Cluster()
     alice = holding(cluster, 1, DURATION_MS)

@@ -166,7 +166,7 @@ class Changes:
         self.counts["a lost member was replaced automatically"] += 1
 
     def _compact(self) -> Steps:
-        """Leave some leases idle until they are vacant, then run a compaction to remove them."""
+        """Leave some leases idle for a random time, then run a compaction, which removes the vacant ones."""
         world = self.world
         idle = [lease.name for lease in world.plan.leases if self.chance.random() < 0.7]
         world.idle.update(idle)

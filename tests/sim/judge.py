@@ -42,7 +42,7 @@ REMEMBERED_TERMS = 4
 
 
 def _continues(earlier: Value, later: Value) -> bool:
-    """Return whether the value ``later`` has the same term as ``earlier``, ends that term, or starts a higher term."""
+    """Return whether the value ``later`` equals ``earlier``, ends its term, or starts a higher term."""
     is_end = later.term == earlier.term and later.holder is None and not later.body
     return later.term > earlier.term or later == earlier or is_end
 

@@ -164,7 +164,7 @@ def test_timed_out_or_preempted_reacquisition_is_retried_after_random_backoff(
     ("value", "reason"),
     [(BOBS, said.OTHER_HOLDER), (VACANT, said.REVOKED), (replace(HELD, term=TERM + 2), said.TERM_ENDED)],
 )
-def test_holder_loses_lease_only_if_conflicting_value_is_chosen_with_higher_ballot(value: Value, reason: str) -> None:
+def test_holder_loses_lease_to_conflicting_chosen_value_only_if_its_ballot_is_higher(value: Value, reason: str) -> None:
     assert on(lease(tenure=TENURE), ValueChosen(NEWER, value)) == gives(EndTenure(TENURE, reason), tenure=None)
     assert on(lease(tenure=TENURE), ValueChosen(OLDER, value)) == NOTHING
 

@@ -1,4 +1,4 @@
-"""Tests for how a node responds to step-down requests, verify requests and acquire requests for declared leases."""
+"""Tests for how a node responds to step-down requests, verify requests and acquire requests."""
 
 from typing import Any
 
