@@ -14,6 +14,7 @@ from mutants.stale import undefined_names
     [
         "E   NameError: name 'lease' is not defined",
         "E   AttributeError: 'Queue' object has no attribute 'go_on'",
+        "tests/a.py:3: in test_a\n    f()\nb.py:1: in f\n    q.x\nE   AttributeError: 'Q' object has no attribute 'x'",
         "E   TypeError: start() takes 2 positional arguments but 4 were given",
         "E   TypeError: start() got an unexpected keyword argument 'how'",
         "E   TypeError: Missing required argument 'nonce'",
@@ -28,6 +29,7 @@ def test_mutant_is_marked_broken_on_undefined_name_or_signature_mismatch(output:
     "output",
     [
         "E   assert 1 == 2",
+        "tests/a.py:3: in test_a\n    done.code\nE   AttributeError: 'Done' object has no attribute 'code'",
         "E   KeyError: 'shop/billing'",
         "E   AttributeError: 'NoneType' object has no attribute 'nonce'",
         "E   TypeError: '<' not supported between instances of 'NoneType' and 'int'",

@@ -37,7 +37,7 @@ POLL_S = 0.01
 WRONG_COPY = 90
 """Exit code: the tests would have run against a package other than the mutated copy."""
 OPTIONS = (
-    *("-q", "-x", "-p", "no:cacheprovider", "--no-header", "--tb=short"),
+    *("-q", "-x", "-p", "no:cacheprovider", "--no-header", "--tb=short", "-rN"),
     # The plugins were imported before the fork, so pytest cannot rewrite their asserts.
     *("-W", "ignore::pytest.PytestAssertRewriteWarning"),
 )

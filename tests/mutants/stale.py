@@ -15,11 +15,13 @@ STALE_ERROR = re.compile(
     | \bTypeError[:(].*(?:positional|keyword|keyword-only|required|values\ for)\ argument.*""",
     re.VERBOSE,
 )
+ATTRIBUTE_ERROR_IN_TEST = re.compile(r"^tests/\S+:\d+: in .*\n(?: .*\n)*E +AttributeError.*", re.MULTILINE)
+"""A test that receives a result of the wrong type fails in this way, so it has detected the mutant."""
 
 
 def stale_error(output: str) -> str:
     """Return the first error about a name or a signature in pytest's output, which includes the captured logs."""
-    found = STALE_ERROR.search(output)
+    found = STALE_ERROR.search(ATTRIBUTE_ERROR_IN_TEST.sub("", output))
     return found[0] if found else ""
 
 
