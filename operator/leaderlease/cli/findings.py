@@ -118,7 +118,7 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
     latest = max(map(_mark, relatives), default=NO_ERA)
     strangers = [node for node in nodes if node not in relatives and (node.status is not None or latest == NO_ERA)]
     if others := sorted({uuid for node in strangers for uuid in _uuids(node)}):
-        raise ConfigError(f"--give-up: {cluster} does not match the cluster ID of these nodes, {', '.join(others)}")
+        raise ConfigError(f"--give-up: {cluster} is the wrong cluster ID; the nodes report {', '.join(others)}")
     if latest == NO_ERA:
         why = "; ".join(f"{node.endpoint}: {'it reports no era' if node.standing else node.failure}" for node in nodes)
         raise ConnectionFailed(

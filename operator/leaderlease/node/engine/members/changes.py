@@ -97,7 +97,7 @@ def next_members(known: Configuration, learners: dict[str, Member], wanted: Want
             raise ConfigError(
                 f"{name} is not a learner (current learners: {who}); start it with --join and an empty --data "
                 "directory. If it is already running, check that the members can reach its address in --peers, and "
-                "that it was not started with a later --era; run `leaderlease status` against its endpoint for details"
+                "that its --era is not higher than theirs; run `leaderlease status` against its endpoint for details"
             )
         members[waiting[-1].uuid] = waiting[-1]
     if members.keys() == {member.uuid for member in known.members}:
