@@ -421,7 +421,7 @@ class SessionCore(Exchange):
             raise ConfigError(f"nonce {nonce!r} was cancelled and cannot be reused; use a new nonce")
         if len(self._campaigns) >= LEASES_MAX:
             raise ConfigError(
-                f"a client can have at most {LEASES_MAX} held and requested leases in total; use another client"
+                f"a client can have at most {LEASES_MAX} leases in total, held or requested; use another client"
             )
         campaign = Campaign(name, holder, duration_ms, is_waiting, self.rho_ppm)
         campaign.is_unready = not is_ready
