@@ -19,6 +19,7 @@ from leaderlease.sidecar.lease.events import (
 )
 from leaderlease.sidecar.releases import Released
 from leaderlease.wire import session as wire
+from support import messages as said
 from support.candidates import ME, NAME, living, records, save
 from support.fakenode import FakeConnection, FakeQuorum
 from support.refusals import names
@@ -300,16 +301,18 @@ async def test_h23_lost_lease_is_released_only_after_deadline_and_grace_period(
         assert (asks[:1], releases) == ([0], expected)
 
 
-@pytest.mark.parametrize("duration", ["30s", "never"])
+@pytest.mark.parametrize(
+    ("duration", "problem"), [("30s", said.RELEASE_UNCONFIRMED), ("never", said.TIMED_OUT)], ids=["30s", "never"]
+)
 async def test_unacknowledged_release_request_is_reported_and_saved_for_next_sidecar_process(
-    quorum: FakeQuorum, tmp_path: Path, duration: str
+    quorum: FakeQuorum, tmp_path: Path, duration: str, problem: str
 ) -> None:
     quorum.nodes[0].silent.add(wire.ReleaseRequest)
     async with living(quorum, tmp_path, duration=duration) as life:
         await settle()
         released = await life.candidate.release()
         assert released is not None
-        names(released.problem, "no ")
+        names(released.problem, problem)
         assert _marks(tmp_path) == [0]
 
 
