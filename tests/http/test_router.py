@@ -41,10 +41,17 @@ def test_unknown_path_gets_404_with_the_known_paths(path):
     assert str(caught.value).endswith("/, /v1/items?after=N, /v1/items/NAME")
 
 
-def test_wrong_method_gets_405_with_the_methods_of_the_first_matching_route():
+def test_wrong_method_gets_405_with_the_methods_of_all_matching_routes():
     with pytest.raises(HttpError) as caught:
         handle("PUT", "/v1/items/a")
-    assert (caught.value.status, caught.value.headers) == (405, [(b"allow", b"GET, HEAD")])
+    assert (caught.value.status, caught.value.headers) == (405, [(b"allow", b"GET, HEAD, POST")])
+
+
+def test_method_of_two_overlapping_routes_is_listed_once():
+    router = Router([Route(GET, "/a", lambda request: "a"), Route(GET, "/NAME", lambda request, name: name)])
+    with pytest.raises(HttpError) as caught:
+        handle("PUT", "/a", router)
+    assert caught.value.headers == [(b"allow", b"GET, HEAD")]
 
 
 @pytest.mark.parametrize("prefix", ["/", "/v1/items/"])

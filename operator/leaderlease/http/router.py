@@ -64,18 +64,19 @@ class Router(Generic[Result]):
 
         Raises:
             HttpError: With status 404 if no route matches the path, or 405 if no matching route accepts the method. For
-                405, the Allow header lists the first matching route's methods. Handlers may also raise this error.
+                405, the Allow header lists every matching route's methods. Handlers may also raise this error.
         """
         segments = self._split(request.path)
-        allowed = ""
+        methods: list[str] = []
         for route in self._routes:
             if (arguments := route.match(segments)) is None:
                 continue
             if request.method in route.methods:
                 return route.handler(request, **arguments)
-            allowed = allowed or ", ".join(route.methods)
+            methods.extend(route.methods)
         path = request.path[:QUOTED_CHARS_MAX]
-        if not allowed:
+        if not methods:
             raise HttpError(404, f"path {path!r} does not exist; valid paths are {', '.join(self.patterns)}")
+        allowed = ", ".join(dict.fromkeys(methods))
         text = f"{request.method[:QUOTED_CHARS_MAX]} is not allowed for {path!r}; use {allowed}"
         raise HttpError(405, text, [(b"allow", allowed.encode())])
