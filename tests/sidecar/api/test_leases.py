@@ -112,6 +112,9 @@ def test_verify_returns_200_for_current_term_and_409_otherwise(leader: Sidecar) 
     [
         ("GET", "/nowhere", "", 404, ("'/nowhere'", "/leader")),
         ("GET", "/v1/leases/other", "", 404, "'other'"),
+        ("GET", "/v1/leases/shop/other", "", 404, "'shop/other'"),
+        ("POST", "/v1/leases/shop/other/release", "", 404, "'shop/other'"),
+        ("POST", "/v1/leases/other/release", "", 404, "'other'"),
         ("GET", "/?lease=other", "", 404, "'other'"),
         ("GET", "/v1/leases/first/nothing", "", 404, "'/v1/leases/first/nothing'"),
         ("GET", "/v1/leases/first/verify/more", "", 404, "'/v1/leases/first/verify/more'"),

@@ -116,6 +116,9 @@ class Api:
         is_full = any(one.view.name == name for one in self._parts.candidates.values())
         if is_full and not (parts[3] in self._parts.candidates and parts[4] in ACTIONS):
             parts[3:5] = [name]
+        elif parts[3] not in self._parts.candidates and len(parts) > 4 and parts[4] not in ("", *ACTIONS):
+            # The lease is unknown, and the error must quote its whole name.
+            parts[3:5] = [name]
         # An unknown lease gets 404 with every method, so look it up before the router checks the method.
         self._named(parts[3])
         return parts
