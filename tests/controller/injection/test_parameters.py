@@ -147,6 +147,7 @@ def test_quantities_are_parsed_with_kubernetes_suffixes() -> None:
         (make(app_port="web"), ("leaderlease.dev/app-port", "'web'", "from 1 to 65535", "http", "none")),
         (make(app_port="0"), ("leaderlease.dev/app-port", "'0'", "from 1 to 65535")),
         (make(app_port="4041"), ("leaderlease.dev/app-port", "'4041'", "leaderlease.dev/port")),
+        (make(drain="tcp://127.0.0.1:80"), ("leaderlease.dev/drain", "'tcp://127.0.0.1:80'", "tcp:PORT")),
         (make(drain="yes"), ("leaderlease.dev/drain", "'yes'", "tcp:PORT")),
         (make(drain="health"), ("leaderlease.dev/drain", "'health'", "tcp:PORT")),
         (make(drain_seconds="3"), "leaderlease.dev/drain-seconds"),
