@@ -243,6 +243,18 @@ def test_transfer_of_permanent_lock_warns_that_application_must_release_it(ask: 
     assert (ran.code, ran.err, json.loads(ran.out)["to"]) == (0, f"{notice}\n", None)
 
 
+@pytest.mark.parametrize(("option", "code"), [(("--wait", "2s"), 75), (("--to", "bob"), 1)])
+def test_failed_transfer_of_withdrawn_lease_suggests_declaring_it(
+    ask: Cli, endpoints: str, option: tuple[str, str], code: int
+) -> None:
+    name = f"ops/withdrawn-{code}"
+    assert ask("declare", name).code == 0
+    with Candidate(endpoints, name, "alice") as alice:
+        alice.wait()
+        assert ask("withdraw", name).code == 0
+        refused(ask("transfer", name, *option), code, f"`leaderlease declare {name}`")
+
+
 def test_transfer_of_a_free_lease_fails(ask: Cli) -> None:
     refused(ask("transfer", "ops/free"), 77, "ops/free")
 

@@ -27,8 +27,8 @@ LOCK_DELAY: Final = TimeField(
     name="lock_delay",
     least_ms=DURATION_MIN_MS,
     most_ms=LOCK_DELAY_MAX_MS,
-    summary=f"Time to wait after a lease expires before the next grant: {format_range(0, LOCK_DELAY_MAX_MS)}. "
-    "No wait after a release.",
+    summary="Time to wait after a lease expires before the next grant: "
+    f"0, or {format_range(DURATION_MIN_MS, LOCK_DELAY_MAX_MS)}. No wait after a release.",
     is_empty_zero=True,
 )
 MODE: Final = ChoiceField(
