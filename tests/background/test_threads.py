@@ -4,6 +4,7 @@ import asyncio
 import threading
 
 from leaderlease.background.threads import call_in_thread, call_on_loop
+from support.threads import no_new_threads
 
 
 async def outcome_of(work):
@@ -22,12 +23,8 @@ async def test_exception_raised_in_thread_is_passed_to_callback():
     assert isinstance(await outcome_of(lambda: 1 / 0), ZeroDivisionError)
 
 
-async def test_callback_receives_an_os_error_if_no_thread_can_start(monkeypatch):
-    def fail(thread):
-        raise RuntimeError("can't start new thread")
-
-    with monkeypatch.context() as patch:
-        patch.setattr(threading.Thread, "start", fail)
+async def test_callback_receives_an_os_error_if_no_thread_can_start():
+    with no_new_threads():
         assert isinstance(await outcome_of(lambda: None), OSError)
 
 

@@ -17,14 +17,17 @@ import pytest
 
 import leaderlease
 from leaderlease.client.transport.standing import ask_standing
-from leaderlease.errors import DiskFailed, Excluded
+from leaderlease.errors import DiskFailed, Excluded, StorageError
 from leaderlease.node.lifecycle import files
 from leaderlease.node.lifecycle.background import MemoryWriter
 from leaderlease.node.lifecycle.facts import Memory
 from leaderlease.node.lifecycle.last_owner import reason_to_wait, wait_for_last_owner
+from leaderlease.node.lifecycle.start import Lifecycle
+from leaderlease.parsing.eras import cluster_of
 from leaderlease.storage import opening
 from leaderlease.wire.standing import WAITING, Inquiry
 from support.nodes import CLUSTER
+from support.threads import no_new_threads
 from support.three import WAIT_S, Three, running
 from support.waiting import until_async
 
@@ -94,6 +97,28 @@ async def test_stalled_metadata_write_raises_disk_failed_after_timeout(
         writer.write(CLUSTER, Memory(mark=1))
         with pytest.raises(DiskFailed, match=files.MARKS):
             await writer.finish(0.01)
+
+
+async def test_metadata_write_fails_if_no_thread_can_start(tmp_path: Path) -> None:
+    failures: list[StorageError] = []
+    writer = MemoryWriter(tmp_path, failures.append)
+    with no_new_threads():
+        writer.write(CLUSTER, Memory(mark=1))
+        with pytest.raises(DiskFailed, match=files.MARKS) as caught:
+            await writer.finish(WAIT_S)
+    assert failures == [caught.value]
+
+
+@running
+async def test_probe_reads_known_clusters_even_if_no_thread_can_start(three: Three, tmp_path: Path) -> None:
+    await three.stop(*three.tasks)
+    known = tmp_path / "known"
+    known.write_text(f"{cluster_of(CLUSTER, 1)}\n")
+    config = msgspec.structs.replace(three.nodes[0].config, known_clusters=known)
+    lifecycle = Lifecycle(config, None, on_failure=lambda error: None, on_proof=lambda proof: None)
+    with no_new_threads():
+        await lifecycle.probe_addresses()
+    assert lifecycle.facts.listed == 1
 
 
 @running

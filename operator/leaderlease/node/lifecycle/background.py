@@ -1,13 +1,12 @@
 """Runs a voting node's file I/O in background threads, so that a stalled disk does not delay renewals."""
 
 import asyncio
-import concurrent.futures
-import threading
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+from leaderlease.background.threads import call_in_thread
 from leaderlease.errors import DiskFailed, StorageError
 from leaderlease.node.lifecycle import files
 from leaderlease.node.lifecycle.facts import Memory
@@ -19,18 +18,17 @@ async def in_thread(work: Callable[[], T]) -> T:
     """Run a function in a daemon thread and return its result.
 
     ``asyncio.to_thread`` is not used because a hung disk would then prevent the process from exiting.
+
+    Raises:
+        OSError: The thread cannot be started. Exceptions from ``work`` propagate unchanged.
     """
-    future: concurrent.futures.Future[T] = concurrent.futures.Future()
-    future.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except Exception as error:  # noqa: BLE001  (the caller gets it)
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="files", daemon=True).start()
-    return await asyncio.wrap_future(future)
+    done: asyncio.Future[T | Exception] = asyncio.get_running_loop().create_future()
+    call_in_thread(work, name="files", on_done=done.set_result)
+    # The thread delivers its outcome even if the caller is cancelled.
+    outcome = await asyncio.shield(done)
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
 
 
 class MemoryWriter:
@@ -74,5 +72,11 @@ class MemoryWriter:
             while self._waiting:
                 await in_thread(partial(files.write_memory, self._data, *self._waiting.popitem()))
         except StorageError as error:
-            self._failure = error
-            self._on_failure(error)
+            self._fail(error)
+        except OSError as error:
+            text = f"could not start the write: {error.strerror}. Raise the limit of process IDs, and restart the node"
+            self._fail(DiskFailed(f"{self._data / files.MARKS}: {text}"))
+
+    def _fail(self, error: StorageError) -> None:
+        self._failure = error
+        self._on_failure(error)

@@ -186,7 +186,12 @@ class Lifecycle:
 
     async def probe_addresses(self) -> None:
         """Probe every known address once, then any new addresses found in the replies."""
-        listed = await in_thread(partial(self._listed_era, self.facts))
+        try:
+            listed = await in_thread(partial(self._listed_era, self.facts))
+        except OSError:
+            # No thread is available, and an outdated era could permit a second cluster. This node does not vote yet,
+            # so a read on the event loop delays no renewal.
+            listed = self._listed_era(self.facts)
         self.facts = replace(self.facts, listed=listed)
         answers: dict[str, Answer] = {}
         for _ in range(2):
