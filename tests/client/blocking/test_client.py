@@ -14,6 +14,8 @@ from leaderlease.client.quorum import Quorum
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.fakenode import FakeNode, FakeQuorum
+from support.threads import no_new_threads
+from support.waiting import PATIENCE_S, until
 
 NAME = "shop/billing"
 BOB = Holder("bob", "", "b" * 32)
@@ -69,6 +71,21 @@ async def test_lease_loss_calls_on_lost_and_raises_on_block_exit(quorum: FakeQuo
             assert lease.lost.wait(30)
             assert lost.wait(30)
             assert lease.remaining() == 0
+
+    loop = asyncio.get_running_loop()
+    with pytest.raises(leaderlease.LeaseLost, match="another holder has it"):
+        await asyncio.to_thread(program)
+
+
+async def test_on_lost_is_called_later_if_no_thread_can_start(node: FakeNode) -> None:
+    lost = threading.Event()
+
+    def program() -> None:
+        with blocking.connect(node.endpoint) as client, client.lead(NAME, "alice", on_lost=lost.set) as lease:
+            with no_new_threads() as refused:
+                loop.call_soon_threadsafe(node.push, wire.Lost(NAME, lease.nonce, "another holder has it"))
+                until("the thread is refused", lambda: "leaderlease on_lost" in refused)
+            assert lost.wait(PATIENCE_S)
 
     loop = asyncio.get_running_loop()
     with pytest.raises(leaderlease.LeaseLost, match="another holder has it"):

@@ -1,5 +1,7 @@
 """The blocking SDK's ``Lease`` class and the context manager returned by ``client.lead``."""
 
+import asyncio
+import logging
 import os
 import threading
 from collections.abc import Callable
@@ -11,6 +13,11 @@ from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.errors import LeaseLost
+
+THREAD_RETRY_S: Final = 0.1
+"""Delay between attempts to start the thread of ``on_lost``. The attempts end when the client is closed."""
+
+logger = logging.getLogger("leaderlease.lease")
 
 
 class Releases(Protocol):
@@ -142,8 +149,16 @@ class Lease:
             self._lost.set()
             self._ending.set()
             if self._on_lost is not None:
-                # Use a separate thread, so that a blocking callback cannot stop the renewals of other leases.
-                threading.Thread(target=self._on_lost, name="leaderlease on_lost", daemon=True).start()
+                self._start_on_lost()
+
+    def _start_on_lost(self, *, is_retry: bool = False) -> None:
+        """Call ``on_lost`` in a new thread, so that a blocking callback cannot stop the renewals of other leases."""
+        try:
+            threading.Thread(target=self._on_lost, name="leaderlease on_lost", daemon=True).start()
+        except RuntimeError as error:  # The pod has no process IDs left.
+            if not is_retry:
+                logger.warning("%s: the lease was lost, but on_lost is delayed: %s", self.name, error)
+            asyncio.get_running_loop().call_later(THREAD_RETRY_S, lambda: self._start_on_lost(is_retry=True))
 
 
 _SET: Final = threading.Event()
