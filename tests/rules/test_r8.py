@@ -40,11 +40,11 @@ from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Granted, Hello
 from support import messages as said
 from support.acceptors import VALUE, having_accepted
+from support.checkers.history import Violation
 from support.core import ALICE, BOB, KEY, World, ballot_of
 from support.founders import decision_after
 from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import Cluster
-from support.referee import Violation
 
 CLUSTER = "6f1c1a52-6a3c-4b0f-8a0b-2f0c7d9e1a11"
 NAMES = {"u1": "n1", "u2": "n2", "u3": "n3"}

@@ -11,10 +11,7 @@ from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT, Value, digest, validity_ms
 from leaderlease.paxos.messages import Accepted, Promise
 from leaderlease.paxos.quorum import Quorum
-
-
-class Violation(AssertionError):
-    """An event that the protocol forbids."""
+from support.checkers.history import Violation
 
 
 class Belief(NamedTuple):
