@@ -22,7 +22,7 @@ from sim.events import EVENTS, RARE, RARE_FROM_SEEDS
 from sim.plan import FAULTS, Cut, Lease, make_plan
 from sim.seeds import FOUND
 from sim.swarm import Shrinker, Tally, explain, run_all, run_seed
-from sim.world import World
+from sim.world import Result, World
 
 SEEDS = int(os.environ.get("SIM_SEEDS", "80"))
 MINUTES = float(os.environ.get("SIM_MINUTES", "2"))
@@ -46,9 +46,14 @@ def _explained(tally: Tally) -> str:
     return "\n".join([*map(explain, tally.failed[:3]), *others])
 
 
-def test_first_few_seeds_violate_no_invariant() -> None:
-    """``make thorough`` runs many more seeds."""
-    failed = [result for result in run_all(iter(range(FEW))) if result.violation]
+@pytest.fixture(scope="module")
+def few() -> list[Result]:
+    """The results of the first seeds. ``make thorough`` runs many more."""
+    return [run_seed(seed) for seed in range(FEW)]
+
+
+def test_first_few_seeds_violate_no_invariant(few: list[Result]) -> None:
+    failed = [result for result in few if result.violation]
     assert not failed, "\n".join(explain(result) for result in failed[:1])
 
 
@@ -93,24 +98,19 @@ def test_every_kind_of_fault_is_injected(fixed: Tally) -> None:
 
 
 @WITHOUT_LIMIT
-def test_run_is_identical_under_different_hash_seeds() -> None:
+def test_run_is_identical_under_different_hash_seeds(few: list[Result]) -> None:
     """This detects code that depends on the iteration order of a set."""
     script = Path(__file__).parent / "swarm.py"
     command = [sys.executable, str(script), "--seeds", "0:5", "--digests", "--workers", "1"]
-    runs = [
-        subprocess.run(
-            command, env=dict(os.environ, PYTHONHASHSEED=hash_seed), capture_output=True, text=True, check=True
-        ).stdout.splitlines()[:5]
-        for hash_seed in ("1", "2")
-    ]
-    assert runs[0] == runs[1]
-    assert len(runs[0]) == 5
+    other_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
+    output = subprocess.check_output(command, env=dict(os.environ, PYTHONHASHSEED=other_seed), text=True)
+    assert output.splitlines()[:5] == [f"{result.seed} {result.digest}" for result in few[:5]]
 
 
-def test_tracing_logs_messages_without_changing_the_run() -> None:
+def test_tracing_logs_messages_without_changing_the_run(few: list[Result]) -> None:
     lines: list[str] = []
     traced = run_seed(1, trace=lines.append)
-    assert traced.digest == run_seed(1).digest
+    assert traced.digest == few[1].digest
     assert any("-> " in line and "Prepare(" in line for line in lines)
     assert any("BELIEVES" in line for line in lines)
 

@@ -85,3 +85,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Sort the tests identically on all workers, with the slow tests first."""
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: (_group_of(item.nodeid), item.path))
+
+
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> object:
+    """Tear down all fixtures after the last test of a group, because a shared quorum uses CPU time even when idle."""
+    if nextitem is None or _group_of(nextitem.nodeid) == _group_of(item.nodeid):
+        return None
+    return item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
