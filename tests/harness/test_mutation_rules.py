@@ -32,6 +32,7 @@ ACCEPTED = {
     "strict_zip": ["zip(a, b, strict=«True|False»)", "zip(a, b«, strict=True|»)"],
     "tie": ["return a if a «>|>=» b else b", "if a «>|>=» self.b: self.b = a", "if (a := f()) «<|<=» b: b = a"],
     "time_is_set": ["return «0|1» < self.due_ms <= now_ms"],
+    "default_argument": ["asyncio.sleep(1«, result=None|»)", "asyncio.Queue(«0|»)"],
 }
 REJECTED = {
     "wording": [
@@ -70,6 +71,7 @@ REJECTED = {
         "return «0|1» < duration_ms <= DURATION_MAX_MS",
         "return 0 «<|<=» due_ms <= now_ms",
     ],
+    "default_argument": ["asyncio.Queue(«1|»)", "asyncio.sleep(«1, |»None)", "asyncio.sleep(«0|»)", "self.end(«0|»)"],
 }
 KINDS = {
     Kind.NONE: ["f(«a|None»)", 'a = «None|""»'],

@@ -65,7 +65,7 @@ class Variant(NamedTuple):
 
     def edit(self) -> Edit:
         """Return the syntax that differs."""
-        return edit_between(self.original, self.changed())
+        return edit_between(self.original, self.changed(), self._module)
 
     def apply(self) -> None:
         """Replace the code of the function in this process, for everything that refers to it."""

@@ -2,6 +2,7 @@
 
 import ast
 from enum import StrEnum
+from types import ModuleType
 from typing import NamedTuple
 
 ORDERINGS = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
@@ -28,11 +29,13 @@ class Edit(NamedTuple):
 
     Attributes:
         parents: The nodes around ``old``, innermost first.
+        module: The module that defines the function.
     """
 
     old: ast.AST
     new: ast.AST
     parents: tuple[ast.AST, ...]
+    module: ModuleType
 
     @property
     def kind(self) -> Kind:
@@ -58,13 +61,13 @@ class Edit(NamedTuple):
         return kind
 
 
-def edit_between(original: str, changed: str) -> Edit:
+def edit_between(original: str, changed: str, module: ModuleType) -> Edit:
     """Compare two versions of a function's source."""
-    edit = Edit(ast.parse(original), ast.parse(changed), ())
+    edit = Edit(ast.parse(original), ast.parse(changed), parents=(), module=module)
     while type(edit.old) is type(edit.new):
         old, new = list(ast.iter_child_nodes(edit.old)), list(ast.iter_child_nodes(edit.new))
         differing = [(one, other) for one, other in zip(old, new, strict=False) if ast.dump(one) != ast.dump(other)]
         if len(old) != len(new) or len(differing) != 1:
             break
-        edit = Edit(*differing[0], parents=(edit.old, *edit.parents))
+        edit = Edit(*differing[0], parents=(edit.old, *edit.parents), module=module)
     return edit

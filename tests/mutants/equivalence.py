@@ -5,8 +5,11 @@ the changes that each rule matches although a test notices them.
 """
 
 import ast
+import inspect
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from itertools import pairwise
+from operator import attrgetter
 
 from mutants.edits import Edit, Kind
 
@@ -120,6 +123,24 @@ def time_is_set(edit: Edit) -> bool:
     return False
 
 
+def default_argument(edit: Edit) -> bool:
+    """An argument that repeats the default of its parameter is only there for the reader."""
+    match edit:
+        case Edit(ast.Call(function) as old, ast.Call() as new) if edit.kind is Kind.ARGUMENT:
+            # The signature is unknown for methods, local functions and most built-in functions.
+            with suppress(AttributeError, TypeError, ValueError):
+                signature = inspect.signature(attrgetter(ast.unparse(function))(edit.module))
+                return _arguments(signature, old) == _arguments(signature, new)
+    return False
+
+
+def _arguments(signature: inspect.Signature, call: ast.Call) -> dict[str, object]:
+    """Return the source text of the value that each parameter gets."""
+    keywords = {keyword.arg: ast.unparse(keyword.value) for keyword in call.keywords}
+    defaults = {name: repr(parameter.default) for name, parameter in signature.parameters.items()}
+    return defaults | signature.bind(*map(ast.unparse, call.args), **keywords).arguments
+
+
 RULES = (
     wording,
     stays_false,
@@ -131,6 +152,7 @@ RULES = (
     strict_zip,
     tie,
     time_is_set,
+    default_argument,
 )
 
 
