@@ -103,7 +103,7 @@ def test_missing_namespace_does_not_block_others_and_is_reconciled_once_created(
         until("it has tried again", lambda: len(tenants.requests(tenants.preview, since)) >= 2, poll_s=0.5)
         assert all(uri.endswith("/leaderleases?limit=1") for uri in tenants.requests(tenants.preview, since))
         assert not [uri for uri in tenants.requests(tenants.main, since) if "limit=500" in uri]
-    assert operator.output.count(f"{tenants.preview.namespace} is not served") == 1
+    assert operator.output.count(f"ignoring namespace {tenants.preview.namespace} until") == 1
     assert " E " not in operator.output
     tenants.grant(tenants.preview)
     with served(tenants.preview, client):
@@ -181,7 +181,7 @@ def test_api_server_outage_does_not_mark_namespaces_as_unreadable(
         api.start_api()
     with served(tenants.preview, client):
         assert series(operator.http("/metrics"), "leaderlease_reconcile_gaps_total") > 0
-    assert "is not served" not in operator.output
+    assert "ignoring namespace" not in operator.output
 
 
 @pytest.mark.nightly

@@ -335,7 +335,10 @@ REFUSED: dict[str, tuple[dict[str, Any], str]] = {
         {"tls": {"mode": "existingSecret", "existingSecret": {"node": "a", "operator": "b"}}},
         "webhookCABundle",
     ),
-    "late renewal": ({"tls": {"selfSigned": {"renewBeforeDays": 365}}}, "tls.selfSigned.renewBeforeDays: 365"),
+    "late renewal": (
+        {"tls": {"selfSigned": {"renewBeforeDays": 365}}},
+        "tls.selfSigned.renewBeforeDays: invalid value 365",
+    ),
     "two monitors": (
         {"metrics": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}},
         "metrics: ",

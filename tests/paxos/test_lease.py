@@ -58,8 +58,8 @@ def test_boundary_values_are_accepted(value: Value) -> None:
 @pytest.mark.parametrize(
     ("value", "what"),
     [
-        (Value(-1, ALICE), ("term: -1", "from 0 to 2^53 - 1")),
-        (Value(TERM_MAX + 1, ALICE), (f"term: {2**53}", "from 0 to 2^53 - 1")),
+        (Value(-1, ALICE), ("term: invalid value -1", "from 0 to 2^53 - 1")),
+        (Value(TERM_MAX + 1, ALICE), (f"term: invalid value {2**53}", "from 0 to 2^53 - 1")),
         (Value(1, ALICE, 99), ("duration", "99", "from 100ms to 1h")),
         (Value(1, ALICE, 3_600_001), ("duration", "3600001", "from 100ms to 1h")),
         (Value(1, ALICE, 1_000, -1), ("lock_delay", "-1", "from 0 to 1h")),

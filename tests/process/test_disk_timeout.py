@@ -45,7 +45,7 @@ def test_nodes_stay_ready_and_renew_leases_with_one_node_down_and_stalled_disks(
             until("the stall is reported", lambda node=node: b"[!] disk" in (node.get("/readyz?verbose")[1] or b""))
             assert node.get("/readyz?verbose")[0] == node.get("/livez")[0] == 200
         for node in left:
-            until("the stall ends", lambda node=node: node.knows("the disk answers again"), stall_s + PATIENCE_S)
+            until("the stall ends", lambda node=node: node.knows("the disk is responding again"), stall_s + PATIENCE_S)
     finally:
         for tracer in tracers:
             tracer.detach()

@@ -51,7 +51,7 @@ OTHER_TASK: Final = "enter the block in the task that does the work"
 # Messages of the sidecar and of `leaderlease run`.
 STATE_IN_USE: Final = "in use by another sidecar"
 CAMPAIGNS_END: Final = "no more campaigns"
-LEFT_TO_EXPIRE: Final = "not released but expires"
+LEFT_TO_EXPIRE: Final = "will expire instead of being released"
 STILL_GUARDED: Final = "a majority still guards it"
 NO_HTTP: Final = "the response is not valid HTTP"
 
@@ -88,19 +88,22 @@ API_SILENT: Final = "does not answer"
 OF_COMMANDS: Final = {
     "get": "could not connect to {endpoint}: connection refused; check the address and make sure that the node "
     "is running",
-    "get billing": "lease name 'billing': must be namespace/name, where each part has at most 63 lower-case letters, "
-    "digits and '-', beginning and ending with a letter or digit (for example shop/billing)",
-    "get --endpoints somewhere:http": "endpoint: 'somewhere:http' must be host:port, for example 127.0.0.1:7400",
+    "get billing": "lease name: invalid value 'billing': must be namespace/name, where each part has at most 63 "
+    "lower-case letters, digits and '-', beginning and ending with a letter or digit (for example shop/billing)",
+    "get --endpoints somewhere:http": "endpoint: invalid value 'somewhere:http': must be host:port, for example "
+    "127.0.0.1:7400",
     "get --tls-cert a.pem": "--tls-ca is required; specify the CA certificate file used to verify the nodes",
     "get --tls-ca /nonexistent.pem": "could not read --tls-ca /nonexistent.pem: No such file or directory",
-    "get --timeout soon": "--timeout: 'soon' must be a time such as 500ms, 3s, 1m30s or 1h (a number alone is seconds)",
-    "get --timeout 2h": "--timeout: '2h' must be from 100ms to 1h",
+    "get --timeout soon": "--timeout: invalid value 'soon': must be a time such as 500ms, 3s, 1m30s or 1h (a number "
+    "alone is seconds)",
+    "get --timeout 2h": "--timeout: invalid value '2h': must be from 100ms to 1h",
     "release shop/billing": "specify --nonce HEX for a holder that has exited, or --revoke --term N for a "
     "permanent lock; to ask a running holder to step down, use `leaderlease transfer shop/billing` (see "
     "leaderlease release --help)",
     "obtain": "No such command 'obtain' (see leaderlease --help)",
     "node": "--name is required (see leaderlease node --help)",
-    "node --name a --data /d --peers a=host": "--peers a: 'host' must be host:port, for example 127.0.0.1:7400",
+    "node --name a --data /d --peers a=host": "--peers a: invalid value 'host': must be host:port, for example "
+    "127.0.0.1:7400",
     "node --name a --data /d --peers a=h:1 --bootstrap": "--bootstrap requires --cluster, which must be the "
     "same UUID on all members; this command prints a new one: cat /proc/sys/kernel/random/uuid",
     "node inspect /nonexistent": "/nonexistent contains no LeaderLease data: specify the data directory of a node",

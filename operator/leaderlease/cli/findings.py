@@ -98,8 +98,8 @@ def locks_warnings(nodes: Sequence[Seen]) -> list[str]:
     """
     eras = {node.status.era for node in nodes if node.status is not None and node.status.locks_wait}
     return [
-        f"era {era} grants no permanent lock yet. When all holders from before the recovery have stopped, run "
-        f"`leaderlease quorum confirm-locks {era}`"
+        f"permanent locks cannot be granted in era {era} yet. When all holders from before the recovery have stopped, "
+        f"run `leaderlease quorum confirm-locks {era}`"
         for era in sorted(eras)
     ]
 
@@ -118,16 +118,18 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
     latest = max(map(_mark, relatives), default=NO_ERA)
     strangers = [node for node in nodes if node not in relatives and (node.status is not None or latest == NO_ERA)]
     if others := sorted({uuid for node in strangers for uuid in _uuids(node)}):
-        raise ConfigError(f"--give-up: {cluster} is the wrong cluster ID; the nodes report {', '.join(others)}")
+        raise ConfigError(
+            f"--give-up: invalid value {cluster}: must be the cluster ID that the nodes report ({', '.join(others)})"
+        )
     if latest == NO_ERA:
         why = "; ".join(f"{node.endpoint}: {'it reports no era' if node.standing else node.failure}" for node in nodes)
         raise ConnectionFailed(
-            f"could not reach any node that knows the era of cluster {cluster} ({why}). Start a node that still has "
-            "its data and retry. Alternatively, determine the last era yourself: it is the highest mark that "
-            "`leaderlease node inspect DIR` shows on any disk, or the highest term that any resource has seen, "
-            f"divided by {1 << ERA_BITS} and rounded down. Then start all nodes with --bootstrap and a higher --era. "
-            "An era that is too high is safe, but one that is too low causes terms to be reused (see `leaderlease "
-            "help disks`)"
+            f"could not determine the era (recovery count) of cluster {cluster} from any node ({why}). Start a node "
+            "that still has its data and retry. If that is not possible, start all nodes with --bootstrap and an --era "
+            "higher than the last era. To find the last era, run `leaderlease node inspect DIR` on every data "
+            "directory and take the highest 'mark' value. Alternatively, divide the highest term that your "
+            f"applications have seen by {1 << ERA_BITS} and round down. If in doubt, choose a higher --era, because a "
+            "value that is too low causes terms to be reused (see `leaderlease help disks`)"
         )
     return latest + 1
 

@@ -50,7 +50,7 @@ class Dispatcher:
             logger.warning("%s/%s: %s", namespace, name, error)
         except Exception:
             result, pause_s = "bug", 1.0
-            logger.exception("%s/%s: cannot be reconciled", namespace, name)
+            logger.exception("could not reconcile %s/%s", namespace, name)
         if (next_s := self._writer.next_s(key)) is not None:
             self._queue.add_later(key, next_s)
         self._metrics.reconciles.labels(kind, "ending" if self._writer.is_ending(namespace) else result).inc()

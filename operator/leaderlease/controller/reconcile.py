@@ -261,7 +261,7 @@ class Reconciler:
         try:
             pause_s = await self._handover.check(seen)
         except LeaderLeaseError as error:
-            logger.warning("%s: its holder cannot be asked to step down: %s", seen.name, error)
+            logger.warning("%s: could not ask the holder to step down: %s", seen.name, error)
             pause_s = RETRY_S
         pod = seen.holder_pod
         if pod is not None and seen.spec.leader_service is not None and self._cache.pod(key[0], pod.name) is None:

@@ -301,7 +301,7 @@ class Writer:
             reason, message = attempts.REFUSED, str(error)
         except Exception as error:
             # A bug. It must not affect other writes.
-            logger.exception("%s %s: cannot be written", target.kind, target.name)
+            logger.exception("could not write %s %s", target.kind, target.name)
             reason, message = attempts.REFUSED, f"internal error: {type(error).__name__}"
         if reason:
             self._record(subject, attempts.after_failure(known, action, time.monotonic(), reason, message))

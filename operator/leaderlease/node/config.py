@@ -10,7 +10,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.parsing.hosts import is_loopback, parse_address, parse_listen, refuse_address
 from leaderlease.parsing.names import UUID_HINT, parse_uuid
 from leaderlease.parsing.times import parse_seconds, parse_timeout
-from leaderlease.parsing.values import split_list
+from leaderlease.parsing.values import refuse, split_list
 from leaderlease.paxos.membership import ERA_MAX, MEMBERS_MAX
 from leaderlease.storage.proof import PROOF_MAX_S, PROOF_MIN_S, PROOF_S
 
@@ -128,7 +128,7 @@ def _peers(parts: list[str]) -> tuple[tuple[str, str], ...]:
     for part in parts:
         name, equals, address = part.partition("=")
         if not equals or not name or "\n" in name:
-            raise ConfigError(f"--peers: {part!r} must be name=host:port")
+            refuse("--peers", part, "name=host:port")
         parse_address(address, f"--peers {name}")
         peers.append((name, address))
     if not 1 <= len(peers) <= MEMBERS_MAX or len(dict(peers)) != len(peers):
@@ -146,14 +146,14 @@ def check_config(config: NodeConfig) -> list[str]:
     """
     if config.name not in dict(config.peers):
         names = ", ".join(name for name, _ in config.peers)
-        raise ConfigError(f"--name: {config.name!r} must be one of the names in --peers ({names})")
+        refuse("--name", config.name, f"one of the names in --peers ({names})")
     if config.cluster:
         parse_uuid(config.cluster, "--cluster")
     parse_timeout(config.bootstrap_timeout_s, "--bootstrap-timeout")
     if config.bootstrap and not config.cluster:
         raise ConfigError(f"--bootstrap requires --cluster, which must be the same UUID on all members; {UUID_HINT}")
     if not 0 <= config.era <= ERA_MAX:
-        raise ConfigError(f"--era: {config.era} must be from 0 to {ERA_MAX}")
+        refuse("--era", config.era, f"from 0 to {ERA_MAX}")
     if config.era and not config.cluster:
         raise ConfigError("--era requires --cluster, which must be the UUID of the existing cluster")
     parse_seconds(config.longest_grant_s, "--longest-grant", 0.0, LONGEST_GRANT_MAX_S)
@@ -177,7 +177,7 @@ def check_config(config: NodeConfig) -> list[str]:
             "over its vote; set --tls-cert, --tls-key and --tls-ca"
         )
     if config.auth not in AUTH_MODES:
-        raise ConfigError(f"--auth: {config.auth!r} must be one of {', '.join(AUTH_MODES)}")
+        refuse("--auth", config.auth, f"one of {', '.join(AUTH_MODES)}")
     if config.auth == "tokens" and not config.has_tls:
         raise ConfigError(
             "--auth tokens requires TLS, because tokens must not be sent in cleartext; set --tls-cert, --tls-key and "

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.times import format_duration, format_range, parse_span
+from leaderlease.parsing.values import refuse
 
 
 class TimeField(NamedTuple):
@@ -49,7 +50,7 @@ class TimeField(NamedTuple):
             allowed = f"0, or from {format_range(self.least_ms, self.most_ms)}"
         else:
             allowed = f"from 0 to {format_duration(self.most_ms)}"
-        raise ConfigError(f"{self.name}: {value_ms} ms must be {allowed}")
+        raise ConfigError(f"{self.name}: invalid value {value_ms}ms: must be {allowed}")
 
     def format(self, value_ms: int) -> str:
         """Format a value in milliseconds as a human-readable duration."""
@@ -76,7 +77,7 @@ class ChoiceField(NamedTuple):
     def check(self, value: str) -> None:
         """Raise ``ConfigError`` if ``value`` is not one of the allowed choices."""
         if value not in self.allowed:
-            raise ConfigError(f"{self.name}: {value!r} must be one of {', '.join(self.allowed)}")
+            refuse(self.name, value, f"one of {', '.join(self.allowed)}")
 
     def format(self, value: str) -> str:
         """Return the value unchanged, because a choice needs no formatting for display."""

@@ -6,7 +6,6 @@ from functools import lru_cache
 from typing import Final
 from uuid import UUID
 
-from leaderlease.errors import ConfigError
 from leaderlease.parsing.bounds import NONCE_HEX, TERM_MAX
 from leaderlease.parsing.values import (
     TEXT_CHARS_MAX,
@@ -15,7 +14,6 @@ from leaderlease.parsing.values import (
     parse_text,
     plain_line,
     refuse,
-    shown,
     split_list,
     split_phrases,
 )
@@ -48,10 +46,7 @@ def parse_name(name: str) -> tuple[str, str]:
     """
     namespace, _, short = name.partition("/")
     if not _LABEL.match(namespace) or not _LABEL.match(short):
-        raise ConfigError(
-            f"lease name {shown(name)}: must be namespace/name, where each part has {LABEL_FORM} (for example "
-            "shop/billing)"
-        )
+        refuse("lease name", name, f"namespace/name, where each part has {LABEL_FORM} (for example shop/billing)")
     return namespace, short
 
 

@@ -88,7 +88,7 @@ def refuse(field: str, value: object, allowed: str) -> NoReturn:
     Raises:
         ConfigError: Always. The parsers in this module use this function to reject invalid values.
     """
-    raise ConfigError(f"{field}: {shown(value)} must be {allowed}")
+    raise ConfigError(f"{field}: invalid value {shown(value)}: must be {allowed}")
 
 
 def refuse_secret(field: str, value: object, allowed: str) -> NoReturn:
@@ -182,7 +182,7 @@ def parse_restriction(text: str, field: str, item: str) -> list[str]:
     """
     items = split_list(text)
     if not items:
-        refuse(field, text, f"at least one {item}; omit the setting to allow all")
+        refuse(field, text, f"a list of at least one {item}; omit the setting to allow all")
     return items
 
 

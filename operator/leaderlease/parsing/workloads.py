@@ -231,8 +231,8 @@ def _check_shape(value: Json, shape: type[_Object], path: Path) -> None:
         values = value_at(value, ("metadata", part))
         for key, one in values.items() if isinstance(values, dict) else ():
             if not isinstance(one, str | None):
-                shown = "its value" if isinstance(one, dict | list) else repr(one)
-                reason = f"{part[:-1]} {key}: {shown} must be a string: write it in quotes"
+                shown = "" if isinstance(one, dict | list) else f" {one!r}"
+                reason = f"{part[:-1]} {key}: invalid value{shown}: must be a string; write it in quotes"
                 raise BadField((*path, "metadata", part, key), reason)
     try:
         msgspec.convert(value, shape)

@@ -18,6 +18,7 @@ from leaderlease.parsing.bounds import NONCE_HEX as NONCE_HEX
 from leaderlease.parsing.bounds import PRIORITY_MAX as PRIORITY_MAX
 from leaderlease.parsing.bounds import TERM_MAX as TERM_MAX
 from leaderlease.parsing.times import format_duration, format_range
+from leaderlease.parsing.values import refuse
 
 DURATION_DEFAULT_MS: Final = 3_000
 LOCK_DELAY_MAX_MS: Final = 3_600_000
@@ -92,13 +93,13 @@ def check_value(value: Value) -> None:
         ConfigError: The term, duration or lock delay is out of range, or the nonce has the wrong length.
     """
     if not 0 <= value.term <= TERM_MAX:
-        raise ConfigError(f"term: {value.term} must be from 0 to 2^53 - 1")
+        refuse("term", value.term, "from 0 to 2^53 - 1")
     if value.duration_ms is not None and not DURATION_MIN_MS <= value.duration_ms <= DURATION_MAX_MS:
         allowed = format_range(DURATION_MIN_MS, DURATION_MAX_MS)
-        raise ConfigError(f"duration: {value.duration_ms} ms must be from {allowed}")
+        raise ConfigError(f"duration: invalid value {value.duration_ms}ms: must be from {allowed}")
     if not 0 <= value.lock_delay_ms <= LOCK_DELAY_MAX_MS:
         raise ConfigError(
-            f"lock_delay: {value.lock_delay_ms} ms must be from 0 to {format_duration(LOCK_DELAY_MAX_MS)}"
+            f"lock_delay: invalid value {value.lock_delay_ms}ms: must be from 0 to {format_duration(LOCK_DELAY_MAX_MS)}"
         )
     if value.holder is not None and len(value.holder.nonce) != NONCE_HEX:
         raise ConfigError(f"nonce: must be {NONCE_HEX} hexadecimal digits")

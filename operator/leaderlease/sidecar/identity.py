@@ -203,7 +203,7 @@ class StateDir:
         except FileNotFoundError:
             return None
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
-            log.warning("%s: could not read the record of the previous process: %s", lease, error)
+            log.warning("%s: could not read the state saved by the previous process: %s", lease, error)
             self.erase(lease)
             return None
         is_sound = len(record.nonce) == NONCE_HEX and set(record.nonce) <= set("0123456789abcdef")
@@ -216,7 +216,10 @@ class StateDir:
                 return self._records.get(lease)
             if record.is_permanent:
                 log.warning(
-                    "%s: the record of term %d is from another machine, where it may still be held", lease, record.term
+                    "%s: ignoring the saved state of term %d, because it is from another machine, which may still "
+                    "hold the lock",
+                    lease,
+                    record.term,
                 )
         self.erase(lease)
         return None
@@ -334,7 +337,7 @@ class StateDir:
         try:
             self._file(lease).unlink(missing_ok=True)
         except OSError as error:
-            log.warning("%s: the record of its nonce cannot be removed: %s", lease, error)
+            log.warning("%s: could not remove the saved state from --state-dir: %s", lease, error)
 
     async def is_written(self, timeout_s: float = math.inf) -> bool:
         """Wait until all pending changes are written. Return False on timeout."""

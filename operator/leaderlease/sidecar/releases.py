@@ -29,7 +29,7 @@ DISK_TIMEOUT_S: Final = 1.0
 
 The release request is still sent once the writes finish.
 """
-DISK_HANGS: Final = "the disk of --state-dir or --file does not answer"
+DISK_HANGS: Final = "the disk of --state-dir or --file is not responding"
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -125,7 +125,7 @@ class Releases:
             async with asyncio.timeout(DISK_TIMEOUT_S):
                 await self._until_written()
         except TimeoutError:
-            log.warning("%s: the release of term %d waits: %s", self._view.name, term.number, DISK_HANGS)
+            log.warning("%s: the release of term %d is delayed: %s", self._view.name, term.number, DISK_HANGS)
             if lease is not None and not term.is_permanent:
                 self._client.let_expire(lease)
                 lease = None

@@ -73,7 +73,12 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
             is_open = await worker.call(look) or (was_open is not False and await worker.call(look))
         except (OSError, ValueError) as error:
             if not is_failing:
-                log.warning("--app-port %d: the listeners cannot be read, so a crash is not noticed: %s", port, error)
+                log.warning(
+                    "--app-port %d: could not list the listening sockets, so an application crash will not be "
+                    "detected: %s",
+                    port,
+                    error,
+                )
             is_failing = True
         else:
             is_failing = False

@@ -118,7 +118,8 @@ def check_spec(spec: Spec) -> None:
         field.check(getattr(spec, field.attribute))
     if spec.no_failback_ms and spec.preference == PREFERENCE.default:
         raise ConfigError(
-            f"no_failback: {spec.no_failback_ms} ms has no effect when preference is '{PREFERENCE.default}'"
+            f"no_failback: invalid value {spec.no_failback_ms}ms: must be 0s or unset when preference is "
+            f"'{PREFERENCE.default}', because it would have no effect"
         )
 
 
@@ -136,17 +137,17 @@ def _check_renewal(spec: Spec) -> None:
     duration, deadline, period = map(format_duration, (duration_ms, deadline_ms, period_ms))
     if duration_ms is None:
         raise ConfigError(
-            f"renew_deadline, retry_period: {deadline} and {period} must both be 0s when the duration is 'never', "
-            "because a permanent lock has no deadline"
+            f"renew_deadline, retry_period: invalid values {deadline} and {period}: must be 0s or unset for a "
+            "permanent lock (duration 'never')"
         )
     if deadline_ms and not RENEW_DEADLINE.least_ms <= deadline_ms < duration_ms:
         raise ConfigError(
-            f"renew_deadline: {deadline} must be at least {format_duration(RENEW_DEADLINE.least_ms)}, and shorter than "
-            f"the duration, which is {duration}"
+            f"renew_deadline: invalid value {deadline}: must be at least {format_duration(RENEW_DEADLINE.least_ms)} "
+            f"and less than duration ({duration})"
         )
     limit, limit_ms = ("renew_deadline", deadline_ms) if deadline_ms else ("duration", duration_ms)
     if period_ms and not (period_ms >= RETRY_PERIOD.least_ms and can_retry(period_ms=period_ms, deadline_ms=limit_ms)):
         raise ConfigError(
-            f"retry_period: {period} must be at least {format_duration(RETRY_PERIOD.least_ms)}, and less than five "
-            f"sixths of the {limit}, which is {format_duration(limit_ms)}"
+            f"retry_period: invalid value {period}: must be at least {format_duration(RETRY_PERIOD.least_ms)} and less "
+            f"than {limit} ({format_duration(limit_ms)}) divided by 1.2, to leave time to retry a failed renewal"
         )

@@ -33,7 +33,9 @@ def test_sidecar_request_is_reduced_to_fit_pod_level_limit(init: list[Any], left
 
 def test_request_annotation_exceeding_pod_level_resources_is_rejected() -> None:
     spec = {"resources": {"requests": {"cpu": "60m"}}, "containers": [container("50m")]}
-    with pytest.raises(ConfigError, match=r"resources-requests-cpu .* sidecar.*spec.resources leaves a request of 10m"):
+    with pytest.raises(
+        ConfigError, match=r"resources-requests-cpu .* sidecar.*spec.resources allows a request of at most 10m"
+    ):
         read_parameters(make("billing", spec, resources_requests_cpu="20m"))
 
 

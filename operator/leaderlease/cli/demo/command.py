@@ -22,6 +22,7 @@ from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.foreground import Stopped, run_until_stopped
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.parsing.times import parse_duration
+from leaderlease.parsing.values import refuse
 from leaderlease.wire.session import Transition
 
 LEASE: Final = "shop/billing"
@@ -49,7 +50,7 @@ def demo(duration: str, svg: Path | None) -> int:
     """
     duration_ms = parse_duration(duration, "--duration")
     if duration_ms is None or not 500 <= duration_ms <= 10_000:
-        raise click.BadParameter(f"{duration!r} must be from 500ms to 10s", param_hint="--duration")
+        refuse("--duration", duration, "from 500ms to 10s")
     narrator = Narrator(svg)
     try:
         run_until_stopped(_play(narrator, duration_ms / 1000))

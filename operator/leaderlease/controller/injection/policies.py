@@ -29,6 +29,11 @@ async def read_policies(api: Api, namespace: str) -> Policies:
             quotas, _ = await api.list(RESOURCE_QUOTA, namespace)
     except (ApiError, TimeoutError) as error:
         why = str(error) or f"timed out after {TIMEOUT_S:g} s"
-        logger.warning("%s: the sidecar's resources are not fitted to LimitRanges and quotas: %s", namespace, why)
+        logger.warning(
+            "could not read the LimitRanges and ResourceQuotas in namespace %s, so the sidecar's resources may "
+            "violate them: %s",
+            namespace,
+            why,
+        )
         return Policies()
     return Policies(tuple(ranges), tuple(quotas))

@@ -178,14 +178,14 @@ def _nearest(
 
 def _allowed(name: str, bounds: _Bounds) -> Iterator[str]:
     for what, amount in (
-        ("spec.resources leaves a request of", bounds.share),
+        ("the pod's spec.resources allows a request of at most", bounds.share),
         ("a LimitRange requires at least", bounds.least or math.inf),
-        ("a LimitRange leaves at most", min(bounds.request_most, bounds.limit_most)),
+        ("a LimitRange allows at most", min(bounds.request_most, bounds.limit_most)),
     ):
         if amount < math.inf:
             yield f"{what} {_text(name, int(amount))}"
     if bounds.ratio:
-        yield f"a LimitRange allows a limit of {bounds.ratio / 1_000:g} times the request"
+        yield f"a LimitRange allows a limit of at most {bounds.ratio / 1_000:g} times the request"
 
 
 def _bounds(spec: Json, name: str, policies: Policies, *, is_demanded: bool) -> _Bounds:

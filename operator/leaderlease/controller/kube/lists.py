@@ -175,7 +175,12 @@ class Lists:
             self._cache.put(kind, body)
         except Exception:
             metadata = body["metadata"]
-            logger.exception("%s %s/%s is skipped", kind.name, metadata.get("namespace", ""), metadata["name"])
+            logger.exception(
+                "skipping %s %s/%s, which could not be processed",
+                kind.name,
+                metadata.get("namespace", ""),
+                metadata["name"],
+            )
             return False
         return True
 
@@ -263,7 +268,7 @@ class Lists:
         scope.readable.clear()
         scope.tried.set()
         if scope.failures == FAILURES_REPORTED:
-            logger.warning("namespace %s is not served until it can be listed: %s", scope.namespace, why)
+            logger.warning("ignoring namespace %s until its objects can be listed: %s", scope.namespace, why)
         if scope.failures >= FAILURES_REPORTED and self._refusals.get(scope.namespace) != why:
             self._refusals[scope.namespace] = why
             self._on_problem()

@@ -163,7 +163,7 @@ class Leadership:
         try:
             await link.declare(self.name, Spec(LEASE_DURATION_MS, source=SOURCE))
         except LeaderLeaseError as error:
-            logger.warning("%s: cannot be declared: %s", self.name, error)
+            logger.warning("%s: could not declare the lease: %s", self.name, error)
 
     async def _hold_lease(self, link: QuorumLink) -> None:
         client = link.client

@@ -262,7 +262,7 @@ class QuorumLink:
                 group.create_task(self._histories.follow(client))
                 group.create_task(self._keep_current(client))
         except* _QuorumRecreated:
-            logger.warning("quorum %s: recreated with new members: terms start at 1 again", self.name)
+            logger.warning("quorum %s was recreated with new members, so terms start at 1 again", self.name)
 
     async def _read_declared(self, client: Client) -> None:
         """Read the declarations that determine which leases are tracked, retrying until the read succeeds."""

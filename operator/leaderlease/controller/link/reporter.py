@@ -174,7 +174,10 @@ class Reporter:
         if wanted != found and (now_s < self._retry_s or not await self._write_annotation(body, wanted)):
             return
         if standing.role is Role.REPORTER and self._standing.role is not Role.REPORTER:
-            logger.warning("quorum %s: no replica reaches a majority, and this one reports that", self._quorum)
+            logger.warning(
+                "quorum %s: no operator replica can reach a majority of the nodes; this replica will report the outage",
+                self._quorum,
+            )
         self._standing = standing
         self._unopposed_s = math.inf
 

@@ -48,7 +48,8 @@ DESCRIPTIONS: Final = (
 )
 """Annotations that describe a Secret's data, and must change together with it."""
 KEPT: Final = (
-    f"Secret {{}} keeps the certificates in use: the update does not raise its annotation {ANNOTATION_CHANGED}"
+    "Secret {} keeps its current certificates, because the update does not increase its "
+    f"annotation {ANNOTATION_CHANGED}"
 )
 _PEM_END: Final = b"-----END CERTIFICATE-----"
 

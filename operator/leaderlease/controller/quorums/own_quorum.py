@@ -151,6 +151,6 @@ async def find_owner_uid(api: Api, wanted: Json, *, is_required: bool) -> str:
     except LeaderLeaseError as error:
         if is_required:
             raise
-        logger.warning("the owner of the installation's objects is not known: %s", error)
+        logger.warning("could not read the ClusterRole that owns the installed objects: %s", error)
         return ""
     return str(found["metadata"]["uid"])

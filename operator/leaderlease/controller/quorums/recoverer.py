@@ -179,7 +179,7 @@ class Recoverer:
             try:
                 found = await self._objects.api.get(HOST, "", name) or {}
             except ApiError as error:
-                logger.warning("the operator cannot read host %s: %s", name, error)
+                logger.warning("could not read Kubernetes node %s: %s", name, error)
                 continue
             conditions = (found.get("status") or {}).get("conditions") or ()
             if any(one["type"] == "Ready" and one["status"] == "True" for one in conditions):

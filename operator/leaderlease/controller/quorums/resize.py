@@ -61,7 +61,9 @@ def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -
         return Step(progress=f"waiting for epoch {max(report.epoch, open_epoch)}")
     members = {one.name: one for one in report.nodes if one.role == "Member"}
     if foreign := sorted(members.keys() - set(pod_names(nodes.name, MEMBERS_MAX))):
-        return Step(progress=f"cannot resize: {', '.join(foreign)} must be in StatefulSet {nodes.name}")
+        return Step(
+            progress=f"cannot resize: some members are not pods of StatefulSet {nodes.name}: {', '.join(foreign)}"
+        )
     names = pod_names(nodes.name, wanted)
     needed = pods_needed(nodes.name, members)
     missing = [name for name in names if name not in members][:STEP_MEMBERS]

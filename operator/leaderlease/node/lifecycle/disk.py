@@ -104,7 +104,7 @@ def _check_owner(config: NodeConfig, member: str, configuration: Configuration) 
         )
     if names != set(dict(config.peers)):
         logger.warning(
-            "--peers names %s, and the members are %s: `leaderlease quorum` changes them",
+            "--peers lists %s, but the members are %s; use `leaderlease quorum` to change the membership",
             ", ".join(dict(config.peers)),
             ", ".join(sorted(names)),
         )

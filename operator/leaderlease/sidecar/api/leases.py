@@ -303,7 +303,7 @@ def _successor_if_valid(request: Request) -> str:
     try:
         return _successor(request, is_needed=False)
     except HttpError as error:
-        log.warning("%s; the release names no successor", error)
+        log.warning("%s; releasing the lease without a successor", error)
         return ""
 
 

@@ -61,7 +61,7 @@ PORT_CLOSED: Final = "the application has closed its port"
 LOCK_FREED: Final = "the application has ended: no process holds its lock file"
 RELEASED: Final = "the application released it"
 SHUTDOWN: Final = "the sidecar is shutting down"
-OUTLIVED: Final = "the application did not end in time, so the lease is not released but expires"
+OUTLIVED: Final = "the application did not end in time, so the lease will expire instead of being released"
 AWAITED: Final = "the application has not released the permanent lock of the previous process"
 
 

@@ -72,10 +72,10 @@ def test_messages_from_older_versions_decode_without_newer_fields() -> None:
         (wire.Spec(3_000, renew_deadline_ms=49), ("renew_deadline", "49", "50")),
         (wire.Spec(3_000, renew_deadline_ms=-1), ("renew_deadline", "-1")),
         (wire.Spec(3_000, retry_period_ms=9), ("retry_period", "9", "10")),
-        (wire.Spec(3_000, retry_period_ms=2_500), ("retry_period", "2.5s", "the duration", "3s")),
+        (wire.Spec(3_000, retry_period_ms=2_500), ("retry_period", "2.5s", "duration", "3s")),
         (
             wire.Spec(3_000, 0, renew_deadline_ms=600, retry_period_ms=500),
-            ("retry_period", "500", "the renew_deadline", "600"),
+            ("retry_period", "500", "renew_deadline", "600"),
         ),
         (wire.Spec(3_000, identities=("",)), "identities:"),
         (wire.Spec(None, renew_deadline_ms=600), ("renew_deadline", "600")),

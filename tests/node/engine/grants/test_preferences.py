@@ -232,7 +232,7 @@ def test_out_of_range_priority_is_rejected_with_allowed_range(cluster: Cluster) 
     client = cluster[1].client()
     ask(client, "pod-0", 1_000_001)
     (failed,) = client.got(wire.Failed)
-    assert failed.text == "priority: 1000001 must be from -1000000 to 1000000"
+    assert failed.text == "priority: invalid value 1000001: must be from -1000000 to 1000000"
 
 
 def test_ordinal_and_replica_set_are_parsed_from_end_of_pod_name() -> None:

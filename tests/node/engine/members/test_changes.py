@@ -240,4 +240,4 @@ def test_rejected_automatic_replacement_is_logged(caplog: pytest.LogCaptureFixtu
     cluster[1].driver.epochs["2"] = 0
     cluster.run(2 * WATCH_MS)
     (line,) = caplog.messages
-    names(line, "5 is", "2 runs")
+    names(line, "member 5", "2 runs")

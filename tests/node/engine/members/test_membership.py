@@ -165,10 +165,10 @@ def test_invalid_compaction_is_rejected() -> None:
     answer = cluster[1].changes.answer
     with raises(ConfigError, "a compaction cannot change the members"):
         answer(MembersRequest(1, (), ("3",), compact=1))
-    with raises(ConfigError, "compact: 2 must be the current epoch, 1"):
+    with raises(ConfigError, "compact: invalid value 2: must be the current epoch (1)"):
         answer(MembersRequest(1, compact=2))
     answer(MembersRequest(1, (), ("3",)))
-    with raises(LeaseRefused, "another change, to 1, 2, is in progress"):
+    with raises(LeaseRefused, "another membership change (to 1, 2) is in progress"):
         answer(MembersRequest(1, compact=1))
     cluster.run(2_000)
     with raises(LeaseRefused, "epoch 2 are 1, 2"):

@@ -101,8 +101,9 @@ class Locks:
     def _explanation(self) -> str:
         era = self._driver.configuration.era
         return (
-            f"permanent locks wait, because their holders from before the recovery to era {era} may still work. Make "
-            f"sure that they have stopped, then run: leaderlease quorum confirm-locks {era}"
+            "permanent locks cannot be granted yet, because their holders from before the recovery to era "
+            f"{era} may still be running. Make sure that they have stopped, then run: "
+            f"leaderlease quorum confirm-locks {era}"
         )
 
     def _mark_queues(self) -> None:

@@ -21,6 +21,7 @@ from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.members.epochs import Membership
 from leaderlease.node.engine.members.floor import check_raise
+from leaderlease.parsing.values import refuse
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Following, FollowRequest
 from leaderlease.paxos.quorum import majority
@@ -122,7 +123,7 @@ def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Conf
             "compact: a compaction cannot change the membership; add or remove members in a separate request"
         )
     if not 0 < wanted.compact <= known.epoch:
-        raise ConfigError(f"compact: {wanted.compact} must be the current epoch, {known.epoch}")
+        refuse("compact", wanted.compact, f"the current epoch ({known.epoch})")
     check_raise(wanted.above, known.era)
     if wanted.compact == known.epoch:
         return known.next(known.members, max(term_max, wanted.above))
@@ -282,7 +283,7 @@ class MemberChanges:
                 try:
                     self.change(wanted)
                 except LeaderLeaseError as error:
-                    logger.warning("%s is lost and not replaced yet: %s", lost.name, error)
+                    logger.warning("could not replace the unreachable member %s yet: %s", lost.name, error)
                 return
 
     def _ask(self, member: str, *, is_report_only: bool = False, learners: tuple[Member, ...] = ()) -> None:
@@ -308,7 +309,7 @@ class MemberChanges:
         )
         if self._change is not None and self._change.wanted != wanted:
             now = ", ".join(member.name for member in self._change.target.members)
-            other = "a compaction" if self._change.wanted.compact else f"another change, to {now},"
+            other = "a compaction" if self._change.wanted.compact else f"another membership change (to {now})"
             raise LeaseRefused(f"{other} is in progress; wait for it to finish")
         if target is None or target == known:
             return target

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from leaderlease.errors import ConfigError
+from leaderlease.parsing.values import refuse
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
 
 RAISE_MAX: Final = 1 << (ERA_BITS - 1)
@@ -22,8 +22,8 @@ def check_raise(above: int, era: int) -> None:
         return
     needed = (above >> ERA_BITS) + 1
     step = (
-        f"For higher terms, begin era {needed} (`leaderlease help fencing`)"
+        f"For higher terms, begin era {needed} (see `leaderlease help fencing`)"
         if needed <= ERA_MAX
-        else "No era has higher terms: reset the term that the resource has stored"
+        else "No era allows such a high term; reset the term stored in the protected resource"
     )
-    raise ConfigError(f"above: {above} must be at most {most} in era {era}; nothing was changed. {step}")
+    refuse("above", above, f"at most {most} in era {era}; nothing was changed. {step}")

@@ -22,7 +22,7 @@ from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesCha
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
 from leaderlease.parsing.names import parse_identity, parse_name
-from leaderlease.parsing.values import plain_line
+from leaderlease.parsing.values import plain_line, refuse
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
 from leaderlease.paxos.messages import CandidateInfo
 from leaderlease.wire.reasons import NOT_DECLARED
@@ -65,7 +65,12 @@ class Admission:
         parse_name(message.name)
         holder = message.holder
         if len(holder.nonce) != NONCE_HEX or not 0 < len(holder.name) <= 253 or len(holder.pod_uid) > 64:
-            raise ConfigError(f"identity {holder.name!r} must have a name of 1 to 253 characters and a nonce")
+            refuse(
+                "identity",
+                holder.name,
+                f"1 to 253 characters long, with a nonce of {NONCE_HEX} characters and a pod UID of at most 64 "
+                "characters",
+            )
         if holder.nonce == CARRIED_NONCE:
             raise ConfigError(
                 f"nonce: {holder.nonce} is reserved for locks from an earlier era, which cannot be resumed"
@@ -74,7 +79,7 @@ class Admission:
             message = msgspec.structs.replace(message, holder=plain_holder(holder))
             parse_identity(message.holder.name)
         if abs(message.priority) > PRIORITY_MAX:
-            raise ConfigError(f"priority: {message.priority} must be from -{PRIORITY_MAX} to {PRIORITY_MAX}")
+            refuse("priority", message.priority, f"from -{PRIORITY_MAX} to {PRIORITY_MAX}")
         if message.duration_ms != 0:
             check_value(Value(1, None, message.duration_ms))
         if len(session.waits) >= WAITS_MAX or len(session.tenures) >= LEASES_MAX:
