@@ -17,14 +17,21 @@ Rule 8: a candidate whose application appears to be down is elected if no other 
         never take a lease from a holder, the sidecar steps down unless the application recovers soon. Meanwhile it
         publishes only short deadlines, because it cannot release the lease until they have passed.
 
-| Event                   | LEADING              | STOPPING             | RESUMING             | ABANDONED |
-|-------------------------|----------------------|----------------------|----------------------|-----------|
-| step-down, unhealthy    | STOPPING             |                      |                      |           |
-| port closes             | STOPPING (or rule 3) | (rule 3)             | ABANDONED            |           |
-| proof                   | release              | release              | release              | release   |
-| deadline has passed     |                      | release              |                      | release   |
-| lost                    | IDLE or ABANDONED    | IDLE or ABANDONED    |                      |           |
-| granted                 |                      |                      | LEADING              | LEADING   |
+The table shows what happens to a lease that has a duration, in a pod that is not terminating. An empty cell leaves the
+phase and the time of release unchanged, "-" cannot occur, and "expire" is ABANDONED with no release scheduled. In
+STOPPING and ABANDONED, a closed port counts only if the application also listens as a standby.
+
+| Event                      | LEADING   | STOPPING  | RESUMING | ABANDONED |
+|----------------------------|-----------|-----------|----------|-----------|
+| step-down, unhealthy       | STOPPING  |           |          |           |
+| port closes                | STOPPING  |           | expire   |           |
+| crash with a lock delay    | expire    | expire    | expire   | expire    |
+| proof                      | release   | release   | release  | release   |
+| time of release has come   | -         | release   | -        | release   |
+| lost                       | IDLE      | IDLE      |          |           |
+| lost, with --max-remaining | ABANDONED | ABANDONED |          |           |
+| lost, with a lock delay    | IDLE      | IDLE      |          |           |
+| granted                    | -         | -         | LEADING  | LEADING   |
 """
 
 import math
