@@ -1,5 +1,6 @@
 """A lease's candidate queue stays sorted, and its cost grows linearly (S10). Steps are counted, not timed."""
 
+from functools import reduce
 from typing import Any
 
 import pytest
@@ -10,7 +11,7 @@ from msgspec.structs import replace
 from leaderlease.node.engine.core.background import STEP_ITEMS
 from leaderlease.node.engine.grants.leases import GONE_MS
 from leaderlease.node.engine.lease import ordered
-from leaderlease.node.engine.lease.candidates import EMPTY_QUEUE, REPLICAS_MAX
+from leaderlease.node.engine.lease.candidates import EMPTY_QUEUE, FIRST_MAX, REPLICAS_MAX, Candidates
 from leaderlease.node.engine.lease.preference import ranking
 from leaderlease.node.engine.lease.state import WAITERS_MAX, Candidate
 from leaderlease.paxos.lease import Holder
@@ -26,6 +27,18 @@ HOUR_MS = 3_600_000
 def candidate(number: int, name: str = "", **info: Any) -> Candidate:
     holder = Holder(name or f"app-h{number % 3}-{number}", f"uid-{number}", f"{number:032x}")
     return Candidate(number % 5, number, holder, True, 1_000, info=CandidateInfo(holder.name, **info))
+
+
+def queue_of(*candidates: Candidate) -> Candidates:
+    return reduce(Candidates.joined, candidates, EMPTY_QUEUE)
+
+
+def numbers_in(queue: Candidates) -> list[int]:
+    return [who.request for who in queue]
+
+
+READY = [candidate(number) for number in range(4)]
+UNREADY = [candidate(number, is_unready=True) for number in range(4)]
 
 
 @given(st.lists(st.sets(st.integers(0, 80), max_size=3) | st.sets(st.integers(0, 80)), max_size=40))
@@ -44,6 +57,11 @@ def test_chunked_sorted_sequence_behaves_like_sorted_set(changes: list[set[int]]
             assert all(0 < len(run) < 4 for run in runs)
             assert list(ordered.starting_at(runs, (40,))) == later
             assert ordered.find(runs, (40,)) == next(iter(later), None)
+
+
+def test_chunked_sorted_sequence_can_replace_all_its_items_at_once() -> None:
+    first, second, new = (1,), (2,), (3,)
+    assert ordered.changed(((first,), (second,)), [first, second], [new]) == ((new,),)
 
 
 @pytest.mark.parametrize("preference", ["", "Priority", "Ordinal", "NewestReplicaSet"])
@@ -65,6 +83,40 @@ def test_queue_stays_sorted_by_rank_after_every_change(preference: str, changes:
         assert set(queue.of_session(1)) == {who for who in model.values() if who.session == 1}
 
 
+def test_queues_with_same_candidates_in_same_order_are_interchangeable() -> None:
+    one, other = queue_of(*READY), queue_of(*READY[1:]).led_by(READY[0])
+    assert (one, hash(one), repr(one)) == (other, hash(other), repr(other))
+
+
+@pytest.mark.parametrize(("queued", "has_other"), [([], False), ([1], False), ([0, 1], True), ([1, 2], True)])
+def test_queue_reports_whether_another_nonce_is_waiting(queued: list[int], has_other: bool) -> None:
+    assert queue_of(*map(candidate, queued)).has_other_than(READY[1].nonce) is has_other
+
+
+def test_removing_absent_candidate_leaves_queue_unchanged() -> None:
+    assert numbers_in(queue_of(READY[0]).without_one(READY[1])) == [0]
+
+
+def test_candidates_that_become_ready_go_behind_those_already_ready() -> None:
+    queue = queue_of(UNREADY[1], UNREADY[2], READY[0]).updated(READY[1:3])
+    assert list(queue.joined(READY[3])) == READY
+
+
+def test_candidates_that_become_unready_stay_ahead_of_those_already_unready() -> None:
+    queue = queue_of(UNREADY[3], *READY[:3]).updated([UNREADY[2]])
+    assert list(queue.updated(UNREADY[:2])) == UNREADY
+
+
+def test_candidates_keep_their_order_when_preference_is_removed() -> None:
+    queue = queue_of(candidate(0), candidate(1, priority=9)).ranked("Priority", "")
+    assert numbers_in(queue.ranked("", "")) == [1, 0]
+
+
+def test_readiness_does_not_reorder_candidates_that_were_moved_to_front() -> None:
+    queue = EMPTY_QUEUE.led_by(READY[1]).led_by(UNREADY[0])
+    assert numbers_in(queue) == numbers_in(queue.updated([UNREADY[1]])) == [0, 1]
+
+
 def test_holder_is_second_in_queue_when_another_candidate_is_pinned_to_front() -> None:
     moved, stale, ready = replace(candidate(1, is_unready=True), held_term=3), candidate(2), candidate(3)
     queue = EMPTY_QUEUE.joined(ready).led_by(moved).led_by(stale).ranked("", stale.nonce)
@@ -76,13 +128,47 @@ def test_unpinned_candidate_returns_to_its_ranked_position() -> None:
     assert list(EMPTY_QUEUE.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
 
 
-@pytest.mark.parametrize(("replicas", "first"), [(REPLICAS_MAX - 1, "b"), (REPLICAS_MAX, "a")])
-def test_replicaset_age_is_computed_from_a_limited_number_of_its_first_candidates(replicas: int, first: str) -> None:
+def test_tie_between_unpinned_and_newly_unready_candidate_goes_to_the_one_moved_last() -> None:
+    queue = queue_of(READY[0], UNREADY[1])
+    assert numbers_in(queue.updated([UNREADY[0]]).led_by(UNREADY[1]).ranked("", "")) == [1, 0]
+    assert numbers_in(queue.led_by(UNREADY[1]).updated([UNREADY[0]]).ranked("", "")) == [0, 1]
+
+
+def test_number_of_candidates_unpinned_in_one_step_is_limited() -> None:
+    unready = [candidate(1 + number, is_unready=True) for number in range(FIRST_MAX + 1)]
+    queue = reduce(Candidates.led_by, unready, queue_of(READY[0]))
+    assert numbers_in(queue.ranked("", ""))[:2] == [1, 0]
+
+
+def test_replicaset_is_as_old_as_its_oldest_remaining_candidate() -> None:
+    started = [("a", 10), ("b", 20), ("c", 30), ("b", 40), ("a", 50)]
+    pods = [candidate(number, f"app-{group}-{number}", since_ms=ms) for number, (group, ms) in enumerate(started)]
+    queue = queue_of(*pods).ranked("NewestReplicaSet", "")
+    assert numbers_in(queue) == [2, 1, 3, 0, 4]
+    assert numbers_in(queue.without(pods[:2])) == [4, 3, 2]
+
+
+def test_candidates_of_unknown_age_stay_in_order_of_arrival() -> None:
+    queue = queue_of(candidate(0, "app-a-0"), candidate(1, "bob")).ranked("NewestReplicaSet", "")
+    assert numbers_in(queue.joined(candidate(2, "app-a-2")).joined(candidate(3, "carol"))) == [0, 1, 2, 3]
+
+
+@pytest.mark.parametrize(("replicas", "place"), [(REPLICAS_MAX - 1, 0), (REPLICAS_MAX, -1)])
+def test_replicaset_age_is_computed_from_a_limited_number_of_its_first_candidates(replicas: int, place: int) -> None:
     queue = EMPTY_QUEUE.ranked("NewestReplicaSet", "").joined(candidate(100, "app-b-0", since_ms=20))
     for number in range(replicas):
         queue = queue.joined(candidate(number, f"app-a-{number}", since_ms=30))
     queue = queue.joined(candidate(101, "app-a-old", since_ms=10))
-    assert queue.next.holder.name.split("-")[1] == first
+    assert list(queue)[place].holder.name == "app-b-0"
+
+
+def test_cost_of_joining_does_not_grow_with_size_of_replicaset() -> None:
+    def steps_with(replicas: int) -> int:
+        *queued, last = (candidate(number, f"app-a-{number}") for number in range(replicas))
+        queue = queue_of(*queued).ranked("NewestReplicaSet", "")
+        return steps_of(lambda: queue.joined(last))
+
+    assert steps_with(8 * REPLICAS_MAX) < 1.1 * steps_with(2 * REPLICAS_MAX)
 
 
 class Crowd:

@@ -96,6 +96,12 @@ def test_previous_holder_or_connection_is_dropped_before_new_grant_takes_effect(
     assert effects(earlier)[1].reason != said.OTHER_HOLDER
 
 
+def test_grant_fails_other_requests_with_same_nonce() -> None:
+    other = replace(ALICE, session=7)
+    effects, _ = on(lease(ALICE, other, attempt=Acquiring(ALICE)), WON)
+    assert effects == [ANNOUNCE, FailRequest(other, "unknown", TEXT), HOLD]
+
+
 def test_slow_grant_is_renewed_before_client_is_notified() -> None:
     before, slow_ms = lease(ALICE, attempt=Acquiring(ALICE), failures=2), DURATION_MS / SLOW_SHARE
     assert on(before, replace(WON, took_ms=slow_ms - 1))[0] == [ANNOUNCE, HOLD]

@@ -306,6 +306,22 @@ def test_committed_release_drops_holder_only_if_nonce_matches() -> None:
 
 
 @pytest.mark.parametrize(
+    ("kind", "outcome", "is_rejected"),
+    [
+        (ReleaseKind.RELEASED, Outcome.CHOSEN, True),
+        (ReleaseKind.RELEASED, Outcome.FAILED, False),
+        (ReleaseKind.REVOKED, Outcome.CHOSEN, False),
+    ],
+)
+def test_candidate_is_rejected_only_after_committed_release_of_its_nonce(
+    kind: ReleaseKind, outcome: Outcome, is_rejected: bool
+) -> None:
+    before = reading(ALICE, attempt=Vacating(replace(PENDING, kind=kind)))
+    effects, _ = on(before, BallotFinished(outcome, NEWER, VACANT))
+    assert (FailRequest(ALICE, "refused", TEXT) in effects) is is_rejected
+
+
+@pytest.mark.parametrize(
     ("release", "outcome", "seen", "is_done"),
     [
         pytest.param(replace(PENDING, tries=1), Outcome.FAILED, VACANT, True, id="its earlier ballot has ended it"),
@@ -350,6 +366,11 @@ def test_preempted_release_is_requeued_until_retry_limit() -> None:
 def test_release_through_another_node_drops_holder_only_if_value_matches() -> None:
     assert on(lease(tenure=TENURE), TimersStopped(NEWER, HELD, False)) == gives(EndTenure(TENURE, TEXT), tenure=None)
     assert on(lease(tenure=tenure(BOBS)), TimersStopped(OLDER, HELD, False)) == NOTHING
+
+
+def test_release_through_another_node_ends_both_tenure_and_queued_request_of_holder() -> None:
+    effects, _ = on(lease(ALICE, tenure=TENURE), TimersStopped(NEWER, HELD, False))
+    assert effects == [EndTenure(TENURE, TEXT), FailRequest(ALICE, "refused", TEXT)]
 
 
 def test_ballot_starts_immediately_for_named_successor_while_others_wait() -> None:

@@ -21,6 +21,7 @@ from leaderlease.node.engine.lease.events import (
     AcquireRequested,
     BallotFinished,
     CandidatesChanged,
+    EpochOpened,
     LeaseAbandoned,
     ReadFinished,
     SessionResponded,
@@ -91,6 +92,14 @@ def test_acquire_is_rejected_if_queue_is_full_or_nonce_was_released() -> None:
     refused = gives(FailRequest(ALICE, "refused", TEXT))
     assert on(reading(*[BOB] * WAITERS_MAX), AcquireRequested(ALICE)) == refused
     assert on(lease(), AcquireRequested(ALICE, has_released=True)) == refused
+
+
+def test_holders_request_is_stale_only_if_both_its_session_and_its_number_are_older() -> None:
+    before = lease(tenure=tenure(), attempt=Acquiring(BOB))
+    stale = replace(ALICE, session=ALICE.session - 1, request=ALICE.request - 1)
+    assert on(before, AcquireRequested(stale)) == gives(FailRequest(stale, "unknown", TEXT))
+    for who in (replace(stale, session=ALICE.session), replace(stale, request=ALICE.request)):
+        assert on(before, AcquireRequested(who)) == gives(queue=(who,))
 
 
 @pytest.mark.parametrize(
@@ -180,6 +189,7 @@ def test_nonblocking_candidates_fail_without_majority_while_others_stay_queued()
 def test_node_with_stalled_disk_starts_ballot_only_for_current_holder() -> None:
     assert on(lease(BOB), LOOK, is_stalled=True) == waits(Pause.BACKOFF, BACKOFF_MAX_MS)
     assert on(lease(MOVED), LOOK, is_stalled=True) == on(lease(MOVED), LOOK)
+    assert on(lease(ALICE), LOOK, value=HELD, is_stalled=True) == waits(Pause.BACKOFF, BACKOFF_MAX_MS)
 
 
 @pytest.mark.parametrize(("who", "preference"), [(BOB, "Priority"), (UNREADY, "")])
@@ -204,6 +214,13 @@ def test_waiting_candidates_are_updated_reordered_or_rejected_when_declaration_c
     own, other = (lease(ALICE, BOB, CAROL, attempt=Acquiring(who)) for who in (ALICE, BOB))
     assert on(own, event) == gives(failed, queue=(BOB, PREFERRED), attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
     assert on(other, event, preference="Priority") == gives(failed, queue=(PREFERRED, BOB))
+    assert on(replace(other, pinned=BOB.nonce), event, preference="Priority") == gives(failed, queue=(BOB, PREFERRED))
+
+
+def test_change_of_candidates_defers_ballot_to_next_step_only_if_one_was_barred() -> None:
+    event = CandidatesChanged((BOB,))
+    assert on(lease(replace(BOB, is_barred=True)), event) == waits(Pause.YIELDING, 0, queue=(BOB,))
+    assert on(lease(BOB), event) == tries(BOB)
 
 
 def test_idle_candidate_is_probed_for_liveness_during_phase_1() -> None:
@@ -311,6 +328,12 @@ def test_promises_collected_in_advance_are_used_once_and_only_for_new_term() -> 
     assert on(lease(BOB, standby=READY), LOOK, promised=Ballot(40, "2", 1)) == tries(BOB, standby=used)
     assert on(lease(MOVED, standby=READY), LOOK, promised=NEWER) == tries(MOVED, standby=used)
     assert on(lease(MOVED, prepared=NEWER), LOOK) == tries(MOVED, prepared=None)
+
+
+def test_opening_of_epoch_discards_only_promises_of_earlier_epochs() -> None:
+    before = lease(prepared=NEWER, standby=READY)
+    assert on(before, EpochOpened(NEWER.epoch)) == NOTHING
+    assert on(before, EpochOpened(NEWER.epoch + 1)) == gives(prepared=None, standby=None)
 
 
 def test_standby_node_proposes_first_after_lease_is_released() -> None:
