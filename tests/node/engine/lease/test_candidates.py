@@ -165,7 +165,7 @@ def test_replicaset_age_is_computed_from_a_limited_number_of_its_first_candidate
 def test_cost_of_joining_does_not_grow_with_size_of_replicaset() -> None:
     def steps_with(replicas: int) -> int:
         *queued, last = (candidate(number, f"app-a-{number}") for number in range(replicas))
-        queue = queue_of(*queued).ranked("NewestReplicaSet", "")
+        queue = reduce(Candidates.joined, queued, EMPTY_QUEUE.ranked("NewestReplicaSet", ""))
         return steps_of(lambda: queue.joined(last))
 
     assert steps_with(8 * REPLICAS_MAX) < 1.1 * steps_with(2 * REPLICAS_MAX)
