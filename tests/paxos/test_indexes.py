@@ -7,7 +7,7 @@ from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import MEMBER_KEY
 from leaderlease.paxos.messages import Accept, SyncPage, SyncRequest
-from leaderlease.paxos.register import STALE_MAX, Changes
+from leaderlease.paxos.register import PRUNE_PERIOD, PRUNED_MAX, STALE_MAX, Changes
 from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, VALUE, accept, changed_since, holding, release, renews
 from support.core import KEY
 
@@ -26,6 +26,16 @@ def test_k9_lease_renewed_exactly_at_expiry_is_not_vacant() -> None:
     assert renews(acceptor, KEY, EXPIRY_MS)
     assert not acceptor.is_vacant(KEY)
     assert not acceptor.expired
+
+
+@pytest.mark.parametrize(("limit", "held"), [(2, 1), (1, 2)])
+def test_s10_count_of_held_leases_checks_timers_only_up_to_limit(
+    limit: int, held: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaderlease.paxos.table.COUNTED_MAX", limit)
+    acceptor = holding("l/expired", KEY)
+    assert renews(acceptor, KEY, 500)
+    assert acceptor.count_held(EXPIRY_MS) == held
 
 
 def test_k4_release_after_expiry_is_recorded_in_change_log() -> None:
@@ -82,10 +92,22 @@ def test_caught_up_member_gets_empty_page_and_same_cursor() -> None:
 def test_superseded_changes_are_pruned_only_when_their_number_exceeds_threshold(superseded: int, kept: int) -> None:
     """Pruning reads all entries, so it must be rare."""
     changes = Changes(0)
-    for key in "abc" + "c" * superseded:
+    changes.restart("abc")
+    for key in "a" * superseded:
         changes.note(key)
     entries, registers = changes.restart([])
     assert len(entries) - len(registers) == kept
+
+
+@pytest.mark.parametrize(("periods", "pruned"), [(2, 0), (3, PRUNED_MAX)])
+def test_s10_pruning_advances_past_unchanged_registers_by_one_batch_per_period(periods: int, pruned: int) -> None:
+    keys = [*map(str, range(3 * PRUNED_MAX)), KEY]
+    superseded = len(keys) + STALE_MAX + 1 + periods * PRUNE_PERIOD
+    changes = Changes(0)
+    for key in keys + [KEY] * superseded:
+        changes.note(key)
+    entries, registers = changes.restart([])
+    assert len(entries) - len(registers) == superseded - pruned
 
 
 def test_pending_releases_do_not_accumulate_when_disk_lags() -> None:
@@ -99,6 +121,14 @@ def test_pending_releases_do_not_accumulate_when_disk_lags() -> None:
             acceptor.persisted(register.pending[2], 0)
             assert register.is_released
             assert register.released_early == {Ballot(left, "3", 1) for left in range(number - 2, number + 1)}
+
+
+def test_s7_lease_released_before_its_write_completes_cannot_be_renewed() -> None:
+    acceptor = holding()
+    (persist,) = acceptor.handle("3", Accept(1, KEY, BALLOT, VALUE), 0)
+    release(acceptor, KEY)
+    acceptor.persisted(persist.record, 0)
+    assert not renews(acceptor, KEY, 0)
 
 
 def test_s7_releasing_lease_does_not_affect_pending_write_with_different_ballot() -> None:

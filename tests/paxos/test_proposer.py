@@ -160,6 +160,13 @@ def test_r1_prepare_is_resent_with_proof_of_newer_holder_when_member_reports_dif
     assert attempt.unmoved == {"2"}, "member 2 has seen the evidence and still considers the lease held"
 
 
+@pytest.mark.parametrize(("current", "outdated"), ["12", "21"])
+def test_r1_proof_of_newer_holder_is_sent_only_to_member_that_reports_older_holder(current: str, outdated: str) -> None:
+    attempt = _attempt()
+    _live(attempt, current, 24, CHARLIE)
+    assert [member for member, _ in _live(attempt, outdated, 13, ALICE)] == [outdated]
+
+
 def test_ballot_is_preempted_when_some_members_send_nack_and_others_report_lease_as_held() -> None:
     """Another proposer has a higher ballot, so waiting for the lease to expire would not be enough."""
     attempt = _attempt("123")
@@ -256,6 +263,21 @@ def test_proposer_does_not_wait_for_disconnected_member_after_nack() -> None:
     assert attempt.outcome is None
     attempt.on_nack("2", Nack(KEY, attempt.ballot, ballot_of(64)))
     assert attempt.outcome is Outcome.PREEMPTED
+
+
+@pytest.mark.parametrize(
+    ("promised", "accepted", "expected"), [("1", "", False), ("12", "", True), ("123", "1", False), ("123", "12", True)]
+)
+def test_s12_rejected_ballot_needs_silent_members_once_majority_has_replied_in_current_phase(
+    promised: str, accepted: str, expected: bool
+) -> None:
+    attempt = _attempt("12345", intent=Acquire(BOB, 1_000))
+    for member in promised:
+        _promise(attempt, member)
+    for member in accepted:
+        attempt.on_accepted(member, Accepted(KEY, attempt.ballot))
+    attempt.on_nack("5", Nack(KEY, attempt.ballot, ballot_of(64)))
+    assert attempt.needs_silent_members() is expected
 
 
 def test_r1_prepare_is_not_resent_when_higher_ballot_has_same_holder() -> None:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from leaderlease.paxos.acceptor import Acceptor, Persist
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import first_configuration
-from leaderlease.paxos.messages import CopyPage
+from leaderlease.paxos.messages import CopyPage, Timers
 from leaderlease.paxos.reconfiguration import COPY_PAGE_MAX, DISPUTE_MS, Copy, copy_page, own_state, plan, sources
 from leaderlease.paxos.register import Record, seal_record
 from leaderlease.paxos.timers import TIMERS_PAGE_MAX
@@ -79,12 +79,33 @@ def test_new_epoch_uses_median_remaining_lease_time_reported_by_three_source_nod
     assert _open(own, copies, 900) == 402
 
 
+def test_new_epoch_uses_longest_remaining_lease_time_if_three_of_five_members_report() -> None:
+    """The last renewal reached only one of the three, and the two members that did not report."""
+    five = first_configuration("cluster", {uuid: (f"node-{uuid}", "") for uuid in "12345"})
+    own = _renewed_at(100)
+    copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
+    assert plan(own, five.next(five.members[:4]), copies, 900, is_source=True).unchanged == {KEY: 1_902}
+
+
 @pytest.mark.parametrize(("later_ms", "is_disputed"), [(DISPUTE_MS - 1, False), (DISPUTE_MS, True)])
 def test_timer_is_marked_disputed_only_if_source_nodes_differ_by_threshold_or_more(
     later_ms: int, is_disputed: bool
 ) -> None:
     own = _renewed_at(0)
     assert plan(own, SECOND, [_read(_renewed_at(later_ms), own, 500)], 500, is_source=True).is_disputed is is_disputed
+
+
+@pytest.mark.parametrize(("left_ms", "is_disputed"), [(DISPUTE_MS, False), (DISPUTE_MS + 1, True)])
+def test_timer_that_expires_soon_is_not_marked_disputed(left_ms: int, is_disputed: bool) -> None:
+    own = _renewed_at(0)
+    copies = [_read(_renewed_at(500), own, 500)]
+    assert plan(own, SECOND, copies, 1_502 - left_ms, is_source=True).is_disputed is is_disputed
+
+
+def test_timer_of_lease_released_on_one_source_node_is_not_marked_disputed() -> None:
+    own, other = _renewed_at(0), _renewed_at(0)
+    release(other, KEY)
+    assert not plan(own, SECOND, [_read(other, own, 500)], 500, is_source=True).is_disputed
 
 
 def test_lease_copied_early_uses_remaining_time_reported_after_old_epoch_closes() -> None:
@@ -132,6 +153,7 @@ def test_no_timer_is_skipped_when_leases_are_released_between_pages() -> None:
     assert copy.reported is not None
     assert copy.reported.ends_ms == dict.fromkeys(keys, EXPIRY_MS + 1)
     assert max(len(page.timers.keys) for page in pages if page.timers) == TIMERS_PAGE_MAX > COPY_PAGE_MAX
+    assert _page(copy, source, own).timers == Timers((), (), 0, is_first=False)
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
@@ -186,6 +208,21 @@ def test_copied_timer_starts_when_epoch_opens_if_source_is_already_in_new_epoch(
     own, source = _learner() if is_new else _renewed_at(0), holding(KEY)
     source.open(2, {}, 0)
     assert _open(own, [_read(source, own, 400)], 9_000) == 602
+
+
+@pytest.mark.parametrize("is_compacting", [False, True])
+@pytest.mark.parametrize("is_expired_locally", [False, True])
+def test_lease_that_expired_on_source_node_in_new_epoch_gets_no_time(
+    is_compacting: bool, is_expired_locally: bool
+) -> None:
+    """A source node that is compacting reports neither a timer nor that the lease is vacant."""
+    own, source = _renewed_at(0), holding(KEY)
+    source.open(2, {}, 0, is_compacting=is_compacting)
+    source.carry_timers({KEY: EXPIRY_MS}, 0)
+    source.expire(KEY, 5_000)
+    if is_expired_locally:
+        own.expire(KEY, 5_000)
+    assert _open(own, [_read(source, own, 5_000)], 5_000) == 0
 
 
 def test_new_epoch_discards_old_promise_of_expired_lease() -> None:

@@ -139,6 +139,12 @@ def test_storing_missed_value_does_not_shorten_lease_timer_of_same_holder() -> N
     assert acceptor.registers[KEY].remaining_ms(0) == EXPIRY_MS
 
 
+def test_missed_value_does_not_inherit_lease_timer_of_previous_holder() -> None:
+    acceptor = acceptors.holding(KEY)
+    _learn(acceptor, Learned(KEY, HIGHER, Value(2, BOB), 10))
+    assert acceptor.registers[KEY].remaining_ms(0) == 10
+
+
 def test_missed_value_is_ignored_if_it_is_stale_or_epoch_is_not_open_or_write_is_pending() -> None:
     acceptor, sealed, writing = (acceptors.holding(KEY) for _ in range(3))
     sealed.seal(SECOND)
