@@ -15,7 +15,7 @@ from leaderlease.paxos.register import PRUNED_MAX, STALE_MAX, Changes
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
 from support.counting import steps_of
-from support.nodes import Client, Cluster, holding
+from support.nodes import NAME, Client, Cluster, holding, lease_at
 
 FEW, MANY = 2 * STEP_ITEMS + 20, 4 * STEP_ITEMS + 40
 
@@ -153,3 +153,18 @@ def test_waiting_client_gets_one_liveness_check_when_several_leases_become_free(
     waiter.tell(wire.KeepAlive(10, (), False))
     cluster.run(100)
     assert len(waiter.got(wire.Granted)) == 5
+
+
+def test_new_declaration_reaches_each_candidate_of_long_queue_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("requests.admission", "grants.leases"):
+        monkeypatch.setattr(f"leaderlease.node.engine.{module}.STEP_ITEMS", 2)
+    cluster = Cluster(1)
+    holding(cluster)
+    for _ in range(8):
+        cluster[1].client().acquire(BOB)
+    cluster[1].sessions.declarations.declare(NAME, wire.Spec(5_000), lambda *end: None)
+    updated = set()
+    while cluster.soon:
+        cluster.soon.popleft()()
+        updated.add(sum(who.duration_ms == 5_000 for who in lease_at(cluster).queue))
+    assert updated == {0, 4, 6, 8}

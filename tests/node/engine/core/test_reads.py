@@ -9,7 +9,7 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Peek, Peeked
 from leaderlease.paxos.quorum import quorum_of
 from support.core import ALICE, BOB, ballot_of
-from support.nodes import KEY, Cluster, nowhere, of_kind, seal
+from support.nodes import KEY, Cluster, holding, nowhere, of_kind, seal
 from support.traffic import Traffic
 
 VALUE = Value(1, ALICE, 1_000)
@@ -182,3 +182,23 @@ def test_k7_restarted_reads_get_unique_request_ids() -> None:
         reads.read(KEY, lambda reading: None)
         reads.again()
     assert len({peek.request for _, _, peek in cluster.held}) == len(cluster.held) == 5
+
+
+@pytest.mark.parametrize(
+    ("guarding", "is_third_up", "reads", "is_vacant"),
+    [("", True, 1, True), ("12", True, 1, False), ("2", True, 2, True), ("23", True, 2, False), ("2", False, 1, False)],
+)
+def test_vacancy_is_read_from_all_members_only_if_first_majority_disagrees(
+    guarding: str, is_third_up: bool, reads: int, is_vacant: bool
+) -> None:
+    cluster, readings = Cluster(), []
+    holding(cluster, duration_ms=1_000)
+    for member in guarding:
+        cluster[member].register().expires_ms += 1_000
+    if not is_third_up:
+        cluster.crash(3)
+    cluster.run(1_500)
+    peeks = Traffic(cluster, of_kind(Peek, target="2")).messages
+    cluster[1].sessions.reads.read_vacancy(KEY, readings.append)
+    cluster.run()
+    assert (len(peeks), [reading.is_vacant for reading in readings]) == (reads, [is_vacant])

@@ -7,16 +7,17 @@ import pytest
 from leaderlease.node.engine.grants.leases import GONE_MS, SILENT_MS
 from leaderlease.node.engine.grants.prepared import PreparedLeases
 from leaderlease.node.engine.lease.step import HAS_RELEASED
-from leaderlease.node.engine.lease.vacancy import RANK_MS, SETTLE_MS
+from leaderlease.node.engine.lease.vacancy import CONSECUTIVE_GRANTS_MAX, RANK_MS, SETTLE_MS
 from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
-from leaderlease.paxos.messages import Accepted, Chosen, Peeked, Promise, Release, Renew, Renewed
+from leaderlease.paxos.messages import Accepted, Chosen, Peeked, Prepare, Promise, Release, Renew, Renewed
 from leaderlease.paxos.proposer import Phase, Prepared
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, of_kind, reacquire, wake
 from support.steps import TEXT
+from support.traffic import Traffic
 
 
 def _declared(size: int = 3) -> Cluster:
@@ -123,6 +124,32 @@ def test_nodes_start_elections_at_staggered_times_after_lease_expires(member: in
     bob.acquire(BOB)
     cluster.run(cluster[member].register().expires_ms - cluster.now_ms)
     assert lease_at(cluster, member).check_ms == pytest.approx(cluster.now_ms + SETTLE_MS + place * RANK_MS, abs=0.01)
+
+
+@pytest.mark.parametrize("size", [3, 5])
+def test_node_waits_for_every_member_after_consecutive_grants_from_its_own_queue(size: int) -> None:
+    cluster = Cluster(size)
+    client = cluster[1].client()
+    holders = [Holder("app", "", f"{number + 1:032x}") for number in range(CONSECUTIVE_GRANTS_MAX + 1)]
+    for who in holders:
+        client.acquire(who)
+    for who in holders[:-1]:
+        cluster.run()
+        client.release(who)
+    wait_ms = SETTLE_MS + (size + CONSECUTIVE_GRANTS_MAX % size) * RANK_MS
+    assert lease_at(cluster).check_ms == pytest.approx(cluster.now_ms + wait_ms, abs=0.01)
+
+
+def test_delay_before_ballot_is_retried_depends_on_random_number() -> None:
+    def retry_ms(random: float) -> int:
+        cluster = _declared()
+        cluster[1].ports.random = lambda: random
+        prepares = Traffic(cluster, of_kind(Prepare, target="2"), lost=of_kind(Promise))
+        cluster[1].client().acquire(ALICE)
+        cluster.run(10_000)
+        return prepares.times_ms[1]
+
+    assert retry_ms(0.1) < retry_ms(0.9)
 
 
 @pytest.mark.parametrize(("wants_list", "limit_ms"), [(False, SILENT_MS), (None, GONE_MS)], ids=["asked", "old client"])

@@ -155,8 +155,24 @@ def test_nonblocking_acquire_is_rejected_when_lease_is_redeclared_as_permanent()
     cluster = recovered()
     cluster.loses = about(KEY, Prepare)
     bob = ask(cluster, duration_ms=1_000, is_waiting=False)
+    declare(cluster, wire.Spec(2_000))
+    assert bob.inbox == []
     declare(cluster, wire.Spec(None))
-    assert [COMMAND in failed.text for failed in bob.inbox] == [True]
+    assert [failed.text for failed in bob.inbox] == [cluster[2].sessions.locks.refusal(NAME)]
+    assert COMMAND in bob.inbox[0].text
+
+
+def test_long_queue_is_barred_in_one_step_when_lease_is_redeclared_as_permanent(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for module in ("requests.admission", "grants.leases"):
+        monkeypatch.setattr(f"leaderlease.node.engine.{module}.STEP_ITEMS", 1)
+    cluster = recovered()
+    holding(cluster, 1)
+    waiters = [ask(cluster, duration_ms=1_000) for _ in range(3)]
+    cluster[2].sessions.declarations.declared[NAME] = wire.Spec(None)
+    cluster[2].sessions.admission.admit_again(NAME)
+    assert [len(waiter.got(wire.Waits)) for waiter in waiters] == [1] * 3
 
 
 def test_holder_can_switch_nodes_after_timed_lease_is_redeclared_as_permanent() -> None:

@@ -5,13 +5,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.grants.presence import SEARCH_MAX_MS
 from leaderlease.node.engine.lease.attempts import PROBE_TIMEOUT_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Peek
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import NAME, Client, Cluster, Node, declare, holding
+from support.nodes import NAME, Client, Cluster, Node, declare, holding, of_kind
+from support.steps import TEXT
 
 CAROL = Holder("carol", "", "c" * 32)
 HOUR_MS = 3_600_000
@@ -136,3 +138,21 @@ def test_s13_step_down_request_for_disconnected_holder_is_not_sent_to_next_holde
     cluster.run(3_000)
     assert bob.got(wire.Granted)
     assert ([answer.code for answer in operator.inbox], successors(bob)) == (["not_holder"], [])
+
+
+@pytest.mark.parametrize(
+    ("meanwhile", "code"), [("nothing", "refused"), ("partition", "quorum"), ("new term", "not_holder")]
+)
+def test_s13_transfer_to_frozen_successor_reports_what_happened_during_probe(meanwhile: str, code: str) -> None:
+    cluster, ends = Cluster(), []
+    alice, carol = holding(cluster), Waiter(cluster[1], CAROL)
+    Waiter(cluster[3], BOB, delay_ms=None)
+    cluster.run(10)
+    cluster[2].sessions.transfers.ask(NAME, BOB.name, lambda *end: ends.append(end))
+    cluster.run()
+    if meanwhile == "partition":
+        cluster.loses = of_kind(Peek)
+    elif meanwhile == "new term":
+        alice.release(ALICE, CAROL.name)
+    cluster.run(SEARCH_MAX_MS + READ_MAX_MS)
+    assert (ends, successors(alice), successors(carol)) == ([(0, code, TEXT)], [], [])

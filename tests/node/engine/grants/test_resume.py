@@ -5,7 +5,7 @@ import pytest
 from leaderlease.node.engine.grants import renewals
 from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.messages import Renew
+from leaderlease.paxos.messages import Accept, Chosen, Renew
 from leaderlease.wire.session import Failed, Resumed, ResumeRequest
 from support.core import ALICE, BOB
 from support.nodes import NAME, Client, Cluster, holding, of_kind, refuse_renewals_at
@@ -40,6 +40,17 @@ def test_resume_request_with_wrong_name_nonce_or_term_does_not_renew_lease(lease
     cluster.run(2_000)
     assert _resume(cluster, ResumeRequest(7, (lease,))).inbox == [Resumed(7, True, (lease[0],))]
     assert cluster[2].register().remaining_ms(cluster.now_ms) == 1_001
+
+
+def test_resume_request_renews_leases_listed_after_one_that_node_has_only_promised() -> None:
+    cluster = Cluster()
+    holding(cluster, duration_ms=3_000)
+    cluster.loses = of_kind(Accept, Chosen, target="2")
+    holding(cluster, name="shop/other")
+    cluster.run(100)
+    request = ResumeRequest(7, (("shop/other", ALICE.nonce, 1), *REQUEST.leases))
+    assert _resume(cluster, request).inbox == [Resumed(7, True, ("shop/other",))]
+    assert [node.register().remaining_ms(cluster.now_ms) for node in cluster.nodes.values()] == [3_001] * 3
 
 
 @pytest.mark.parametrize("end", ["expired", "released", "promised to another"])
@@ -77,6 +88,7 @@ def test_resume_during_undetected_partition_fails_within_a_third_of_lease_durati
 def test_pod_can_resume_only_its_own_leases() -> None:
     cluster = Cluster()
     holding(cluster, who=Holder("alice", "uid-1", ALICE.nonce))
+    assert _resume(cluster).inbox == [Resumed(7, True)], "an administrator has no pod"
     assert _resume(cluster, pod=Principal(False, "shop", pod_uid="uid-1")).inbox == [Resumed(7, True)]
     assert _resume(cluster, pod=Principal(False, "shop", pod_uid="uid-2")).inbox == [Resumed(7, True, (NAME,))]
     (refusal,) = _resume(cluster, pod=Principal(False, "bank", pod_uid="uid-1")).got(Failed)
@@ -84,14 +96,13 @@ def test_pod_can_resume_only_its_own_leases() -> None:
 
 
 def test_pending_resume_requests_are_limited_per_session(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(renewals, "RESUMES_MAX", 1)
+    monkeypatch.setattr(renewals, "RESUMES_MAX", 2)
+    monkeypatch.setattr(renewals, "RESUMED_MAX", len(REQUEST.leases))
     cluster = Cluster()
     holding(cluster)
-    cluster.holds = of_kind(Renew)
-    client = _resume(cluster)
-    client.tell(ResumeRequest(8, REQUEST.leases))
-    cluster.let_through()
-    cluster.run()
-    client.tell(ResumeRequest(9, REQUEST.leases))
-    cluster.run()
-    assert [(type(one), one.request) for one in client.inbox] == [(Failed, 8), (Resumed, 7), (Resumed, 9)]
+    client = cluster[2].client()
+    for _ in range(2):
+        for request in (7, 8, 9):
+            client.tell(ResumeRequest(request, REQUEST.leases))
+        cluster.run()
+    assert [(type(one), one.request) for one in client.inbox] == [(Failed, 9), (Resumed, 7), (Resumed, 8)] * 2

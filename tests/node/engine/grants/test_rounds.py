@@ -13,7 +13,7 @@ from leaderlease.paxos.messages import Accept, Prepare, Renew, Renewed
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Client, Cluster, holding, of_kind, seal
+from support.nodes import KEY, NAME, Client, Cluster, holding, lease_at, of_kind, seal
 
 ANSWER_MS = 300
 """The deadline for answering a keepalive for a one-second lease."""
@@ -144,6 +144,23 @@ def test_k7_restarted_renewal_round_ignores_old_replies_and_resets_timeout() -> 
     assert _failed(alice) == []
     cluster.run(1)
     assert _failed(alice) == [(NAME, OTHER)]
+
+
+def test_k7_restarted_round_with_conflicting_replies_starts_ballot_before_its_timeout() -> None:
+    cluster, alice = _renewing()
+    _answer(cluster, "2", nacked=(0,))
+    cluster[1].sessions.renewals.again()
+    _answer(cluster, "2", nacked=(1,))
+    cluster.run(DIVIDED_MS)
+    assert ([prepare.key for prepare in _sent(cluster, Prepare)], _failed(alice)) == ([LEASE + OTHER], [])
+
+
+def test_stopped_node_starts_no_ballot_after_conflicting_replies() -> None:
+    cluster, _ = _renewing()
+    _answer(cluster, "2", nacked=(0,))
+    cluster[1].driver.stop()
+    cluster.run(DIVIDED_MS)
+    assert lease_at(cluster).attempt is None
 
 
 def test_k7_completed_renewal_round_is_not_restarted() -> None:

@@ -13,6 +13,7 @@ from leaderlease.node.engine.requests.queries import VERIFY_PAUSE_MS, VERIFY_REA
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.paxos.messages import Accept, CandidateInfo, Peek, Peeked, Prepare
 from leaderlease.wire import session as wire
+from leaderlease.wire.session.members import MembersRequest
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, between, declare, holding, lease_at, nowhere, of_kind, reacquire
 from support.steps import TEXT
@@ -46,10 +47,19 @@ def test_step_down_request_is_broadcast_when_holders_node_is_unknown() -> None:
     cluster = Cluster()
     alice = holding(cluster, 3)
     cluster.holds = of_kind(Peeked)
-    ends = _step_down(cluster, 1)
+    ends = _step_down(cluster, 1, successor="")
     cluster.held = [(source, target, replace(answer, serves=None)) for source, target, answer in cluster.held]
     cluster.let_through()
     cluster.run()
+    assert (ends, alice.inbox[-1]) == ([(1, "", "")], wire.StepDownRequested(NAME, ALICE.nonce, ""))
+
+
+def test_holders_node_delivers_step_down_request_without_majority() -> None:
+    cluster = Cluster()
+    alice = holding(cluster)
+    cluster.loses = of_kind(Peek)
+    ends = _step_down(cluster, 1)
+    cluster.run(READ_MAX_MS)
     assert (ends, alice.inbox[-1]) == ([(1, "", "")], wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
 
 
@@ -61,9 +71,10 @@ def test_failed_step_down_request_returns_error_code_and_no_term() -> None:
     cluster.run(DELIVERY_MAX_MS)
     assert ends == [(0, "unknown", TEXT)]
     cluster.loses = of_kind(Peek)
-    ends = _step_down(cluster, 1)
-    cluster.run(READ_MAX_MS)
-    assert ends == [(0, "quorum", TEXT)]
+    for successor in ("", "bob"):
+        ends = _step_down(cluster, 1, successor)
+        cluster.run(READ_MAX_MS)
+        assert ends == [(0, "quorum", TEXT)]
     cluster.loses = nowhere
     declare(cluster, PAUSED)
     assert _step_down(cluster, 1) == [(0, "refused", TEXT)]
@@ -160,6 +171,7 @@ def test_candidate_is_rejected_if_lease_is_paused_before_its_first_ballot() -> N
     request = client.acquire(ALICE)
     declare(cluster, PAUSED)
     assert client.inbox == [wire.Failed(request, "refused", TEXT)]
+    assert NAME in client.inbox[0].text
 
 
 @pytest.mark.parametrize("is_stalled", [False, True])
@@ -175,3 +187,45 @@ def test_s6_node_with_stalled_disk_redirects_only_sessions_without_leases(
     bob.keepalive()
     assert not alice.got(wire.GoAway)
     assert ["disk" in away.reason for away in bob.got(wire.GoAway)] == ([True] if is_stalled else [])
+
+
+@pytest.mark.parametrize(
+    ("level", "is_holder", "is_redirected"),
+    [(wire.RESUME_LEVEL, True, True), (wire.RESUME_LEVEL, False, False), (wire.RESUME_LEVEL - 1, True, False)],
+)
+def test_node_without_majority_redirects_new_session_only_if_it_can_resume_a_lease(
+    level: int, is_holder: bool, is_redirected: bool
+) -> None:
+    cluster = Cluster()
+    alice, bob = holding(cluster), cluster[1].client()
+    bob.acquire(BOB)
+    cluster.crash(2)
+    cluster.crash(3)
+    client = alice if is_holder else bob
+    client.session.level = level
+    client.keepalive()
+    cluster.run()
+    assert bool(client.got(wire.GoAway)) == is_redirected
+
+
+def test_session_forgets_request_ids_of_released_leases_even_if_client_reuses_them() -> None:
+    cluster, names = Cluster(), (NAME, "shop/other")
+    client = cluster[1].client()
+    for request in (7, 8):
+        for name in names:
+            client.tell(wire.AcquireRequest(request, 1, name, ALICE, 1_000, True))
+            cluster.run()
+    for name in names:
+        client.release(ALICE, name=name)
+    cluster.run()
+    assert (len(client.got(wire.Granted)), len(client.got(wire.Done)), client.session.granted) == (4, 2, {})
+
+
+def test_session_only_awaits_membership_change_if_it_asked_and_is_neither_holder_nor_candidate() -> None:
+    cluster = Cluster()
+    holder = holding(cluster)
+    caller, candidate, bystander = (cluster[1].client() for _ in range(3))
+    candidate.acquire(BOB)
+    for client in (caller, holder, candidate):
+        client.tell(MembersRequest(9, remove=("1",)))
+    assert [one for one in (caller, holder, candidate, bystander) if one.session.only_awaits_change()] == [caller]
