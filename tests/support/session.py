@@ -27,12 +27,12 @@ class World:
         self.events: list[Any] = []
         self.connect()
 
-    def connect(self) -> list[Any]:
+    def connect(self, node_hello: wire.Hello = HELLO) -> list[Any]:
         """Connect to a node that is not renewing any lease yet, and return the messages sent after the Hello."""
         self.core.open(self.now)
         hello, *first = self.sent()
         assert isinstance(hello, wire.Hello)
-        messages = first + self.hear(HELLO)
+        messages = first + self.hear(node_hello)
         for keepalive in of(messages, wire.KeepAlive):
             self.hear(self.kept(keepalive))
         return messages

@@ -10,7 +10,7 @@ from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support import session
-from support.fakenode import Tenures
+from support.fakenode import HELLO, Tenures
 from support.session import of
 
 
@@ -28,10 +28,10 @@ def lost(node: Tenures, campaign: Campaign) -> wire.Lost:
 class World(session.World):
     """A client core, and a fake node that reports which leases it renews. Leases are named by letters."""
 
-    def connect(self) -> list[Any]:
+    def connect(self, node_hello: wire.Hello = HELLO) -> list[Any]:
         """Connect to a node that is not renewing any lease yet."""
         self.node = Tenures()
-        return super().connect()
+        return super().connect(node_hello)
 
     def kept(self, keepalive: wire.KeepAlive) -> wire.KeptAlive:
         """Return the fake node's response to a keepalive."""

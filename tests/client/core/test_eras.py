@@ -4,10 +4,13 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.client.core.clock import Instant
-from leaderlease.client.core.session import SessionCore
+from leaderlease.client.core.events import Blocked, Lapsed, Rejected
+from leaderlease.client.core.session import REDECLARE_WAIT_MS, SessionCore
 from leaderlease.parsing.eras import cluster_of
-from leaderlease.wire.session import Hello
+from leaderlease.wire.reasons import NOT_DECLARED
+from leaderlease.wire.session import AcquireRequest, Failed, Hello
 from support.fakenode import HELLO
+from support.session import World, granted, of
 
 ORIGIN = "6f1c1a52-6a3c-4b0f-8a0b-2f0c7d9e1a11"
 STRANGER = "00000000-6a3c-4b0f-8a0b-2f0c7d9e1a11"
@@ -55,3 +58,30 @@ def test_client_rejects_nodes_of_earlier_eras_and_other_clusters(accepted: list[
         outcomes.append(core.is_ready)
         core.close("the node has stopped", now)
     assert outcomes == [True] * len(accepted) + [False]
+
+
+@pytest.mark.parametrize(
+    ("role", "new_era", "after_ms", "text", "event"),
+    [
+        ("waits", 1, REDECLARE_WAIT_MS - 1, NOT_DECLARED, Blocked),
+        ("waits", 1, REDECLARE_WAIT_MS, NOT_DECLARED, Rejected),
+        ("waits", 0, 0, NOT_DECLARED, Rejected),
+        ("waits", 1, 0, "not allowed", Rejected),
+        ("tries", 1, 0, NOT_DECLARED, Rejected),
+        ("holds", 1, 0, NOT_DECLARED, Lapsed),
+    ],
+)
+def test_undeclared_lease_is_requested_again_only_by_waiting_candidate_soon_after_recovery(
+    role: str, new_era: int, after_ms: int, text: str, event: type
+) -> None:
+    world = World()
+    _, asked = world.ask(is_waiting=role != "tries")
+    if role == "holds":
+        world.hear(granted(asked))
+    world.cut()
+    (asked,) = of(world.connect(replace(HELLO, era=new_era)), AcquireRequest)
+    world.events.clear()
+    world.pause(after_ms)
+    world.hear(Failed(asked.request, "refused", text))
+    assert [type(one) for one in world.events] == [event]
+    assert bool(of(world.after(0), AcquireRequest)) is (event is Blocked)

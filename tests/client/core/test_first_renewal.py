@@ -29,7 +29,7 @@ def _next_request(world: World, after_ms: float = 0) -> wire.AcquireRequest:
 
 
 def test_grant_is_used_immediately_if_renewal_is_not_yet_due() -> None:
-    assert _granted_after(World(), 160).phase is Phase.HELD
+    assert _granted_after(World(), 167).phase is Phase.HELD
 
 
 @pytest.mark.parametrize("age_ms", [170, 660, 900])

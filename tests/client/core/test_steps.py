@@ -4,15 +4,19 @@ import math
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from leaderlease.client.core.campaign import LATE, RETRY_FIRST_MS, Campaign, Phase
 from leaderlease.client.core.clock import Instant
-from leaderlease.client.core.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
+from leaderlease.client.core.events import Announced, Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
 from leaderlease.client.core.keepalive import IDLE
 from leaderlease.client.core.session import HELLO_TIMEOUT_MS
 from leaderlease.errors import ConfigError
 from leaderlease.wire import session as wire
+from leaderlease.wire.session.members import Endpoints
 from support import vouching
+from support.fakenode import HELLO
+from support.refusals import names
 from support.session import ALICE, BOB, NAME, World, granted, of
 
 DURATION_MS, PERIOD_MS = 3_000, 1_000
@@ -31,6 +35,7 @@ def test_events_for_grant_step_down_request_and_lease_release_are_emitted_in_ord
     world = World()
     campaign, asked = world.ask()
     assert (asked.is_waiting, campaign.term, campaign.reason, campaign.successor) == (True, 0, "", "")
+    assert not asked.is_unready
     world.hear(granted(asked))
     assert world.core.owns_nonce(ALICE.nonce, world.now)
     world.hear(wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
@@ -226,11 +231,63 @@ def test_next_wakeup_is_next_keepalive_or_reply_timeout() -> None:
     assert world.after(IDLE.period_ms - 0.5) == []
     assert world.core.due_ms(world.now) == 0.5
     assert world.after(0.5) == [wire.KeepAlive(2, (), False)]
-    assert world.core.due_ms(world.now) == IDLE.answer_ms
+    world.pause(10)
+    assert world.core.due_ms(world.now) == IDLE.answer_ms - 10
     world.cut()
     world.core.open(world.now)
     world.pause(10)
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS - 10
+
+
+def test_s11_holder_that_is_sent_away_disconnects_when_it_releases_its_last_lease() -> None:
+    world = World()
+    campaign = world.hold()
+    world.hear(wire.GoAway("shutting down"))
+    assert world.core.due_ms(world.now) == PERIOD_MS
+    world.core.release(campaign, "", world.now)
+    assert world.core.due_ms(world.now) == 0
+    world.after(0)
+    assert not world.core.is_open
+
+
+def test_idle_client_that_is_sent_away_does_not_wait_for_keepalive_reply() -> None:
+    world = World()
+    assert of(world.after(IDLE.period_ms), wire.KeepAlive)
+    world.hear(wire.GoAway("shutting down"))
+    assert not world.core.is_open
+
+
+def test_new_connection_sends_token_and_awaits_its_own_hello() -> None:
+    world = World()
+    world.cut()
+    world.core.use_token("secret")
+    world.core.open(world.now)
+    assert [hello.token for hello in world.sent()] == ["secret"]
+    assert not world.core.is_greeted
+
+
+def test_endpoints_from_node_are_announced() -> None:
+    world = World()
+    world.hear(endpoints := Endpoints(()))
+    assert world.told(Announced) == [Announced(endpoints)]
+
+
+def test_h18_lost_lease_is_not_requested_after_reconnect() -> None:
+    world = World()
+    world.hold()
+    world.cut()
+    world.core.give_up("stopped", world.now)
+    assert of(world.connect(), wire.AcquireRequest) == []
+
+
+def test_h23_release_for_another_holder_fails_if_node_would_free_lease_immediately() -> None:
+    world = World()
+    world.cut()
+    request = world.core.ask(wire.ReleaseRequest(0, NAME, BOB.nonce, is_holder=False), is_repeatable=True)
+    assert _releases(world.connect(replace(HELLO, level=0))) == []
+    (failure,) = world.told(Failure)
+    assert (failure.request, failure.error.code) == (request, "refused")
+    names(str(failure.error), NAME, "0.1.0")
 
 
 def test_s1_pending_release_does_not_disrupt_renewal_of_other_leases() -> None:

@@ -46,6 +46,15 @@ def test_r6_lease_unknown_to_node_is_requested_again_instead_of_extended(world: 
     assert world.left(kept, forgotten) == [VALIDITY_MS] * 2
 
 
+def test_r6_lease_unknown_to_node_is_lost_at_first_denial(world: World) -> None:
+    campaign = world.win("a")
+    world.node.nonces.clear()
+    (again,) = world.hear(world.node.kept(world.keepalive(1_000)))
+    (asked,) = world.hear(world.node.kept(again))
+    world.hear(wire.Denied(asked.request, asked.name, None, 2, None))
+    assert world.left(campaign) == [0]
+
+
 def test_r6_client_and_node_agree_on_leases_despite_grant_or_release_during_keepalive(world: World) -> None:
     """The reply extends the leases that it renewed, but not a lease granted in the meantime."""
     old, ending = world.win("a"), world.win("b")
@@ -88,6 +97,19 @@ def test_r6_keepalive_reply_without_renewals_extends_no_lease(world: World) -> N
     keepalive = world.keepalive(1_000)
     assert world.hear(wire.KeptAlive(keepalive.seq, 0, (), 0)) == []
     assert world.left(campaign) == [VALIDITY_MS - 1_000]
+
+
+@pytest.mark.parametrize(
+    ("ordinal", "mark", "is_suspect"),
+    [(0, 7, True), (0, 0, False), (1, 7, False)],
+    ids=["too many failures to list", "nothing to renew", "lease sets differ"],
+)
+def test_s11_reply_that_extends_no_lease_makes_node_suspect_only_if_renewals_failed(
+    world: World, ordinal: int, mark: int, is_suspect: bool
+) -> None:
+    world.win("a")
+    world.hear(wire.KeptAlive(world.keepalive(1_000).seq, ordinal, (), mark))
+    assert (world.core.doubt_ms(world.now) == 0) is is_suspect
 
 
 def test_r6_client_extends_all_leases_once_full_list_from_node_resolves_mismatch(world: World) -> None:
