@@ -6,9 +6,9 @@ Rule 2: a nonce is reused only if the pod, kernel boot and directory are unchang
         is still valid. Otherwise a new nonce is generated, because the holder may still be running elsewhere (H18,
         H31).
 Rule 3: only one process at a time can use a directory, so two processes never share a nonce (H19).
-Rule 4: if a record is marked as released, the next process releases the lease once the application has stopped working,
-        and keeps the record until a majority has responded. It also releases a permanent lock that was held before this
-        machine rebooted.
+Rule 4: if a record is marked as released, the next process releases the lease once the application has stopped its
+        work, and keeps the record until a majority has responded. It also releases a permanent lock that was held
+        before this machine rebooted.
 Rule 5: while leases are held, a background thread writes the records. The sidecar waits only briefly for a write,
         because the application must learn immediately that a term is over. Rule 1 may therefore not hold on a slow
         disk. A release is never sent before its record has been marked as released.
@@ -287,7 +287,7 @@ class StateDir:
     def mark(self, lease: str, work_s: float) -> None:
         """Mark the lease's record so that the next sidecar process releases the lease after ``work_s`` seconds.
 
-        If ``work_s`` is infinite, the lease is released only once the application is known to have stopped working.
+        If ``work_s`` is infinite, the lease is released only once the application is known to have stopped its work.
         """
         if (record := self._records.get(lease)) is None:
             return

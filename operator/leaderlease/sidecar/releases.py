@@ -77,7 +77,7 @@ class Releases:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def start(self, term: Term, lease: Lease | None, successor: str | None) -> None:
-        """Start releasing a term in the background. The application must have stopped working.
+        """Start releasing a term in the background. The application must have stopped its work.
 
         Args:
             lease: The term's lease, if this process is still renewing it.

@@ -298,7 +298,7 @@ def _term(request: Request) -> int:
 def _successor_if_valid(request: Request) -> str:
     """Return the successor named in a release request, or an empty string if it is missing or invalid.
 
-    The application has already stopped working, so an invalid successor must not prevent the release.
+    The application has already stopped its work, so an invalid successor must not prevent the release.
     """
     try:
         return _successor(request, is_needed=False)

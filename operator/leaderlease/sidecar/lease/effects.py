@@ -27,7 +27,7 @@ class SaveRecord(Struct, frozen=True):
 class MarkRecord(Struct, frozen=True):
     """Mark the saved record so that a restarted sidecar releases the lease after ``work_ms`` instead of resuming it.
 
-    If ``work_ms`` is infinite, the lease is released only once the application is known to have stopped working.
+    If ``work_ms`` is infinite, the lease is released only once the application is known to have stopped its work.
     """
 
     work_ms: float

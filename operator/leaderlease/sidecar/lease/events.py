@@ -84,7 +84,7 @@ class WorkEnded(Struct, frozen=True):
 
 
 class ProofConfirmed(Struct, frozen=True):
-    """A delayed ``leader.json`` write has finished, and the application is still known to have stopped working."""
+    """A delayed ``leader.json`` write has finished, and the application is still known to have stopped its work."""
 
 
 class TerminationStarted(Struct, frozen=True):
@@ -100,7 +100,7 @@ class ExitStarted(Struct, frozen=True):
 class TimePassed(Struct, frozen=True):
     """Prompts the state machine to check its deadlines.
 
-    This event is also sent immediately after any event that proves the application has stopped working.
+    This event is also sent immediately after any event that proves the application has stopped its work.
     """
 
 

@@ -1,11 +1,11 @@
 """The sidecar's state machine for one lease. Each step takes a state and an event, and returns a new state and effects.
 
 Rule 1: no other holder starts before a deadline that the sidecar has published, unless the application has released the
-        lease or has provably stopped working (H23). Proof comes from the file lock or the drain check. If neither is in
-        use, SIGTERM counts as proof.
+        lease or has provably stopped its work (H23). Proof comes from the file lock or the drain check. If neither is
+        in use, SIGTERM counts as proof.
 Rule 2: a permanent lock has no deadline. It is not released on a timer or when the application dies.
 Rule 3: if the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
-Rule 4: a terminating sidecar keeps renewing the lease until its application has stopped working.
+Rule 4: a terminating sidecar keeps renewing the lease until its application has stopped its work.
 Rule 5: the nonce is saved before leadership is announced, and is marked for release before the loss of leadership is
         announced (H18).
 Rule 6: a nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
@@ -108,7 +108,7 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
 
 
 def due_ms(state: State) -> float:
-    """Return when to release the lease even without proof that the application has stopped working.
+    """Return when to release the lease even without proof that the application has stopped its work.
 
     Return infinity if no release is scheduled or the pod is terminating (rule 4).
     """
@@ -299,7 +299,7 @@ def _abandon(state: State, reason: str) -> StepResult:
 
 
 def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult:
-    """Stop leading because the application has stopped working. The lease is released in the next step (rule 7)."""
+    """Stop leading because the application has stopped its work. The lease is released in the next step (rule 7)."""
     if state.term is None:
         return _idle(state, state.reason), ()
     at_ms = _last_deadline_ms(state, context) if state.phase is Phase.LEADING else state.release_at_ms

@@ -69,10 +69,10 @@ class State(Struct, frozen=True, kw_only=True, cache_hash=True):
         inherited_until_ms: The latest deadline that a previous sidecar process could have reported for this term.
         start_by_ms: When the sidecar steps down if the application still appears to be down.
         awaits_application: The application was unexpectedly down when the lease was granted, and has not recovered.
-        release_at_ms: When the lease may be released without proof that the application has stopped working. Infinite
+        release_at_ms: When the lease may be released without proof that the application has stopped its work. Infinite
             if no release is scheduled.
-        has_proof: The application is known to have stopped working. The next event must be ``TimePassed``, which either
-            releases the lease or clears this flag.
+        has_proof: The application is known to have stopped its work. The next event must be ``TimePassed``, which
+            either releases the lease or clears this flag.
         is_suspended: The sidecar holds a permanent lock, and has stopped reporting leadership only because the health
             check is failing.
         successor: The candidate to hand the lease to on release.
@@ -106,7 +106,7 @@ class StepContext(Struct, frozen=True, kw_only=True):
         is_in_file: Whether ``leader.json``, or a pending write to it, reports this sidecar as the leader.
         latest_term: The highest term that the sidecar has seen for the lease.
         grace_ms: The minimum delay between stepping down and releasing the lease, unless the application is known to
-            have stopped working.
+            have stopped its work.
         remaining_max_ms: The maximum remaining lease time to report to the application.
     """
 

@@ -77,7 +77,7 @@ class CancelRequest(SessionMessage, frozen=True, tag="can"):
 
 
 class ReleaseRequest(SessionMessage, frozen=True, tag="rel"):
-    """Release a lease after the holder has stopped working, optionally handing it to ``successor``.
+    """Release a lease after the holder has stopped its work, optionally handing it to ``successor``.
 
     Attributes:
         is_holder: Whether the sender is the holder. If False, the holder is notified to stop and the lease is left to
@@ -205,7 +205,7 @@ class Lost(SessionMessage, frozen=True, tag="L"):
 
 
 class StepDownRequested(SessionMessage, frozen=True, tag="SD"):
-    """Asks the holder to stop working and then release the lease."""
+    """Asks the holder to stop its work and then release the lease."""
 
     name: str
     nonce: str
