@@ -31,7 +31,6 @@ from leaderlease.parsing.values import (
 )
 from leaderlease.paxos.lease import TERM_MAX
 
-UID_CHARS_MAX: Final = 64
 LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + 1
 """The maximum length of a ``namespace/name`` lease name."""
 ARGUMENT_CHARS_MAX: Final = 128 << 10

@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 
 from leaderlease.errors import ConfigError, conceal
 
+UID_CHARS_MAX: Final = 64
 TEXT_CHARS_MAX: Final = 253
 LIST_ITEMS_MAX: Final = 65_536
 SHOWN_CHARS_MAX: Final = 100

@@ -73,7 +73,7 @@ async def fetch_carried(
         if answer.standing is None:
             return ()
         if (part := answer.carried) is None or not part.data or part.size > CARRIED_BYTES_MAX:
-            raise ConnectionError("the peer did not send the recovered data")
+            raise ConnectionError(f"{address} did not send the locks and declarations of the previous era")
         data += part.data
         if len(data) < part.size:
             continue

@@ -337,7 +337,8 @@ def test_node_checks_declaration_with_majority_before_rejecting_candidate() -> N
     [
         ({"name": "no-slash"}, "no-slash"),
         ({"holder": Holder("bob", "", "short")}, "nonce"),
-        ({"holder": Holder("", "", "b" * 32)}, "name"),
+        ({"holder": Holder("", "", "b" * 32)}, "identity"),
+        ({"holder": Holder("bob", "u" * 65, "b" * 32)}, "pod_uid"),
         ({"duration_ms": 99}, "duration"),
         ({"duration_ms": -1}, "duration"),
         ({"priority": 1 << 40}, "priority"),

@@ -19,12 +19,12 @@ from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.state import Candidate
+from leaderlease.parsing.values import UID_CHARS_MAX
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import UNREADY_MAX
 
 VALID_MS: Final = 30_000
 """How long a pod readiness report from the operator remains valid."""
-UID_CHARS_MAX: Final = 64
 
 
 class Readiness:

@@ -22,7 +22,7 @@ from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesCha
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
 from leaderlease.parsing.names import parse_identity, parse_name
-from leaderlease.parsing.values import plain_line, refuse
+from leaderlease.parsing.values import TEXT_CHARS_MAX, UID_CHARS_MAX, plain_line, refuse
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
 from leaderlease.paxos.messages import CandidateInfo
 from leaderlease.wire.reasons import NOT_DECLARED
@@ -64,13 +64,12 @@ class Admission:
         """
         parse_name(message.name)
         holder = message.holder
-        if len(holder.nonce) != NONCE_HEX or not 0 < len(holder.name) <= 253 or len(holder.pod_uid) > 64:
-            refuse(
-                "identity",
-                holder.name,
-                f"1 to 253 characters long, with a nonce of {NONCE_HEX} characters and a pod UID of at most 64 "
-                "characters",
-            )
+        if not 0 < len(holder.name) <= TEXT_CHARS_MAX:
+            refuse("identity", holder.name, f"1 to {TEXT_CHARS_MAX} characters long")
+        if len(holder.pod_uid) > UID_CHARS_MAX:
+            refuse("pod_uid", holder.pod_uid, f"at most {UID_CHARS_MAX} characters long")
+        if len(holder.nonce) != NONCE_HEX:
+            raise ConfigError(f"nonce: must be {NONCE_HEX} characters long, got {len(holder.nonce)}")
         if holder.nonce == CARRIED_NONCE:
             raise ConfigError(
                 f"nonce: {holder.nonce} is reserved for locks from an earlier era, which cannot be resumed"
