@@ -44,6 +44,13 @@ def test_lease_reports_times_in_seconds() -> None:
     assert (lock.duration, lock.give_up, lock.remaining()) == (None, 0, math.inf)
 
 
+def test_lock_delay_is_none_unless_node_reports_it() -> None:
+    held = Held()
+    assert held.lease.lock_delay is None
+    held.campaign.lock_delay_ms = 1_500
+    assert held.lease.lock_delay == 1.5
+
+
 def test_h32_check_passes_only_while_required_time_remains() -> None:
     """``check`` reads the clock instead of relying on the ``lost`` event (R6)."""
     held = Held()
