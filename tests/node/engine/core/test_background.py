@@ -82,6 +82,14 @@ def test_canceled_or_replaced_watch_receives_no_further_events() -> None:
     assert len(watcher.inbox) == 2 * STEP_ITEMS
 
 
+def test_stopped_node_does_not_continue_background_job() -> None:
+    cluster, job = Cluster(1), iter([10, 20])
+    cluster[1].driver.background.run(job)
+    cluster[1].driver.stop()
+    cluster.run(100)
+    assert list(job) == [20]
+
+
 def test_release_cost_does_not_depend_on_watches_of_other_leases() -> None:
     def steps_with(watches: int) -> int:
         cluster = Cluster(1)

@@ -8,6 +8,7 @@ import pytest
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
 from leaderlease.node.engine.members.catchup import DIGEST_PERIOD_MS
+from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import (
@@ -27,6 +28,7 @@ from leaderlease.paxos.messages import (
     Renew,
     Renewed,
 )
+from leaderlease.paxos.register import Learned
 from leaderlease.wire.session import Denied, Granted, KeepAlive
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, of_kind
@@ -104,6 +106,27 @@ def test_halted_node_discards_pending_messages_to_itself() -> None:
     cluster.run()
     assert cluster[2].ports.halted
     assert OTHER not in driver.acceptor.registers
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_learned_value_is_stored_unless_node_has_stopped(is_stopped: bool) -> None:
+    cluster = Cluster()
+    if is_stopped:
+        cluster[2].driver.stop()
+    cluster[2].driver.learn(Learned(KEY, Ballot(5, "1", 1), VALUE))
+    cluster.run()
+    assert (KEY in cluster[2].disk.records) is not is_stopped
+
+
+def test_stored_promise_is_not_reported_as_accepted_value() -> None:
+    cluster = Cluster()
+    ballot, driver = Ballot(5, "1", 1), cluster[2].driver
+    accepted: list[Record] = []
+    driver.hooks.on_accepted.append(accepted.append)
+    driver.on_message("1", Prepare(1, KEY, ballot, ALICE.nonce))
+    driver.on_message("1", Accept(1, KEY, ballot, VALUE))
+    cluster.run()
+    assert [record.value for record in accepted] == [VALUE]
 
 
 def test_client_message_from_peer_raises_protocol_error() -> None:

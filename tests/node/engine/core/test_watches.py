@@ -50,6 +50,12 @@ def test_watch_receives_current_state_then_changes_of_matching_leases() -> None:
     assert prefixed == [*exact, _told("state", 1, ALICE, longer), _told("revoked", 1, None, longer)]
 
 
+def test_watch_of_all_leases_includes_name_that_starts_with_digit() -> None:
+    known = Known()
+    known.choose(1, ALICE, name="0/lock")
+    assert known.watch(prefix="", is_exact=False) == [_told("state", 1, ALICE, "0/lock")]
+
+
 def test_cancelled_watch_receives_no_events() -> None:
     """Unsubscribing twice is harmless."""
     known = Known()
@@ -99,6 +105,7 @@ def test_lease_dropped_by_compaction_is_reported_to_active_and_resumed_watches()
     assert known.watch(1) == []
     known.choose(2, ALICE)
     present = known.watch()
+    assert known.watch(is_exact=False) == present
     for floor, expected in ((1, []), (2, [_told("expired", 2)]), (2, [_told("expired", 2)])):
         known.values.floor = floor
         known.values.forget(NAME)
@@ -117,6 +124,21 @@ def test_restored_lease_is_held_unless_it_was_released(
     assert known.watch() == [_told("state", 4, holder)]
     known.now_ms += 50
     known.choose(5, BOB)
+    assert known.stats.leaderless_ms == leaderless_ms
+
+
+@pytest.mark.parametrize(("holder", "leaderless_ms"), [(BOB, 0), (None, 50)])
+def test_value_copied_in_membership_change_replaces_holder_that_was_never_chosen(
+    holder: Holder | None, leaderless_ms: int
+) -> None:
+    known = Known()
+    known.values.restore(NAME, Ballot(1, "0", 1), Value(4, ALICE, 1_000))
+    present = known.watch()
+    known.values.replace(NAME, Ballot(1, "0", 2), Value(4, holder, 1_000))
+    assert present[1:] == [_told("resync", 4, holder)]
+    assert known.watch() == [_told("state", 4, holder)]
+    known.now_ms += 50
+    known.choose(5, ALICE)
     assert known.stats.leaderless_ms == leaderless_ms
 
 

@@ -61,8 +61,9 @@ def test_lost_catchup_page_is_requested_again() -> None:
     cluster.loses = of_kind(SyncPage)
     cluster.restart(3)
     cluster.run(10)
-    cluster.loses = lambda source, target, message: False
+    resent = Traffic(cluster, of_kind(SyncRequest, source="3"))
     cluster.run(PAGE_TIMEOUT_MS)
+    assert [request.after for request in resent.messages] == ["", ""]
     assert _known(cluster) == 5
     cluster.crash(1)
     asked = Traffic(cluster, of_kind(SyncRequest, source="3"), lost=of_kind(SyncPage)).targets
@@ -148,6 +149,18 @@ def test_catchup_after_reconnect_reads_only_changed_registers() -> None:
     cluster[3].driver.peer_changed("1", True)
     cluster.run(10)
     assert [entry.key for _, _, page in cluster.held for entry in page.entries] == [KEY]
+
+
+def test_catchup_after_membership_change_does_not_read_unchanged_leases_again() -> None:
+    cluster = Cluster()
+    _with_leases(cluster)
+    cluster.restart(3)
+    assert cluster.change(1, remove="2", run_ms=200).epoch == 2
+    sent = Traffic(cluster, of_kind(SyncPage))
+    cluster[3].driver.peer_changed("1", True)
+    cluster.run()
+    (page,) = sent.messages
+    assert not [entry.key for entry in page.entries if entry.key.startswith("l/")]
 
 
 def test_catchup_reads_registers_in_key_order_if_peer_runs_older_version(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,14 +7,18 @@ from msgspec.structs import replace
 
 from leaderlease.errors import QuorumUnavailable
 from leaderlease.node.connection import Connection
-from leaderlease.node.engine.members.changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, why_divided
+from leaderlease.node.engine.members.changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, STEP_MS, why_divided
 from leaderlease.node.server import Server
 from leaderlease.paxos.membership import first_configuration
-from leaderlease.paxos.messages import Following, Pong
+from leaderlease.paxos.messages import Following, FollowRequest, Pong
 from leaderlease.wire.session import LEVEL, AcquireRequest, GoAway, own_hello
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint, Members, MembersRequest
 from support.core import ALICE
-from support.nodes import CLUSTER, NAME, Cluster, between, nowhere
+from support.holder_fixtures import virtual_time
+from support.nodes import CLUSTER, NAME, Cluster, between, nowhere, of_kind
+from support.traffic import Traffic
+
+__all__ = ["virtual_time"]
 
 
 def set_link(cluster: Cluster, one: str, other: str, *, is_up: bool) -> None:
@@ -52,12 +56,41 @@ def test_member_removal_is_rejected_if_remaining_members_cannot_reach_each_other
     assert cluster.change(1, remove="3").epoch == 2
 
 
+def test_dry_run_ignores_broken_link_that_member_reported_before_restart() -> None:
+    cluster = Cluster()
+    cluster[2].driver.peer_changed("3", False)
+    cluster[1].ping()
+    cluster.run()
+    cluster.restart(2)
+    assert cluster[1].changes.answer(MembersRequest(1, remove=("1",), is_dry_run=True)).step == ""
+
+
 def test_membership_change_waits_for_members_to_reconnect() -> None:
     cluster = Cluster()
     set_link(cluster, "2", "3", is_up=False)
     assert cluster.change(1, remove="1", run_ms=RECONNECT_MAX_MS // 2).step == "copying"
     set_link(cluster, "2", "3", is_up=True)
     assert cluster.change(1, remove="1").epoch == 2
+
+
+def test_replacement_is_rejected_if_remaining_member_cannot_reach_learner() -> None:
+    """The learner can reach the member. A single learner gets no extra time to connect."""
+    cluster = Cluster(2)
+    cluster.add_learner(3)
+    cluster[2].driver.peer_changed("3", False)
+    with pytest.raises(QuorumUnavailable, match="2 cannot reach 3"):
+        cluster.change(1, add="3", remove="1", run_ms=RECONNECT_MAX_MS + 2 * STEP_MS)
+    with pytest.raises(QuorumUnavailable, match="2 cannot reach 3"):
+        cluster[1].changes.answer(MembersRequest(1, ("3",), ("1",), is_dry_run=True))
+
+
+def test_membership_change_introduces_learners_to_each_other() -> None:
+    cluster = Cluster(1)
+    for name in "23":
+        cluster.add_learner(name)
+    sent = Traffic(cluster, of_kind(FollowRequest, target="2"))
+    cluster.change(1, add="23", run_ms=0)
+    assert [learner.address for learner in sent.messages[0].learners] == ["2:7401", "3:7401"]
 
 
 def test_membership_change_waits_limited_time_for_learners_to_reach_each_other() -> None:
@@ -98,6 +131,7 @@ def server_of(cluster: Cluster) -> Server:
     return Server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_removed_node_keeps_requesting_client_connected_until_result_is_sent() -> None:
     """A client that holds a lease is redirected immediately, because the removed node can no longer renew it."""
     cluster, request = Cluster(), MembersRequest(1, remove=("1",))

@@ -195,6 +195,7 @@ def test_member_stops_prefetching_registers_after_time_limit() -> None:
         node.on_follow("2", FollowRequest(request))
     cluster.run(FOLLOW_MS + LOOK_MS)
     assert sent.times_ms == list(range(0, FOLLOW_MS, LOOK_MS))
+    assert {request.epoch for request in sent.messages} == {0}, "prefetching does not request lease timers"
     assert node.progress() == (0, 0), "the copy is freed"
 
 

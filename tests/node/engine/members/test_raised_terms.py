@@ -53,11 +53,12 @@ def test_largest_allowed_term_increase_does_not_change_era(era: int) -> None:
         (0, RAISE_MAX + 1, "begin era 1"),
         (0, (1 << ERA_BITS) - 1, "begin era 1"),
         (1, (3 << ERA_BITS) + 5, "begin era 4"),
+        (0, (ERA_MAX << ERA_BITS) - 1, f"begin era {ERA_MAX}"),
         (0, TERM_MAX, "No era"),
     ],
 )
 def test_term_increase_beyond_limit_of_current_era_is_rejected_with_hint(era: int, above: int, step: str) -> None:
-    with raises(ConfigError, str(above), step):
+    with raises(ConfigError, "above:", str(above), step):
         next_compaction(in_era(era), Wanted(compact=1, above=above), 0)
 
 
