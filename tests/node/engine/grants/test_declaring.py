@@ -223,3 +223,28 @@ def test_undecodable_declaration_is_logged_with_lease_name_and_cause(caplog: pyt
     cluster[1].sessions.declarations.write(SPEC + NAME, msgspec.msgpack.encode(7), lambda *end: None)
     cluster.run()
     names(caplog.text, NAME, "`int`")
+
+
+def test_f7_status_reports_longest_duration_plus_lock_delay_ever_declared() -> None:
+    cluster = Cluster()
+    for spec, longest_ms in ((Spec(None), 0), (Spec(2_000, 500), 2_500), (OLD, 2_500), (None, 2_500)):
+        _declare(cluster, spec)
+        assert cluster[2].sessions.status().longest_grant_ms == longest_ms
+
+
+def test_listing_follows_each_declaration_and_withdrawal() -> None:
+    cluster = Cluster(1)
+    for spec in (None, OLD, NEW, None, None):
+        _declare(cluster, spec)
+        assert cluster[1].sessions.declarations.page("", "") == (((NAME, spec),) if spec else (), "")
+
+
+def test_new_epoch_discards_only_declarations_that_were_never_chosen() -> None:
+    cluster = Cluster()
+    _declare(cluster, OLD)
+    known = cluster[1].sessions.declarations
+    register = cluster[1].register(SPEC + NAME)
+    known.on_learned(SPEC + "shop/unchosen", register.accepted, register.value)
+    assert len(known.page("", "")[0]) == 2
+    cluster.compact()
+    assert known.page("", "") == (((NAME, OLD),), "")

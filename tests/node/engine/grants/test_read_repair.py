@@ -6,11 +6,12 @@ A restarted node rejects Accept messages below its ballot ceiling, so it has to 
 import json
 from typing import Any
 
+import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from jwt.algorithms import ECAlgorithm
 
 from leaderlease.node.engine.core.reads import READ_MAX_MS
-from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS, READS_MAX
+from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS, READS_MAX, ReadRepair
 from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
@@ -18,7 +19,7 @@ from leaderlease.paxos.messages import Accept, Peek
 from leaderlease.wire.session import Failed, Granted, Spec
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, declare, of_kind
-from support.traffic import Traffic
+from support.traffic import Traffic, deliver_held
 
 PUBLIC = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key()))
 JWKS = json.dumps({"keys": [{**PUBLIC, "kid": "k1"}]}).encode()
@@ -173,3 +174,24 @@ def test_read_repair_continues_until_newest_rejected_value_is_found() -> None:
     cluster.let_through()
     cluster.run(2 * READ_AFTER_MS)
     assert cluster[3].sessions.declarations.declared == {NAME: NEW}
+
+
+def test_repairs_run_in_turn_with_locks_first_and_skip_those_of_earlier_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaderlease.node.engine.grants.read_repair.READING_MAX", 1)
+    cluster = Cluster()
+    repair = ReadRepair(cluster[3].driver, cluster[3].sessions.reads)
+
+    def reject(key: str, duration_ms: int | None) -> None:
+        repair.on_accept_rejected(Accept(1, key, Ballot(7, "1", 1), Value(1, ALICE, duration_ms)))
+
+    reject("l/earlier", None)
+    # Its second read becomes due just after the first reads of the others.
+    cluster.run(2 * READ_AFTER_MS - 1)
+    repair.begin()
+    for key, duration_ms in (("l/a", 1_000), ("l/b", 1_000), ("l/lock", None), ("l/c", 1_000)):
+        reject(key, duration_ms)
+    cluster.holds = of_kind(Peek)
+    cluster.run(READ_AFTER_MS + 1)
+    for key in ("l/a", "l/lock", "l/b", "l/c"):
+        assert {peek.key for _, _, peek in cluster.held} == {key}
+        deliver_held(cluster)

@@ -198,3 +198,19 @@ def test_preferred_candidate_that_reports_itself_unready_does_not_replace_holder
     ask(cluster, 0, at=2, is_unready=True)
     renew_for(cluster, holding, 3 * FAILBACK_CHECK_MS, period_ms=100)
     assert not holding.got(wire.StepDownRequested)
+
+
+def test_latest_report_applies_if_reports_and_leases_change_while_queues_are_updated(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)
+    for number in range(3):
+        ask(cluster, number, at=1)
+    leaving = cluster[1].client()
+    leaving.acquire(pod(3), name="shop/other")
+    cluster.run()
+    for uid in ("uid-1", "uid-2", "uid-2"):
+        cluster[1].sessions.readiness.report((uid,))
+    leaving.cut()
+    cluster.run()
+    assert [who.holder.name for who in cluster[1].leases.states[KEY].queue if who.info.is_unready] == ["db-2"]

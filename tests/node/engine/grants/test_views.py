@@ -148,3 +148,26 @@ def test_held_lease_first_seen_during_compaction_is_not_reported_as_expired() ->
     cluster[1].ping()
     cluster.compact()
     assert seen(watcher) == ["acquired"]
+
+
+def test_new_epoch_sends_watchers_no_event_for_lock_whose_release_they_have_seen() -> None:
+    cluster = Cluster()
+    watcher, holder = watching(cluster), holding(cluster, duration_ms=None)
+    cluster.loses = of_kind(Accept, target="3")
+    holder.release(ALICE)
+    cluster.run()
+    done = cluster.change(1, remove="2")
+    assert (done.epoch, seen(watcher)) == (2, ["acquired", "released"])
+
+
+def test_node_that_missed_compaction_reports_dropped_lease_as_expired() -> None:
+    cluster = Cluster()
+    holding(cluster, duration_ms=5_000)
+    cluster.crash(3)
+    cluster.run(6_000)
+    cluster.compact()
+    cluster.restart(3)
+    watcher = watching(cluster)
+    cluster[1].ping()
+    cluster.run(LATE_MS)
+    assert seen(watcher) == ["state", "expired"]

@@ -171,7 +171,6 @@ def test_candidate_is_rejected_if_lease_is_paused_before_its_first_ballot() -> N
     request = client.acquire(ALICE)
     declare(cluster, PAUSED)
     assert client.inbox == [wire.Failed(request, "refused", TEXT)]
-    assert NAME in client.inbox[0].text
 
 
 @pytest.mark.parametrize("is_stalled", [False, True])
