@@ -22,7 +22,7 @@ from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest, Timers
 from leaderlease.paxos.quorum import quorum_of
-from leaderlease.paxos.register import NEVER, Record
+from leaderlease.paxos.register import LEASE, NEVER, Record
 from leaderlease.paxos.timers import UNREAD, Reported, end_at, report
 
 COPY_PAGE_MAX: Final = 1_024
@@ -169,6 +169,11 @@ class Copy:
     def get(self, key: str) -> Copied:
         """Return the copied entry for ``key``. The entry's value is None if the source member lacks the register."""
         return self.entries.get(key) or Copied(key, ZERO, None)
+
+    def highest_differing_term(self) -> int:
+        """Return the highest term of the copied leases that differ from the local registers, or 0 if there is none."""
+        values = (self.get(key).value for key in self.differing if key.startswith(LEASE))
+        return max((value.term for value in values if value is not None), default=0)
 
     def _take_timers(self, page: CopyPage, now_ms: int) -> None:
         if page.timers is None:

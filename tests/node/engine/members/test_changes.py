@@ -10,7 +10,7 @@ from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.members import changes
 from leaderlease.node.engine.members.changes import LEARNERS_MAX, STEP_MS, WATCH_MS, Wanted, next_members
 from leaderlease.paxos.membership import Member, first_configuration
-from leaderlease.paxos.messages import CopyPage, Following, FollowRequest, Prepare
+from leaderlease.paxos.messages import Accept, CopyPage, Following, FollowRequest, Prepare
 from leaderlease.wire.session.members import MemberInfo, Members, MembersRequest
 from support.core import ALICE
 from support.nodes import CLUSTER, Cluster, holding, of_kind
@@ -145,6 +145,21 @@ def test_compaction_is_rejected_if_a_member_does_not_support_it() -> None:
     cluster.run(STEP_MS)
     refused(_ask(cluster, compact=1), "refused", ("3 runs", "compact"))
     assert _ask(cluster).epoch == 1
+
+
+@pytest.mark.parametrize("has_earlier_copy", [False, True])
+def test_compaction_at_lagging_node_covers_term_that_only_other_members_stored(has_earlier_copy: bool) -> None:
+    cluster = Cluster()
+    if has_earlier_copy:
+        for node in cluster.nodes.values():
+            node.membership.on_follow("2", FollowRequest(REQUEST))
+        cluster.run()
+    cluster.holds = of_kind(Accept, source="2", target="1")
+    holding(cluster, 2).release(ALICE)
+    cluster.run()
+    assert cluster[1].holder() == ""
+
+    assert cluster.compact(1).floor == 1
 
 
 def test_membership_change_times_out_waiting_for_slow_learner(

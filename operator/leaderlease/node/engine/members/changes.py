@@ -7,6 +7,8 @@ Rule 4: the new members may need to copy registers from removed members. A chang
         removed nodes exit, only after a majority of the new configuration has entered the new epoch.
 Rule 5: a majority of the new configuration must be connected to each other. A node that does not report its connections
         is assumed to be connected (F11).
+Rule 6: the floor of a compaction covers every term that was granted before the request. This node may not have stored
+        all of them, so it sets the floor after it has copied from a majority.
 """
 
 import logging
@@ -173,9 +175,11 @@ def _is_uuid(name: str) -> bool:
 class _Change:
     """The state of a membership change that is in progress."""
 
-    def __init__(self, wanted: Wanted, target: Configuration, now_ms: int) -> None:
+    def __init__(self, wanted: Wanted, target: Configuration, now_ms: int, last_copy_request: int) -> None:
         self.wanted = wanted
         self.target = target
+        self.last_copy_request = last_copy_request
+        """The node's last request for registers before this change began (rule 6)."""
         self.step: Literal["copying", "changing", "opening", "dropping"] = "copying"
         self.since_ms = now_ms
         self.divided_ms: int | None = None
@@ -392,7 +396,7 @@ class MemberChanges:
                 self._check_caught_up(target)
                 self._check_connected(target)
             return None
-        self._change = change = _Change(wanted, target or self._membership.known, now_ms)
+        self._change = change = _Change(wanted, target or self._membership.known, now_ms, self._membership.last_request)
         if target is None:
             # Rule 4: the members may not have opened yet, or this node may be out of date.
             change.step = "opening"
@@ -453,6 +457,8 @@ class MemberChanges:
                     )
                 )
                 return
+        if change.wanted.compact and not self._membership.has_copied_since(change.last_copy_request):
+            late.append(driver.member)
         if late:
             states = [change.states[member] for member in late if member in change.states]
             slowest = min(states, key=lambda state: state.copied, default=None)
@@ -465,6 +471,8 @@ class MemberChanges:
             return
         if self._waits_for_connections(change, now_ms):
             return
+        if change.wanted.compact:
+            change.target = next_compaction(self._membership.known, change.wanted, self._membership.highest_term())
         change.is_proposed = True
         change.step = "changing"
         change.progress = (0, 0)

@@ -65,12 +65,13 @@ CHECK_MS: Final = 2_000
 class _Followed:
     """The registers copied so far from one peer, and the state of the latest request to that peer."""
 
-    __slots__ = ("asked_ms", "copy", "ended_ms", "is_compared", "request", "timer")
+    __slots__ = ("asked_ms", "copy", "ended_ms", "ended_request", "is_compared", "request", "timer")
 
     def __init__(self) -> None:
         self.copy = Copy()
         self.request = self.asked_ms = 0
         self.ended_ms = -CLOSE_MS
+        self.ended_request = 0
         self.is_compared = False
         self.timer: Timer | None = None
 
@@ -261,6 +262,21 @@ class Membership:
         close = {member for member, one in self._followed.items() if one.ended_ms >= since_ms}
         return self.known.quorum().is_met(close if self.is_learner else close | {driver.member})
 
+    @property
+    def last_request(self) -> int:
+        """The number of this node's latest request for a page of registers."""
+        return self._request
+
+    def has_copied_since(self, request: int) -> bool:
+        """Return whether this node has everything that a majority had stored when ``request`` was its latest."""
+        copied = {member for member, one in self._followed.items() if one.ended_request > request}
+        return self.known.quorum().is_met(copied if self.is_learner else copied | {self._driver.member})
+
+    def highest_term(self) -> int:
+        """Return the highest term of any lease that this node has stored or copied."""
+        copied = (one.copy.highest_differing_term() for one in self._followed.values())
+        return max([self._driver.acceptor.term_max, *copied])
+
     def _is_following(self) -> bool:
         return self.is_behind or self.is_learner or self._driver.ports.now_ms() < self._follow_until_ms
 
@@ -326,6 +342,7 @@ class Membership:
                 self._again_in(origin, followed, min(REST_MAX_MS, factor * took_ms))
             return
         followed.ended_ms = self._driver.ports.now_ms()
+        followed.ended_request = message.request
         if self.is_behind and followed.copy.lacks_timers(self.known.epoch):
             self._ask(origin)
             return
