@@ -31,7 +31,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "        self.begin()\n", "        pass\n",
      ("node/engine/grants/test_expiry.py::test_h6_restarted_node_detects_expiry_of_lease_loaded_from_disk",)),
     ("a value that the ceiling rejects is never repaired", "R5c", "_subscribe",
-     "    hooks.on_accept_rejected += [repair.on_accept_rejected]", "    pass",
+     "    hooks.on_accept_rejected += [repair.on_missed]", "    pass",
      ("node/engine/grants/test_read_repair.py::test_restarted_node_enforces_declaration_made_while_it_was_down",)),
     ("a repaired value does not update the keys", "R5c", "_subscribe",
      "[declarations.on_learned, authenticator.on_learned]", "[declarations.on_learned]",

@@ -28,9 +28,11 @@ from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import Chosen, Release
 from leaderlease.paxos.proposer import Attempt, Outcome, Phase
-from leaderlease.paxos.register import Record, Register
+from leaderlease.paxos.register import NEVER, Record, Register
 from leaderlease.wire.session import Denied, Failed, Granted, KeptAlive, LeaseConfirmed, Lost
 
+ANNOUNCEMENT_WAIT_MS: Final = 500
+"""How long candidates wait for the announcement of a stored value that leaves their lease vacant."""
 SILENT_MS: Final = 1_000
 """A candidate that has sent no message for this long is probed before it is granted a lease."""
 GONE_MS: Final = 15_000
@@ -65,6 +67,7 @@ class Leases:
         confirm: Sends a single renewal for a value and reports the result.
         preference_of: Returns a lease's preference policy, or an empty string if it has none.
         on_granted: Called with the register key whenever this node grants a lease.
+        on_lock_outdated: Called with an announcement that supersedes the permanent lock that this member stores.
     """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
@@ -75,6 +78,7 @@ class Leases:
         self.confirm: Confirm = lambda key, ballot, value, on_count: on_count(False, Rejections.NONE, "")
         self.preference_of: Callable[[str], str] = lambda name: ""
         self.on_granted: Callable[[str], None] = lambda key: None
+        self.on_lock_outdated: Callable[[Chosen], None] = lambda message: None
         self.prepared = PreparedLeases(lambda key: self.take(key, events.PrepareAllowed()))
         self._rank_of: dict[str, int] = {}
         self._timers: dict[str, Timer] = {}
@@ -248,12 +252,31 @@ class Leases:
             self.take(key, events.LeaseExpired(is_local))
 
     def on_accepted(self, record: Record) -> None:
-        """Wake a lease's waiting candidates when the local acceptor stores a value already known to be chosen."""
+        """Wake a lease's waiting candidates when the local acceptor stores a value already known to be chosen.
+
+        If the value leaves the lease vacant, also check later that they were woken. Its announcement may never arrive,
+        and there is no timer left to expire. Waking them now could preempt the ballot that is writing the value.
+        """
+        driver = self._driver
         lease = self.states.get(record.key)
-        if lease is not None and lease.queue.size and lease.attempt is None:
-            view = self._driver.chosen.views.get(record.key[len(LEASE) :])
+        if lease is None or not lease.queue.size:
+            return
+        if record.key not in driver.acceptor.guarded:
+            driver.ports.call_later(ANNOUNCEMENT_WAIT_MS, lambda: self._wake_if_still_vacant(record))
+        if lease.attempt is None:
+            view = driver.chosen.views.get(record.key[len(LEASE) :])
             if view is not None and view.ballot == record.accepted:
                 self.take(record.key, events.WakeTimerFired(0))
+
+    def _wake_if_still_vacant(self, record: Record) -> None:
+        """Treat the lease as expired if its candidates still wait for the holder that ``record`` has removed."""
+        lease = self.states.get(record.key)
+        if lease is None or lease.attempt is not None or lease.pause not in (None, state.Pause.LEASE_HELD):
+            return
+        register = self._driver.acceptor.registers.get(record.key)
+        # A compaction may have dropped the register.
+        if register is None or register.accepted <= record.accepted:
+            self.take(record.key, events.LeaseExpired(is_local=False))
 
     def close(self, session: Session) -> None:
         """Cancel a closed session's requests and stop renewing its leases, which remain held until they expire."""
@@ -506,6 +529,8 @@ class Leases:
             # Share the register's equal objects: a second copy per lease would take a fifth of a node's memory.
             ballot = register.accepted
             value = register.value
+        elif register is not None and register.expires_ms == NEVER and register.accepted < ballot:
+            self.on_lock_outdated(message)
         name = message.key[len(LEASE) :]
         view = driver.chosen.views.get(name)
         before = view.holder.nonce if view is not None and view.holder is not None else ""

@@ -6,6 +6,8 @@ Rule 1: a restarted member rejects every ballot up to its stored ballot ceiling 
 Rule 2: the member reads each affected register from a majority. If the majority agrees on a value, the member stores
         that value even though it has promised a higher ballot.
 Rule 3: only a few registers are read at a time, starting with values that never expire.
+Rule 4: a permanent lock is also repaired if a later value is announced whose Accept does not arrive. The outdated lock
+        would never expire, and would delay this node's candidates.
 """
 
 from collections import deque
@@ -16,7 +18,7 @@ from leaderlease.backoff import doubled
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.paxos.ballot import Ballot
-from leaderlease.paxos.messages import Accept
+from leaderlease.paxos.messages import Accept, Chosen
 from leaderlease.paxos.register import Learned
 
 READ_AFTER_MS: Final = 500
@@ -32,14 +34,14 @@ READING_MAX: Final = 32
 
 
 class _Missed:
-    """A register awaiting repair, with its highest rejected ballot and the number of reads so far."""
+    """A register awaiting repair, with its highest missed ballot and the number of reads so far."""
 
     __slots__ = ("ballot", "is_lasting", "key", "reads")
 
-    def __init__(self, refused: Accept) -> None:
-        self.key = refused.key
-        self.ballot = refused.ballot
-        self.is_lasting = refused.value.duration_ms is None
+    def __init__(self, message: Accept | Chosen) -> None:
+        self.key = message.key
+        self.ballot = message.ballot
+        self.is_lasting = message.value.duration_ms is None
         self.reads = 0
 
 
@@ -61,8 +63,8 @@ class ReadRepair:
         self._missed.clear()
         self._due.clear()
 
-    def on_accept_rejected(self, message: Accept) -> None:
-        """Schedule a repair read for a register after the local acceptor has rejected an Accept for it."""
+    def on_missed(self, message: Accept | Chosen) -> None:
+        """Schedule a repair read for a value that the local acceptor has rejected, or has not received (rule 4)."""
         missed = self._missed.get(message.key)
         if missed is None:
             missed = self._missed[message.key] = _Missed(message)
