@@ -19,13 +19,14 @@ import pytest
 import leaderlease
 from leaderlease.errors import LeaseLost, OutcomeUnknown
 from leaderlease.paxos.lease import Holder, validity_ms
-from leaderlease.run import wrapper
+from leaderlease.run import status_file, wrapper
 from leaderlease.run.watchdog import WatchdogLink
 from leaderlease.run.wrapper import CommandNotFound, RunConfig, WatchdogGone, Wrapper
 from leaderlease.wire import session as wire
 from leaderlease.wire.session import lease_mark
 from support.fakenode import FakeQuorum
 from support.refusals import names, raises
+from support.slow_disk import SlowDisk
 from support.virtual_time import START_S, VirtualTime, clock, elapsed_ms, settle
 
 NAME = "shop/billing"
@@ -152,6 +153,45 @@ async def test_late_renewal_reaches_watchdog_before_sigterm_is_due(run: Run) -> 
     run.node.answers[wire.AcquireRequest] = lambda link, message: loop.call_at(START_S + 2.3, link.answer, message)
     await asyncio.sleep(2.46)
     assert [order[0] for order in run.orders] == ["start", "deadline"]
+
+
+async def test_every_renewal_of_short_lease_reaches_watchdog(run: Run) -> None:
+    await run.start("300ms")
+    await asyncio.sleep(0.39)
+    assert [order[0] for order in run.orders] == ["start", "deadline", "deadline", "deadline"]
+
+
+async def test_watchdog_may_release_on_death_only_during_term(run: Run) -> None:
+    await run.start(releases_on_death=True, hold_s=2)
+    nonce = run.quorum.lease(NAME).holder.nonce
+    assert run.orders[0] == ("will", NAME, nonce, 3, near(START_S * 1000 + 2_000))
+    await run.report("exited 0")
+    assert (await run.task, run.orders[-1]) == (0, ("will",))
+
+
+async def test_h23_release_waits_for_deadline_in_status_file_on_slow_disk(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The removal replaces the pending write, so jobs do not accumulate."""
+    disk = SlowDisk()
+    monkeypatch.setattr(status_file, "Worker", lambda _: disk)
+    await run.start(status_file=tmp_path / "status")
+    with disk.stalled():
+        await asyncio.sleep(1.6)
+        await run.report("exited 0")
+        await run.quorum.received(wire.ReleaseRequest)
+        assert (clock().boot_ms, disk.backlog) == (near(END_MS + 1_000), 2)
+
+
+async def test_h23_lease_is_not_released_if_status_file_cannot_be_removed(run: Run, tmp_path: Path) -> None:
+    file = tmp_path / "status"
+    await run.start(status_file=file)
+    file.unlink()
+    file.mkdir()
+    await run.report("exited 0")
+    with raises(OSError, str(file)):
+        await run.task
+    assert run.releases() == []
 
 
 async def test_status_file_write_failure_is_reported_once_per_outage(run: Run, tmp_path: Path) -> None:

@@ -17,12 +17,13 @@ from leaderlease.sidecar.lease.events import (
     StepDownRequested,
     TerminationStarted,
 )
-from leaderlease.sidecar.releases import Released
+from leaderlease.sidecar.releases import DISK_HANGS, Released
 from leaderlease.wire import session as wire
 from support import messages as said
 from support.candidates import ME, NAME, living, records, save
 from support.fakenode import FakeConnection, FakeQuorum
 from support.refusals import names
+from support.slow_disk import SlowDisk
 from support.virtual_time import clock, elapsed_ms, settle
 
 NONCE = "a" * 32
@@ -65,7 +66,7 @@ def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float 
 def _marks(directory: Path) -> list[float]:
     """Return how many seconds a restarted sidecar would wait before sending each pending release request."""
     waits = (record.inherited().work_ms for record in records(directory))
-    return [round(wait_ms / 1000, 2) for wait_ms in waits if wait_ms is not None]
+    return [round(wait_ms / 1000, 3) for wait_ms in waits if wait_ms is not None]
 
 
 def _releases(quorum: FakeQuorum) -> list[object]:
@@ -148,6 +149,76 @@ async def test_h23_lease_is_released_only_after_published_deadline_if_leader_fil
         names(released.problem, "--file")
         await asyncio.sleep(30)
         assert releases == [29_370]
+
+
+@pytest.mark.parametrize(("stall_s", "released_ms"), [(4, 4_000), (6, 29_370)])
+async def test_h23_release_waits_for_slow_leader_file_and_for_deadline_if_request_times_out(
+    quorum: FakeQuorum, tmp_path: Path, stall_s: int, released_ms: int
+) -> None:
+    releases = _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        with life.file_disk.stalled():
+            releasing = asyncio.create_task(life.candidate.release())
+            await asyncio.sleep(stall_s)
+        assert bool((await releasing).problem) == (stall_s > 5)
+        await asyncio.sleep(30)
+        assert releases == [released_ms]
+
+
+@pytest.mark.parametrize("duration", ["30s", "never"])
+async def test_h18_release_is_sent_only_after_slow_disk_has_recorded_it(
+    quorum: FakeQuorum, tmp_path: Path, duration: str
+) -> None:
+    """Meanwhile, a lease with a duration is no longer renewed, so that it expires if the disk never recovers."""
+    async with living(quorum, tmp_path, duration=duration) as life:
+        await settle()
+        lease = life.view.lease
+        life.state.worker = disk = SlowDisk()
+        life.candidate.handle(TerminationStarted())
+        with disk.stalled():
+            assert ((await life.candidate.release("pod-b")).problem, elapsed_ms()) == (DISK_HANGS, 1_000)
+            await asyncio.sleep(5)
+            assert (lease.lost.is_set(), _releases(quorum)) == (duration != "never", [])
+        await settle()
+        assert ([one.successor for one in _releases(quorum)], lease.remaining(), records(tmp_path)) == (
+            ["pod-b"],
+            0,
+            [],
+        )
+
+
+async def test_h23_lease_with_lock_delay_is_left_to_expire_when_application_crashes(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    quorum.specs[NAME] = wire.Spec(duration_ms=30_000, lock_delay_ms=5_000)
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        lease = life.view.lease
+        life.candidate.handle(LockChecked(True))
+        life.candidate.handle(LockChecked(False))
+        await asyncio.sleep(5)
+        assert (lease.lost.is_set(), life.view.state, _releases(quorum)) == (True, "waiting", [])
+
+
+async def test_step_down_request_that_arrives_with_grant_is_honored(quorum: FakeQuorum, tmp_path: Path) -> None:
+    def grant(connection: FakeConnection, message: wire.AcquireRequest) -> None:
+        connection.grant(message)
+        connection.push(wire.StepDownRequested(NAME, message.holder.nonce, "pod-b"))
+
+    quorum.nodes[0].answers[wire.AcquireRequest] = grant
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        assert life.view.state == "stepping_down"
+
+
+async def test_short_lease_is_no_longer_renewed_after_unanswered_release(quorum: FakeQuorum, tmp_path: Path) -> None:
+    quorum.nodes[0].silent.add(wire.ReleaseRequest)
+    async with living(quorum, tmp_path, duration="500ms") as life:
+        await settle()
+        lease = life.view.lease
+        await life.candidate.release()
+        assert lease.remaining() == 0
 
 
 async def test_permanent_lock_holder_leads_again_when_application_recovers(quorum: FakeQuorum, tmp_path: Path) -> None:
@@ -278,10 +349,12 @@ async def test_h18_nonce_file_is_updated_once_per_renewal(
     """The recorded expiry must match the lease's validity (R6)."""
     async with living(quorum, tmp_path, duration=f"{duration_s}s") as life:
         await asyncio.sleep(duration_s / 10)
+        waits = life.brief_waits
         for renewals in range(5):
             assert records(tmp_path)[0].remaining_ms(clock()) == pytest.approx(life.view.remaining_ms())
             assert life.refreshed == ["waiting", *["leading"] * renewals]
             await asyncio.sleep(duration_s / 3)
+        assert life.brief_waits == waits, "a renewal must not wait for the disk"
 
 
 @pytest.mark.parametrize(("max_remaining_s", "expected"), [(1, [2_000]), (4, [4_000]), (FOREVER, [])])
@@ -292,13 +365,13 @@ async def test_h23_lost_lease_is_released_only_after_deadline_and_grace_period(
     asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, grace_s=2, max_remaining_s=max_remaining_s) as life:
         await settle()
-        quorum.nodes[0].silent.add(wire.AcquireRequest)
+        quorum.nodes[0].answers[wire.AcquireRequest] = lambda *_: asks.append(elapsed_ms())
         life.view.lost = 4
         quorum.nodes[0].connections[0].end(records(tmp_path)[0].nonce, "revoked", NAME)
         await settle()
         assert (life.view.reason, life.view.lost, records(tmp_path)) == ("revoked", 5, [])
         await asyncio.sleep(7)
-        assert (asks[:1], releases) == ([0], expected)
+        assert (asks[:2], releases) == ([0, 50], expected)
 
 
 @pytest.mark.parametrize(
@@ -314,6 +387,8 @@ async def test_unacknowledged_release_request_is_reported_and_saved_for_next_sid
         assert released is not None
         names(released.problem, problem)
         assert _marks(tmp_path) == [0]
+        term = records(tmp_path)[0].inherited().term
+        assert await life.candidate.releases.outcome(term) == "", "a finished attempt must be forgotten"
 
 
 async def test_h18_late_reply_to_release_request_does_not_erase_record_of_next_term(
@@ -464,6 +539,40 @@ async def test_h18_restarted_sidecar_resumes_lease_that_is_about_to_expire(quoru
         assert elapsed_ms() == 1_000
 
 
+@pytest.mark.parametrize("is_lock_new", [False, True])
+async def test_h23_free_lock_file_proves_crash_after_restart_unless_file_is_new(
+    quorum: FakeQuorum, tmp_path: Path, is_lock_new: bool
+) -> None:
+    async with living(quorum, tmp_path) as life:
+        life.candidate.handle(LockChecked(True))
+        await life.has_said("elected")
+    async with living(quorum, tmp_path, is_lock_new=is_lock_new) as life:
+        life.candidate.handle(LockChecked(False))
+        await settle()
+        assert len(_releases(quorum)) == (0 if is_lock_new else 1)
+
+
+@pytest.mark.parametrize("turns", range(8))
+async def test_h23_resumed_lease_is_left_to_expire_if_crash_races_with_grant(
+    quorum: FakeQuorum, tmp_path: Path, turns: int
+) -> None:
+    """The grant is sent a few event loop iterations before the application's port closes."""
+    _inherit(quorum, tmp_path, 20_000)
+    quorum.lease(NAME).lock_delay_ms = 5_000
+    node = quorum.nodes[0]
+    node.silent.add(wire.AcquireRequest)
+    async with living(quorum, tmp_path) as life:
+        life.candidate.handle(PortChecked(True))
+        request = await quorum.received(wire.AcquireRequest)
+        node.connections[0].grant(request)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        life.candidate.handle(PortChecked(False))
+        await asyncio.sleep(11)
+        dropped = {nonce for _, one in quorum.log if isinstance(one, wire.KeepAlive) for nonce in one.dropped}
+        assert (dropped, _releases(quorum)) == ({NONCE}, [])
+
+
 async def test_h23_sidecar_restarted_with_lower_deadline_limit_honors_previously_reported_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
@@ -564,6 +673,7 @@ async def test_h23_restarted_sidecar_retries_pending_release_request_with_backof
         assert _marks(tmp_path) == [0]
         await asyncio.sleep(7)
         assert (releases, records(tmp_path)) == ([2_000, 2_250, 2_750, 3_750, 5_750, 9_750, 14_750], [])
+        assert (await quorum.received(wire.ReleaseRequest, 7)).successor == ME
 
 
 async def test_lease_being_resumed_is_released_on_shutdown_if_application_has_exited(

@@ -3,6 +3,7 @@
 import contextlib
 import errno
 import fcntl
+import math
 import os
 import shutil
 import time
@@ -17,11 +18,13 @@ from leaderlease.errors import ConfigError
 from leaderlease.sidecar import identity
 from leaderlease.sidecar.file import LeaderFile
 from leaderlease.sidecar.identity import Record, StateDir
+from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
 from support import messages as said
 from support.candidates import save
 from support.hanging import HangingFile
 from support.refusals import names, raises
+from support.slow_disk import SlowDisk
 from support.waiting import PATIENCE_S
 
 LEASE = "shop/billing"
@@ -212,7 +215,50 @@ def test_h18_lease_marked_for_release_is_never_resumed(place: Place) -> None:
     state.close()
     assert place.find() == "releases it"
     record = msgspec.json.decode(_content(place.directory).read_bytes(), type=Record)
-    assert (record.work_s, record.remaining_ms(place.clock()) <= 0) == (2.0, True)
+    assert (record.work_s, record.until_boot_ms, record.until_raw_ms) == (2, 0, 0)
+
+
+@pytest.mark.parametrize(("work_s", "found"), [(0, "releases it"), (1, "nothing")])
+def test_h23_another_pod_completes_release_only_if_work_has_ended(place: Place, work_s: int, found: str) -> None:
+    place.write()
+    with contextlib.closing(StateDir(place.directory, place.clock, "pod-1")) as state:
+        state.load(LEASE, "pod-a")
+        state.mark(LEASE, work_s)
+    assert place.find("pod-2") == found
+
+
+@pytest.mark.parametrize("kind", ["timed", "delayed", "permanent"])
+def test_next_process_inherits_term_and_observations(state: StateDir, clock: Clock, kind: str) -> None:
+    term = Term(nonce=NONCE, number=7, is_permanent=kind == "permanent", has_lock_delay=kind != "timed")
+    seen = Application(is_listening=True, is_locked=True)
+    state.save(LEASE, "pod-a", term=term, application=seen, remaining_ms=3_000, horizon_ms=1_000, now=clock())
+    record = state.load(LEASE, "pod-a")
+    found = record.inherited()
+    assert (record.kind, found.term, found.is_listening, found.is_locked) == (kind, term, True, True)
+
+
+@pytest.mark.parametrize(
+    ("until_ms", "work_s", "is_permanent", "work_ms"),
+    [(3_000, 0, False, None), (identity.FOREVER_MS, 0, True, None), (0, 0, False, 0), (0, 1, True, math.inf)],
+)
+def test_h23_record_of_older_version_counts_as_permanent_if_in_doubt(
+    until_ms: float, work_s: int, is_permanent: bool, work_ms: float | None
+) -> None:
+    found = Record(
+        LEASE, "pod-a", NONCE, 7, until_ms, until_ms, "", is_released=not until_ms, work_s=work_s
+    ).inherited()
+    assert (found.term.is_permanent, found.work_ms) == (is_permanent, work_ms)
+
+
+def test_h18_only_latest_change_of_record_waits_for_slow_disk(state: StateDir, clock: Clock) -> None:
+    state.worker = disk = SlowDisk()
+    with disk.stalled():
+        state.mark(LEASE, 0)
+        state.erase(LEASE)
+        save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
+        assert disk.backlog == 2
+    assert disk.join(PATIENCE_S)
+    assert state.load(LEASE, "pod-a").term == 8
 
 
 def test_record_is_erased_only_if_nonce_matches(state: StateDir, tmp_path: Path) -> None:

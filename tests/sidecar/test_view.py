@@ -18,10 +18,11 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.paxos.lease import Holder, validity_ms
-from leaderlease.sidecar.file import LeaderFile
+from leaderlease.sidecar.file import FILE_BYTES_MAX, LeaderFile
 from leaderlease.sidecar.identity import boot_id
 from leaderlease.sidecar.view import REASON_CHARS_MAX, View
 from support.hanging import HangingFile
+from support.slow_disk import SlowDisk
 from support.waiting import PATIENCE_S
 
 NAME, ME = "shop/billing", "pod-a"
@@ -233,7 +234,7 @@ def _break_writes(path: Path) -> None:
 
 def test_unwritable_file_is_removed_when_leadership_ends(tmp_path: Path) -> None:
     told, path = Told(), tmp_path / "leader.json"
-    told.hold()
+    told.hold(1)
     told.view.state = "leading"
     file = LeaderFile(path, [told.view], told.clock)
     file.write()
@@ -243,6 +244,39 @@ def test_unwritable_file_is_removed_when_leadership_ends(tmp_path: Path) -> None
     told.view.is_stepping_down = True
     file.write()
     assert (path.exists(), file.reports(told.view)) == (False, False)
+
+
+def test_h23_leadership_counts_as_published_until_file_can_be_removed(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    told, path = Told(), tmp_path / "leader.json"
+    told.hold()
+    _file(told, path)
+    file = LeaderFile(path, [told.view], told.clock)
+    path.unlink()
+    path.mkdir()
+    file.remove()
+    assert (file.reports(told.view), str(path) in caplog.text) == (True, True)
+    path.rmdir()
+    file.remove()
+    assert not file.reports(told.view)
+
+
+def test_nothing_is_inherited_from_oversized_file_or_without_file(tmp_path: Path) -> None:
+    told, path = Told(), tmp_path / "leader.json"
+    told.hold()
+    path.write_text(" " * FILE_BYTES_MAX + json.dumps(_file(told, path)))
+    assert not any(LeaderFile(one, [told.view], told.clock).reports(told.view) for one in (path, None))
+
+
+def test_only_latest_change_of_file_waits_for_slow_disk(tmp_path: Path) -> None:
+    told, disk = Told(), SlowDisk()
+    told.view.state = "waiting"
+    file = LeaderFile(tmp_path / "leader.json", [told.view], told.clock, disk)
+    with disk.stalled():
+        file.write()
+        file.remove()
+        assert disk.backlog == 2
 
 
 def test_leader_file_from_previous_process_is_preserved_until_its_term_ends(tmp_path: Path) -> None:

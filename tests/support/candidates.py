@@ -19,6 +19,7 @@ from leaderlease.sidecar.lease.events import HealthChanged
 from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
 from support.fakenode import FakeQuorum
+from support.slow_disk import SlowDisk
 from support.virtual_time import clock
 
 NAME, ME = "shop/billing", "pod-a"
@@ -44,17 +45,26 @@ class Boot:
     resumed the lease.
     """
 
-    def __init__(self, client: leaderlease.Client, directory: Path, config: SidecarConfig) -> None:
+    def __init__(self, client: leaderlease.Client, directory: Path, config: SidecarConfig, is_lock_new: bool) -> None:
         self.directory = directory
         self.view = View(NAME, ME, 10_000, clock)
         self.is_file_stuck = False
+        self.file_disk = SlowDisk()
+        """While this disk is stalled, ``leader.json`` still reports leadership."""
+        self.brief_waits = 0
         self.said: list[tuple[str, bool, bool]] = []
         self.changed = asyncio.Event()
         self.state = StateDir(directory, clock)
         self.refreshed: list[str] = []
         """The state at each update of ``leader.json`` that was not caused by an event."""
         self.candidate = Candidate(
-            self.view, client=client, config=config, directory=self.state, clock=clock, outlet=self
+            self.view,
+            client=client,
+            config=config,
+            directory=self.state,
+            clock=clock,
+            outlet=self,
+            is_lock_new=is_lock_new,
         )
         self.task = asyncio.create_task(self.candidate.run())
 
@@ -62,13 +72,14 @@ class Boot:
         self.refreshed.append(self.view.state)
 
     def wait_briefly(self) -> None:
-        """Do nothing, because the state directory has no writer thread in these tests."""
+        self.brief_waits += 1
 
     async def leave_file(self, view: View) -> None:
-        """Do nothing, because no write is ever in progress in these tests."""
+        assert view is self.view
+        await self.file_disk.catch_up()
 
     def is_in_file(self, view: View) -> bool:
-        return self.is_file_stuck or view.is_leader()
+        return self.is_file_stuck or self.file_disk.backlog > 0 or view.is_leader()
 
     def check_health(self, problem: str) -> None:
         """Report a health check result. An empty ``problem`` means healthy."""
@@ -94,6 +105,7 @@ async def living(
     directory: Path,
     *,
     is_checked: bool = False,
+    is_lock_new: bool = False,
     duration: str = "30s",
     grace_s: float = 0.05,
     **settings: Any,
@@ -102,7 +114,7 @@ async def living(
     async with leaderlease.connect([quorum.nodes[0].endpoint]) as client:
         gate = GateConfig("tcp", "127.0.0.1", 1) if is_checked else None
         config = SidecarConfig((NAME,), ME, duration=duration, step_down_grace_s=grace_s, gate=gate, **settings)
-        life = Boot(client, directory, config)
+        life = Boot(client, directory, config, is_lock_new)
         try:
             yield life
         finally:

@@ -7,23 +7,33 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.sidecar.lease import events, machine
-from leaderlease.sidecar.lease.effects import Effect, ReleaseTerm
+from leaderlease.sidecar.lease.effects import (
+    Effect,
+    EraseRecord,
+    MarkRecord,
+    Notice,
+    PublishState,
+    ReleaseTerm,
+    SaveRecord,
+    StopRenewing,
+)
 from leaderlease.sidecar.lease.state import State, StepContext, Term
 
 TIMED = Term(nonce="n", number=1, is_permanent=False, has_lock_delay=False)
-DELAYED = replace(TIMED, has_lock_delay=True)
+DELAYED, PERMANENT = replace(TIMED, has_lock_delay=True), replace(TIMED, is_permanent=True)
 CONTEXT = StepContext(
     now_ms=1_000, remaining_ms=9_000, is_in_file=False, latest_term=1, grace_ms=2_000, remaining_max_ms=math.inf
 )
 STEP_DOWN, LOST = events.StepDownRequested("pod-b", "asked"), events.TermLost("revoked")
 PORT_OPENS, PORT_CLOSES = events.PortChecked(True), events.PortChecked(False)
 LOCK_TAKEN, LOCK_FREED = events.LockChecked(True), events.LockChecked(False)
-UNHEALTHY = events.HealthChanged(False, "status 503")
+HEALTHY, UNHEALTHY = events.HealthChanged(True, ""), events.HealthChanged(False, "status 503")
+WORK_ENDED, EXITS = events.WorkEnded(""), events.ExitStarted(True)
 ROWS = {
     "step-down, unhealthy": (TIMED, [STEP_DOWN, UNHEALTHY], {}),
     "port closes": (TIMED, [PORT_CLOSES], {}),
     "crash with a lock delay": (DELAYED, [PORT_CLOSES, LOCK_FREED], {}),
-    "proof": (TIMED, [LOCK_FREED, events.WorkEnded(""), events.ProofConfirmed(), events.ExitStarted(True)], {}),
+    "proof": (TIMED, [LOCK_FREED, WORK_ENDED, events.ProofConfirmed(), EXITS], {}),
     "time of release has come": (TIMED, [events.TimePassed()], {"now_ms": 10_000}),
     "lost": (TIMED, [LOST], {}),
     "lost, with --max-remaining": (TIMED, [LOST], {"remaining_max_ms": 3_000}),
@@ -51,6 +61,7 @@ def _in_phase(phase: str, term: Term = TIMED, seen: tuple[events.Event, ...] = (
         term=term, work_ms=None, horizon_ms=9_000, identity="me", is_listening=True, is_locked=True
     )
     paths = {
+        "IDLE": [],
         "LEADING": [events.TermGranted(term)],
         "STOPPING": [events.TermGranted(term), STEP_DOWN],
         "RESUMING": [found],
@@ -86,3 +97,123 @@ def test_event_has_outcome_shown_in_state_table(row: str, phase: str, cell: str)
     term, causes, context = ROWS[row]
     for event in causes:
         assert _outcome(_in_phase(phase, term), event, **context) == cell, event
+
+
+@pytest.mark.parametrize(
+    ("phase", "term", "happened", "expected"),
+    [
+        ("IDLE", TIMED, [UNHEALTHY, events.TermGranted(TIMED)], [ReleaseTerm(TIMED, "")]),
+        ("IDLE", TIMED, [WORK_ENDED], []),
+        ("LEADING", TIMED, [events.ResumeFailed("")], []),
+        ("STOPPING", TIMED, [events.TermRenewed()], []),
+        ("LEADING", TIMED, [events.TerminationStarted(), PORT_CLOSES], [SaveRecord()]),
+        ("LEADING", PERMANENT, [PORT_CLOSES, LOCK_FREED], [SaveRecord(), SaveRecord()]),
+        (
+            "LEADING",
+            PERMANENT,
+            [UNHEALTHY, HEALTHY, HEALTHY],
+            [PublishState(Notice.STOPPING), SaveRecord(), PublishState(Notice.ELECTED)],
+        ),
+        ("LEADING", DELAYED, [LOCK_FREED], [EraseRecord(), PublishState(Notice.STOPPED), StopRenewing(DELAYED)]),
+        ("RESUMING", DELAYED, [LOCK_FREED], [EraseRecord(), PublishState()]),
+        (
+            "RESUMING",
+            replace(TIMED, number=0),
+            [events.TermGranted(TIMED)],
+            [EraseRecord(), PublishState(), ReleaseTerm(TIMED, "")],
+        ),
+    ],
+)
+def test_events_have_exactly_these_effects(
+    phase: str, term: Term, happened: list[events.Event], expected: list[Effect]
+) -> None:
+    assert _after(_in_phase(phase, term), *happened)[1] == expected
+
+
+@pytest.mark.parametrize(
+    ("phase", "event", "successor"),
+    [
+        ("LEADING", WORK_ENDED, ""),
+        ("LEADING", PORT_CLOSES, None),
+        ("STOPPING", events.WorkEnded("pod-c"), "pod-c"),
+        ("STOPPING", LOCK_FREED, "pod-b"),
+        ("STOPPING", EXITS, "pod-b"),
+        ("ABANDONED", WORK_ENDED, "me"),
+        ("ABANDONED", LOCK_FREED, ""),
+        ("ABANDONED", EXITS, ""),
+    ],
+)
+def test_successor_depends_on_how_term_ends(phase: str, event: events.Event, successor: str | None) -> None:
+    state, effects = _after(_in_phase(phase), event)
+    effects += _after(state, events.TimePassed(), now_ms=10_000)[1]
+    assert effects[-1] == ReleaseTerm(TIMED, successor)
+
+
+@pytest.mark.parametrize(
+    ("phase", "term", "happened", "reason"),
+    [
+        ("LEADING", TIMED, [PORT_CLOSES], machine.PORT_CLOSED),
+        ("LEADING", DELAYED, [PORT_CLOSES], machine.PORT_CLOSED),
+        ("LEADING", TIMED, [LOCK_FREED, WORK_ENDED], machine.LOCK_FREED),
+        ("LEADING", DELAYED, [LOCK_FREED], machine.LOCK_FREED),
+        ("LEADING", TIMED, [UNHEALTHY, events.ProofConfirmed()], UNHEALTHY.reason),
+        ("LEADING", PERMANENT, [UNHEALTHY], UNHEALTHY.reason),
+        ("LEADING", PERMANENT, [UNHEALTHY, HEALTHY], ""),
+        ("LEADING", TIMED, [EXITS], machine.SHUTDOWN),
+        ("LEADING", TIMED, [events.ExitStarted(False)], machine.OUTLIVED),
+        ("RESUMING", PERMANENT, [events.ResumeFailed("")], machine.AWAITED),
+        ("ABANDONED", PERMANENT, [], machine.AWAITED),
+        ("ABANDONED", TIMED, [], ""),
+    ],
+)
+def test_state_says_why_leadership_ended(phase: str, term: Term, happened: list[events.Event], reason: str) -> None:
+    state, _ = _after(_in_phase(phase, term), *happened)
+    assert state.reason.endswith(reason) if reason else not state.reason
+
+
+@pytest.mark.parametrize(
+    ("phase", "after", "due_ms"),
+    [
+        ("LEADING", "STOPPING", 11_000),
+        ("STOPPING", "STOPPING", 10_000),
+        ("RESUMING", "ABANDONED", math.inf),
+        ("ABANDONED", "ABANDONED", 10_000),
+    ],
+)
+def test_h23_proof_does_not_shorten_wait_while_file_reports_leadership(phase: str, after: str, due_ms: float) -> None:
+    state, effects = _after(_in_phase(phase), WORK_ENDED, now_ms=2_000, is_in_file=True)
+    assert (state.phase.name, machine.due_ms(state)) == (after, due_ms)
+    assert effects == [MarkRecord(due_ms - 2_000), PublishState()]
+
+
+def test_h18_recovery_does_not_restore_permanent_lock_that_application_has_released() -> None:
+    state, _ = _after(_in_phase("LEADING", PERMANENT), UNHEALTHY, WORK_ENDED, is_in_file=True)
+    assert _outcome(state, HEALTHY) == ""
+
+
+def test_loss_during_step_down_does_not_move_time_of_release() -> None:
+    state, _ = _after(_in_phase("STOPPING"), LOST, now_ms=5_000, remaining_ms=0, remaining_max_ms=9_000)
+    assert machine.due_ms(state) == 10_000
+
+
+@pytest.mark.parametrize(("event", "outcome"), [(PORT_CLOSES, "expire"), (LOCK_FREED, "release")])
+def test_restarted_sidecar_detects_crash_at_first_check(event: events.Event, outcome: str) -> None:
+    assert _outcome(_in_phase("RESUMING", seen=()), event) == outcome
+
+
+def test_resumed_term_takes_lock_delay_from_new_grant() -> None:
+    state, _ = _after(_in_phase("RESUMING"), events.TermGranted(DELAYED))
+    assert _outcome(state, LOCK_FREED) == "expire"
+
+
+def test_new_leader_steps_down_if_application_stays_down_unless_lock_is_permanent() -> None:
+    """An open port is not enough while the lock file is still free."""
+    crashed, late_ms = (LOCK_TAKEN, LOCK_FREED), CONTEXT.now_ms + machine.START_MS
+    state, _ = _after(_in_phase("LEADING", TIMED, crashed), PORT_OPENS)
+    state, _ = _after(state, events.TimePassed(), now_ms=late_ms)
+    assert (machine.due_ms(state), state.successor, state.reason) == (
+        late_ms + machine.WHILE_DOWN_MS,
+        "",
+        machine.STILL_DOWN,
+    )
+    assert _outcome(_in_phase("LEADING", PERMANENT, crashed), events.TimePassed(), now_ms=late_ms) == ""
