@@ -35,7 +35,7 @@ _ran: Counter[str] = Counter()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register markers, reject misspelt levels before any test runs, and make sure processes receive signals."""
+    """Register markers, reject misspelled test levels early, and make sure that processes can receive signals."""
     hears = contextlib.ExitStack()
     hears.enter_context(signals.heard())
     config.add_cleanup(hears.close)
@@ -54,7 +54,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark tests without a level as fast, so that `-m fast` selects them."""
+    """Add the ``fast`` marker to tests that have no test level, so that `-m fast` selects them."""
     for item in items:
         if levels.level_of(item) == levels.FAST:
             item.add_marker(levels.FAST)
@@ -62,7 +62,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Store the level in the report, which may cross processes. Turn a skip in a required level into a failure."""
+    """Record the test level in the report, and turn a skip into a failure if that level is required.
+
+    The level is stored in the report because another process may read it.
+    """
     report = yield
     report.level = level = levels.level_of(item)
     if report.skipped and not hasattr(report, "wasxfail") and level in levels.required_levels():
@@ -86,9 +89,9 @@ def _reason(report: pytest.TestReport) -> str:
 
 
 def _missed(config: pytest.Config) -> list[str]:
-    """Return the required levels in which no test passed.
+    """Return the required test levels in which no test passed.
 
-    Only a run of all folders can miss one: `pytest tests/rules` leaves the others out on purpose.
+    The result is empty for a partial run such as `pytest tests/rules`, which omits other levels on purpose.
     """
     if config.args_source is not pytest.Config.ArgsSource.TESTPATHS or config.option.collectonly:
         return []
@@ -97,7 +100,7 @@ def _missed(config: pytest.Config) -> list[str]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """Fail the run if a required level has no passing test."""
+    """Fail the run if a required test level has no passing test."""
     # An xdist worker runs only some of the tests.
     if exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) and not hasattr(
         session.config, "workerinput"

@@ -22,7 +22,7 @@ def test_ratio_is_omitted_when_only_one_system_was_measured(name: str) -> None:
     assert compare("Work", "ms", {name: RUNS[name]}).ratio is None
 
 
-def test_table_shows_median_range_and_missing_results() -> None:
+def test_table_shows_median_with_range_and_marks_missing_results() -> None:
     """Results are rounded to three significant digits. A system without a result is shown as "n/a"."""
     row = compare("Work", "per s", {"LeaderLease": [0.1234, 5678.0, 1_234_567.0], "etcd": [2000.0]})
     line = table([row], ["LeaderLease", "etcd", "Redis"]).splitlines()[-1]

@@ -54,7 +54,7 @@ class Secrets:
 
 
 def test_annotation_triggers_one_ca_rotation_in_three_steps(api: ApiServer, namespace: str) -> None:
-    """Each run of the job performs one step. The second step deletes the old private key."""
+    """Each run of ``leaderlease certificates`` performs one step. The second deletes the old CA's private key."""
     secrets = Secrets(api, namespace)
     assert secrets.run().count(said.WRITTEN) == 4
     assert said.NOTHING_TO_DO in secrets.run()

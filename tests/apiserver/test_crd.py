@@ -227,7 +227,7 @@ def test_defaults_are_not_added_to_list_items(api: ApiServer, namespace: str) ->
 
 
 def test_lease_named_false_is_accepted(api: ApiServer, namespace: str) -> None:
-    """The inject label cannot refer to a lease named "false", but the annotation and the SDK can."""
+    """The inject label cannot refer to a lease named "false", but a pod annotation or an SDK client can."""
     found = api.request("POST", f"{GROUP}/namespaces/{namespace}/leaderleases", lease({}, "false"))
     assert found["metadata"]["name"] == "false"
 

@@ -130,7 +130,7 @@ def test_operator_restarts_watch_after_server_error(
     assert proxied.process.poll() is None
 
 
-def test_operator_stays_ready_while_its_watches_wait_for_the_api_server(
+def test_operator_stays_ready_while_api_server_rejects_its_watches_with_503(
     world: World, proxied: Replica, proxy: ApiProxy
 ) -> None:
     """An unready operator would leave the webhook without endpoints after the outage, so pods would get no sidecar."""

@@ -200,7 +200,7 @@ def test_evictions_continue_as_long_as_replacement_pods_get_a_sidecar(shop: Shop
 
 @pytest.mark.nightly
 def test_evictions_stop_if_replacement_pods_never_get_a_sidecar(shop: Shop) -> None:
-    """The replacement pods look as if another webhook had completely undone the sidecar injection."""
+    """The test creates replacement pods without a sidecar, as if another webhook had undone the injection."""
     shop.apply()
     for number in range(4):
         shop.select(is_selected=False)

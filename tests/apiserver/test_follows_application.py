@@ -69,9 +69,10 @@ def test_holder_is_asked_to_step_down_when_selector_no_longer_matches(
 def test_role_label_is_removed_when_pod_no_longer_belongs_to_a_lease(
     world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path
 ) -> None:
-    """Pods lose the inject label, stop matching the selector or terminate, with and without a running operator.
+    """A pod loses its role label if it loses the inject label, stops matching the selector or terminates.
 
-    The last pod loses its role label when the LeaderLease is deleted.
+    Each change is tested once while the operator is running and once while it is stopped. The remaining pod loses its
+    role label when the LeaderLease is deleted.
     """
     changes: dict[str, Any] = {
         "unwatched": lambda pod: patch(world, pod, metadata={"labels": {INJECT: None}}),

@@ -126,7 +126,7 @@ def site_without_nodes(api: ApiServer, namespace: str, tmp_path: Path) -> Iterat
     yield from run(Site(api, namespace, tmp_path, endpoints))
 
 
-def test_restored_objects_are_adopted_without_repeated_writes(api: ApiServer, site: Site) -> None:
+def test_objects_restored_from_backup_are_adopted_without_repeated_writes(api: ApiServer, site: Site) -> None:
     site.make_resizable(3)
     stale = {"ownerReferences": [{**site.owner, "uid": "stale"}], "labels": {"restored": "yes"}}
     api.apply(site.wanted(**stale), f"{GROUP}/leaderquorums", "backup")
@@ -146,7 +146,9 @@ def test_restored_objects_are_adopted_without_repeated_writes(api: ApiServer, si
     assert api.get(site.quorum)["metadata"]["labels"] == {"restored": "yes"}
 
 
-def test_forbidden_evictions_and_events_do_not_block_configmaps_or_scaling(api: ApiServer, site: Site) -> None:
+def test_operator_writes_configmaps_and_scales_even_if_evictions_and_events_are_forbidden(
+    api: ApiServer, site: Site
+) -> None:
     site.refuse("pods/eviction", "events")
     site.make_resizable(3)
     site.controller.revision = "two"
@@ -164,7 +166,9 @@ def test_forbidden_evictions_and_events_do_not_block_configmaps_or_scaling(api: 
     until("the update completes", lambda: site.controller.revisions() == ["two"] * 3)
 
 
-def test_forbidden_configmap_and_spec_writes_do_not_block_status_or_scale_down(api: ApiServer, site: Site) -> None:
+def test_operator_updates_status_and_scales_down_when_configmap_and_spec_writes_are_forbidden(
+    api: ApiServer, site: Site
+) -> None:
     api.apply(site.wanted(), f"{GROUP}/leaderquorums")
     site.refuse("configmaps", "leaderquorums")
     site.make_resizable(3)

@@ -142,7 +142,7 @@ def test_lease_declarations_in_forbidden_namespace_survive_operator_restart(
 
 
 @pytest.mark.nightly
-def test_namespace_removed_from_watch_list_is_ignored_and_keeps_declarations(
+def test_operator_ignores_namespace_it_no_longer_watches_but_keeps_its_lease_declarations(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
     preview = tenants.preview

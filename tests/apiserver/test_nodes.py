@@ -90,7 +90,9 @@ def test_rolling_restart_waits_if_it_would_lose_the_majority(
     assert controller.order == ["node-0", "node-2", "node-1"]
 
 
-def test_operator_compacts_vacant_leases_at_threshold_and_posts_event(api: ApiServer, nodes: LocalQuorum) -> None:
+def test_operator_compacts_quorum_and_posts_event_when_vacant_leases_reach_threshold(
+    api: ApiServer, nodes: LocalQuorum
+) -> None:
     endpoints = api.get(f"{GROUP}/leaderquorums/{QUORUM}")["spec"]["endpoints"]
     events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DQuorumCompacted"
 

@@ -245,7 +245,7 @@ def test_deleted_object_is_recreated(scene: Scene, row: str) -> None:
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, RESTORE))
 def test_object_restored_without_owner_reference_is_adopted(scene: Scene, admission: Admission, row: str) -> None:
-    """The admission policy only stops the operator from recreating the object before the test restores it."""
+    """An admission policy prevents the operator from recreating the deleted object before the test restores it."""
     backup = scene.api.get(PATHS[row])
     backup["metadata"] = {key: value for key, value in backup["metadata"].items() if key in ("name", "labels")}
     with admission.applying(refuse, writes_of(row)):

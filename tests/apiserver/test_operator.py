@@ -95,7 +95,7 @@ def test_expired_lease_is_reported_in_history_and_leader_lost_event(
     assert world.reasons() == ["LeaderElected", "LeaderLost"]
 
 
-def test_deleted_lease_is_withdrawn_and_terms_keep_increasing_when_recreated(
+def test_deleting_lease_withdraws_its_declaration_and_recreating_it_does_not_reset_terms(
     world: World, operator: Replica, client: Client
 ) -> None:
     """Deleting a LeaderLease must complete immediately, without waiting for the operator."""
@@ -129,7 +129,9 @@ def test_operator_does_not_withdraw_manually_declared_leases(
     assert mine in client.declared(world.namespace)
 
 
-def test_spec_and_pod_changes_update_declaration_in_quorum(world: World, operator: Replica, client: Client) -> None:
+def test_spec_and_pod_changes_update_lease_declaration_in_quorum(
+    world: World, operator: Replica, client: Client
+) -> None:
     name = f"{world.namespace}/billing"
     world.apply()
     until("declared", lambda: declared(world))

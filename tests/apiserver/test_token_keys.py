@@ -18,7 +18,9 @@ RECEIVED = "received the token signing keys"
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
-def test_unreadable_keys_are_reported_and_keys_are_resent_to_recreated_quorum(api: ApiServer, tmp_path: Path) -> None:
+def test_operator_reports_unreadable_token_keys_and_resends_keys_when_quorum_is_recreated(
+    api: ApiServer, tmp_path: Path
+) -> None:
     def stale() -> tuple[str, str]:
         return condition(api.get(f"{GROUP}/leaderquorums/{QUORUM}"), "TokenKeysStale")
 

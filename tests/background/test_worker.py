@@ -40,7 +40,7 @@ def test_time_budget_for_waiting_on_worker_refills_within_two_seconds(repaid_at_
     assert allowance_s(repaid_at_s, 10) == pytest.approx(allowed_s)
 
 
-def test_caller_waits_only_once_for_hung_worker_and_exhausts_time_budget(
+def test_first_wait_for_hung_worker_exhausts_time_budget_and_later_waits_are_skipped(
     hung: tuple[Worker, threading.Event], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (worker, _), waits = hung, []

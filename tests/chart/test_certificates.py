@@ -233,7 +233,10 @@ def test_cert_manager_certificates_match_secrets_used_by_pods_and_issuers(helm: 
 
 @pytest.mark.parametrize("title", ["cert-manager", "cert-manager of others"])
 def test_cert_manager_certificates_have_expected_issuers(helm: Helm, title: str) -> None:
-    """The nodes and the operator share a CA, and the webhook has its own. An external issuer signs all three."""
+    """By default, the node and operator certificates share a CA, and the webhook certificate has its own.
+
+    If an external issuer is configured, it signs all three certificates.
+    """
     objects = helm.objects(title)
     issuers = {one["metadata"]["name"]: one["spec"] for one in objects if one["kind"] == "Issuer"}
     specs = {one["spec"]["secretName"]: one["spec"] for one in objects if one["kind"] == "Certificate"}

@@ -110,7 +110,7 @@ def test_every_value_can_be_null(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_upgrade_that_reuses_values_of_earlier_version_gets_defaults_for_new_values(
+def test_new_chart_values_get_their_defaults_when_upgrade_reuses_old_values(
     helm: Helm, tmp_path: Path, release: Release
 ) -> None:
     """If this test fails after you add a chart value, add that value to `$since` in _helpers.tpl."""

@@ -87,7 +87,7 @@ def test_apply_rejects_missing_or_malformed_file(ask: Cli, tmp_path: Path, text:
     assert (ran.code, "backup.yaml" in ran.err) == (2, True), ran.err
 
 
-def test_confirm_locks_command_accepts_only_era_0_if_quorum_was_never_recovered(ask: Cli) -> None:
+def test_confirm_locks_command_rejects_nonzero_recovery_era_if_quorum_was_never_recovered(ask: Cli) -> None:
     assert ask("quorum", "confirm-locks", "0").code == 0
     ran = ask("quorum", "confirm-locks", "1")
     assert (ran.code, "in era 0, not 1" in ran.err) == (2, True)

@@ -183,7 +183,10 @@ def test_mode_option_is_case_insensitive(ask: Cli) -> None:
 
 
 def test_transfer_hands_lease_to_named_candidate(ask: Cli, endpoints: str) -> None:
-    """Bob gets the lease although Carol started campaigning first. The command returns once Bob is the holder."""
+    """The named candidate gets the lease even though another candidate started campaigning first.
+
+    The command returns once the named candidate is the holder.
+    """
     with Candidate(endpoints, "ops/t", "alice") as alice:
         alice.wait()
         with Candidate(endpoints, "ops/t", "carol"), Candidate(endpoints, "ops/t", "bob"):

@@ -1,4 +1,4 @@
-"""Clients keep running while real nodes move to other hosts and addresses, or recover into a new era (F5, F11)."""
+"""Clients keep running while real nodes change hosts or addresses, and while the quorum is recovered (F5, F11)."""
 
 import asyncio
 import contextlib
@@ -154,7 +154,7 @@ def test_moved_member_reconnects_although_peers_have_its_old_address(hosts: Host
 
 
 @pytest.mark.nightly
-def test_remove_succeeds_when_client_can_only_reach_the_removed_node(hosts: Hosts) -> None:
+def test_removing_a_member_succeeds_when_client_can_reach_only_that_member(hosts: Hosts) -> None:
     members = hosts.found("abc")
     with Relay(hosts.endpoints(members[0])) as relay, blocking.connect(relay.endpoints) as client:
         assert sorted(node.name for node in client.quorum.remove("a").nodes) == ["b", "c"]

@@ -31,7 +31,7 @@ def operators(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
 
 @pytest.mark.parametrize("others", [(), ("--identity", "bob")])
 @pytest.mark.parametrize("text", NOTHING)
-def test_empty_identity_is_rejected_and_declaration_is_unchanged(
+def test_empty_identity_is_rejected_and_lease_declaration_is_unchanged(
     ask: Cli, endpoints: str, text: str, others: tuple[str, ...]
 ) -> None:
     assert ask("declare", "limits/a", "--identity", "alice").code == 0
@@ -110,7 +110,7 @@ def test_watch_namespace_variable_accepts_several_list_formats(
         ("auth = 'tokens'", "LEADERLEASE_AUTH", "auth"),
     ],
 )
-def test_blank_value_does_not_disable_authentication(
+def test_node_refuses_to_start_if_an_authentication_setting_is_blank(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, variable: str | None, setting: str
 ) -> None:
     started: list[NodeConfig] = []

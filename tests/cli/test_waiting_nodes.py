@@ -27,7 +27,7 @@ def _stopped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture
 def data(_stopped: Path, tmp_path: Path) -> Path:
-    """The data directory of a stopped node in era 2 whose highest known era is 5."""
+    """The data directory of a stopped node whose current recovery era is 2 and whose highest known era is 5."""
     copy = Path(shutil.copytree(_stopped, tmp_path / "data"))
     (origin,) = json.loads((copy / files.MARKS).read_text())
     files.write_memory(copy, origin, Memory(mark=5))
@@ -39,18 +39,18 @@ def era_and_mark(cli: Cli, data: Path) -> tuple[int | None, int | None]:
     return found["era"], found["mark"]
 
 
-def test_inspect_shows_current_era_and_highest_known_era(cli: Cli, data: Path) -> None:
+def test_inspect_shows_current_and_highest_known_recovery_era(cli: Cli, data: Path) -> None:
     assert era_and_mark(cli, data) == (2, 5)
 
 
-def test_highest_known_era_is_read_from_database_if_its_file_is_missing(cli: Cli, data: Path) -> None:
+def test_highest_known_recovery_era_is_read_from_database_if_era_file_is_missing(cli: Cli, data: Path) -> None:
     (data / files.MARKS).unlink()
     assert era_and_mark(cli, data) == (2, 2)
     set_aside(data, f"{BEFORE_ERA}3")
     assert files.highest_mark(data) == 2
 
 
-def test_inspect_shows_highest_known_era_even_if_database_is_unreadable(cli: Cli, data: Path) -> None:
+def test_inspect_shows_highest_known_recovery_era_even_if_database_is_unreadable(cli: Cli, data: Path) -> None:
     (database,) = data.glob("*.db")
     database.write_bytes(b"not a database" * 1_000)
     ran = cli("node", "inspect", data)

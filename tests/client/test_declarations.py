@@ -41,7 +41,7 @@ class Person:
         self._connect(member)
 
     def declare(self, spec: wire.Spec | None, after: int | None = None) -> None:
-        """Request a declaration, or its withdrawal if ``spec`` is None."""
+        """Request that the lease be declared with ``spec``, or withdrawn if ``spec`` is None."""
         self.core.ask(wire.DeclareRequest(0, NAME, spec, after), is_repeatable=True)
 
     def run(self, elapsed_ms: int = 200) -> list[Any]:
@@ -68,7 +68,10 @@ def declared(cluster: Cluster) -> list[wire.Spec | None]:
 
 
 def interrupted(cluster: Cluster, holds: Filter) -> Person:
-    """Return a client whose declaration of ``OLDER`` at node 1 is unanswered because messages are delayed."""
+    """Return a client that has asked node 1 to declare the lease as ``OLDER`` and is still waiting for the reply.
+
+    The messages that match ``holds`` are delayed.
+    """
     person = Person(cluster, 1)
     cluster.holds = holds
     person.declare(OLDER)
@@ -94,7 +97,10 @@ def test_late_retry_of_old_declaration_does_not_overwrite_newer_one() -> None:
 
 
 def test_delayed_declaration_is_not_applied_after_newer_one() -> None:
-    """No member has accepted the first declaration when the second is written, so the retry is a conflict."""
+    """The second lease declaration is written before any member has accepted the first.
+
+    Retrying the first declaration therefore fails with a generation conflict.
+    """
     cluster = Cluster()
     first = interrupted(cluster, of_kind(Prepare, Accept, source="1"))
     other = Person(cluster, 2)

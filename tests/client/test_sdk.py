@@ -260,7 +260,7 @@ async def test_failure_reply_raises_exception_that_matches_its_code(quorum: Fake
             await client.get(NAME)
 
 
-async def test_queries_and_commands_return_expected_results(quorum: FakeQuorum) -> None:
+async def test_client_can_query_declare_withdraw_revoke_and_release_leases(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     for number in range(5):
         quorum.take(f"shop/l{number}", BOB)

@@ -30,7 +30,7 @@ SERVER = {
 
 
 def held(remaining_ms: int | None, term: int = 7, duration_ms: int | None = HOUR_MS) -> wire.LeaseInfo:
-    """Return the ``LeaseInfo`` of a lease that Bob holds."""
+    """Return the ``LeaseInfo`` of a lease that another client (``BOB``) holds."""
     return wire.LeaseInfo(NAME, "held", BOB, term, duration_ms, remaining_ms, 0)
 
 
@@ -51,14 +51,14 @@ def held(remaining_ms: int | None, term: int = 7, duration_ms: int | None = HOUR
 def test_unresponsive_holder_is_detected_from_shrinking_remaining_time(
     before: wire.LeaseInfo | None, now: wire.LeaseInfo, is_silent: bool
 ) -> None:
-    """A live holder renews every 10 s, so a larger drop in the remaining time means that it is unresponsive.
+    """A live holder renews every 10 s, so the holder is unresponsive if the remaining time drops by more.
 
     A waiting candidate reports the holder of a permanent lock on its first check.
     """
     assert bool(silence(before, now)) == is_silent
 
 
-async def test_waiting_candidate_logs_holder_and_release_command_once(
+async def test_waiting_candidate_warns_once_about_unresponsive_holder_and_suggests_release_command(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The holder's process has exited an hour before its lease expires."""

@@ -28,7 +28,7 @@ SETTLE_S = 3.0
 
 
 def declaration(number: int) -> dict[str, Any]:
-    """Return keyword arguments for ``declare``. Consecutive numbers produce different declarations."""
+    """Return keyword arguments for ``declare``. Consecutive numbers produce different lease declarations."""
     duration = ("3s", "750ms", "never", "1m30s", "1h")[number % 5]
     arguments: dict[str, Any] = {
         "duration": duration,

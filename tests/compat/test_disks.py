@@ -62,7 +62,7 @@ def test_cluster_identity_membership_and_minimum_term_survive_upgrade(opened: Op
             assert_includes(membership(client), opened.stored["membership"])
 
 
-def test_declarations_and_their_generations_survive_upgrade(opened: Opened) -> None:
+def test_lease_declarations_and_their_generations_survive_upgrade(opened: Opened) -> None:
     declared = opened.stored["declared"]
     assert set(opened.client.declared()) == {name for name, (spec, _) in declared.items() if spec}
     for name, (spec, generation) in declared.items():

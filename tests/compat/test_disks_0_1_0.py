@@ -79,7 +79,7 @@ class TestWithoutChanges:
     def test_node_inspect_exits_with_78_while_the_node_runs(self, client: blocking.Client, disks: Path) -> None:
         assert Shell(disks).run("node", "inspect", disks / "data" / "node-0").code == 78
 
-    def test_declarations_and_withdrawals_survive_upgrade(self, client: blocking.Client) -> None:
+    def test_lease_declarations_and_withdrawals_survive_upgrade(self, client: blocking.Client) -> None:
         keys = STORED["declared"]["fields"]
         found = {name: [fields(getattr(spec, key)) for key in keys] for name, spec in client.declared().items()}
         assert found == STORED["declared"]["leases"]

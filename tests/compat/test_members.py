@@ -1,4 +1,4 @@
-"""Membership changes, compaction and new eras stay compatible with each release in the CLI, SDK and HTTP API."""
+"""Membership changes, compaction and recovery stay compatible with each release in the CLI, SDK and HTTP API."""
 
 import contextlib
 import json
@@ -152,7 +152,7 @@ async def test_sdk_membership_and_compaction_calls_accept_every_argument(quorum:
         PROMISES.check_shape("sdk.Members", fields(members))
 
 
-def test_settings_printed_by_recover_start_new_era_after_two_disks_are_lost(quorum: MixedQuorum) -> None:
+def test_quorum_recovers_from_two_lost_disks_with_settings_printed_by_recover_command(quorum: MixedQuorum) -> None:
     survivor, *lost = quorum.nodes
     with blocking.connect(survivor.endpoint) as client:
         client.acquire("members/lock", "alice", duration="never")

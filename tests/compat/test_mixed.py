@@ -86,7 +86,9 @@ def test_release_by_nonce_on_0_1_0_node_does_not_free_concurrently_granted_lease
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_older_node_ignores_ready_flag_and_applies_lock_delay_after_expiry(release: Release, tmp_path: Path) -> None:
+def test_older_node_ignores_candidate_readiness_and_applies_lock_delay_after_expiry(
+    release: Release, tmp_path: Path
+) -> None:
     with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
         until_connected(quorum)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as other:

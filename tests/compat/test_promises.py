@@ -40,7 +40,7 @@ def test_shape_check_allows_new_keys_but_reports_removed_keys_and_changed_types(
         promises.check_shape("get", {"term": "1"})
 
 
-def test_check_fails_for_key_that_no_release_has_recorded(tmp_path: Path) -> None:
+def test_compatibility_check_fails_for_key_that_no_released_version_has_recorded(tmp_path: Path) -> None:
     """If unknown keys were accepted, a test with a misspelled key would pass without comparing anything."""
     with pytest.raises(AssertionError, match="no release has frozen"):
         freeze(tmp_path, "shapes", {}).check_shape("get", {})

@@ -76,7 +76,7 @@ def test_revoked_lock_is_lost_and_next_holder_gets_higher_term(client: blocking.
     assert lease.is_released
 
 
-def test_declaration_rejects_unlisted_identity_and_can_be_withdrawn(client: blocking.Client) -> None:
+def test_declared_lease_rejects_unlisted_identity_and_can_be_withdrawn(client: blocking.Client) -> None:
     assert client.declare("blocking/declared", duration="2s", identities=["alice"], lock_delay=0, mode="Active") == 1
     assert list(client.declared("blocking/declared")) == ["blocking/declared"]
     with pytest.raises(LeaseRefused):
@@ -91,7 +91,7 @@ def test_declare_and_withdraw_accept_the_current_generation(client: blocking.Cli
     assert client.withdraw("blocking/after", after=generation) > generation
 
 
-def test_status_and_set_keys_calls_succeed(client: blocking.Client) -> None:
+def test_connected_client_reports_status_of_all_nodes_and_sets_token_keys(client: blocking.Client) -> None:
     assert client.endpoint
     assert client.status().members_total == 3
     assert len(client.status_all(timeout=30)) == 3

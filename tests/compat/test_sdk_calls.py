@@ -205,7 +205,7 @@ async def test_watch_reports_every_kind_of_transition(client: Client, other: Cli
         PROMISES.check_shape("sdk.Transition", fields(change))
 
 
-async def test_declare_accepts_every_argument_and_the_declaration_applies(client: Client) -> None:
+async def test_declare_accepts_every_argument_and_lease_uses_the_declared_settings(client: Client) -> None:
     await client.declare(
         "sdk/declared",
         duration="30s",
@@ -258,7 +258,7 @@ async def test_generation_conflict_raises_same_errors_as_in_earlier_releases(cli
     assert await client.withdraw("sdk/after", after=first) > first
 
 
-async def test_step_down_request_sets_ending_event_and_releasing_lease_by_nonce_returns_its_term(
+async def test_step_down_request_marks_lease_as_ending_and_release_by_nonce_returns_its_term(
     client: Client,
 ) -> None:
     lease = await client.acquire("sdk/ending", "alice")
@@ -268,7 +268,7 @@ async def test_step_down_request_sets_ending_event_and_releasing_lease_by_nonce_
     assert await client.release_for("sdk/ending", lease.nonce, "", has_ended=True, timeout=30) == lease.term
 
 
-async def test_set_keys_returns_a_generation(client: Client) -> None:
+async def test_setting_token_keys_returns_a_generation_number(client: Client) -> None:
     assert await client.set_keys("https://issuer", "leaderlease", KEYS) >= 1
 
 

@@ -36,7 +36,7 @@ def test_public_name_keeps_its_members_arguments_and_defaults(path: str) -> None
 
 
 @pytest.mark.parametrize(("prefix", "module"), list(MODULES.items()), ids=list(MODULES))
-def test_client_quorum_keeps_its_methods_arguments_and_defaults(prefix: str, module: ModuleType) -> None:
+def test_quorum_api_of_client_keeps_its_methods_arguments_and_defaults(prefix: str, module: ModuleType) -> None:
     path = f"{prefix}.Client.quorum"
     # A client connects only when its block begins.
     described = sdk.describe("quorum", type(module.connect().quorum))

@@ -67,7 +67,7 @@ def test_conflict_is_reported_only_if_it_keeps_happening() -> None:
     assert (known.reason, is_due(known, status("1"), 0.0)) == (attempts.UNDONE, False)
 
 
-def test_event_and_label_are_not_rewritten_for_stale_plan() -> None:
+def test_stale_plan_does_not_cause_event_or_role_label_to_be_written_twice() -> None:
     """The label is written again only if a newer version of the pod lacks it."""
     post, label = Post({"metadata": {"name": "one"}}), Label(pod(), "leader")
     assert not is_due(after_success(None, post, 0.0), post, 1.0)

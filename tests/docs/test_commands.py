@@ -82,7 +82,7 @@ def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum)
 
 @pytest.mark.parametrize("quorum", [REPLACES], ids=["dev"], indirect=True)
 def test_member_is_replaced_after_its_data_directory_is_removed(quorum: LocalQuorum, tmp_path: Path) -> None:
-    """The nodes have the settings of ``leaderlease dev``; the test restarts the node as that command does."""
+    """The test configures the nodes and restarts the failed node in the same way as ``leaderlease dev``."""
     lost = quorum.nodes[2]
     assert lost.process is not None
     output(printed("cli.md", "rm -rf"), tmp_path)

@@ -56,9 +56,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, object, object]:
-    """Wait for the scenario's turn, then run it. The wait does not count toward its timeout.
+    """Acquire the cluster lock, then run the scenario. Waiting for the lock does not count toward its timeout.
 
-    Consecutive ``alone`` scenarios of one file share a turn.
+    The lock is kept between consecutive scenarios of one file that are marked ``alone``.
     """
     if not _is_scenario(item):
         return (yield)
@@ -152,7 +152,7 @@ def work(space: str, tmp_path: Path) -> Iterator[Work]:
 
 @pytest.fixture
 def watch(space: str) -> Iterator[Watch]:
-    """Monitor the conditions on which the availability guarantee depends."""
+    """Record process pauses and node outages, which are needed to check the availability guarantee."""
     with watching() as made:
         yield made
 
@@ -164,7 +164,7 @@ def _check_promise(report: Report, name: str, losses: Losses) -> None:
 
 @pytest.fixture
 def crowd(request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path) -> Iterator[Crowd]:
-    """Yield 60 sessions that compete for 300 leases, and check their lease losses at teardown."""
+    """Yield 60 sessions that compete for 300 leases, and check the availability guarantee at teardown."""
     made = gather(space, tmp_path / "crowd")
     yield made
     _check_promise(report, f"{request.node.name}, crowd", watch.weigh(made.holdings(), LEASES))

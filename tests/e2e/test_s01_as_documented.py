@@ -46,7 +46,7 @@ def blank(installed: None) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
-    """Follow the manual from `helm install` to the deletion of the leader, and yield that leader's term."""
+    """Run the manual's steps from `helm install` to deleting the leader pod, and yield the deleted leader's term."""
     spaces.append(SPACE)
     install, kill, rest = shown("install.md", "helm install").partition("kubectl delete pod")
     type_in(install)

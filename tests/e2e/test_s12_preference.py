@@ -16,7 +16,9 @@ FAILBACK_S = 20.0
 """Allows for pod startup, admission by the operator, the nodes' check each second, and a grace period of 2 s."""
 
 
-def test_higher_priority_pod_takes_over_lease_until_it_is_deleted(deploy: Deploy, report: Report) -> None:
+def test_higher_priority_pod_takes_over_lease_and_another_pod_leads_after_its_deletion(
+    deploy: Deploy, report: Report
+) -> None:
     app = deploy(3.0, annotations={PRIORITY: "1"}, spec={"preference": {"policy": "Priority"}})
     leader, began = app.leader(), boottime_ms()
     template = copy.deepcopy(kube.get("deployment", app.name, "-n", app.namespace)["spec"]["template"])

@@ -150,7 +150,10 @@ def test_lease_fails_over_when_application_is_killed_after_sidecar_restart(work:
 
 @pytest.mark.nightly
 def test_lease_moves_from_pod_with_dead_application_to_new_ready_pod(work: Work) -> None:
-    """The dead pod is elected because it is the only candidate. The lease is too long to expire during the test."""
+    """The pod whose application was killed is elected first, because it is the only candidate at that time.
+
+    The lease is too long to expire during the test.
+    """
     work.declare("10m")
     kube.apply(work.pod("first", work.template()))
     job = work.next_job()

@@ -40,7 +40,10 @@ def bundles() -> set[str]:
 
 
 def patch(target: str, body: dict[str, Any]) -> None:
-    """Patch an object as the CronJob's field manager, so that the next job gives up ownership of the fields."""
+    """Patch an object using the CronJob's field manager name.
+
+    The next run of the CronJob then gives up ownership of the patched fields along with its own.
+    """
     arguments = ("--type=merge", "--field-manager=leaderlease", "--patch-file=/dev/stdin")
     kube.kubectl("patch", target, *HERE, *arguments, stdin=json.dumps(body))
 

@@ -43,7 +43,7 @@ def install(release: str = kube.RELEASE, **node: Any) -> float:
 
 
 def reinstall(app: App, remove: Callable[[], None], report: Report, title: str, **node: Any) -> int:
-    """Remove the installation and install it again. Return the increase in the era number."""
+    """Remove the installation and install it again. Return how much the quorum's recovery era increased."""
     before = app.leader()
     remove()
     began = boottime_ms()
@@ -102,7 +102,9 @@ def test_reinstall_without_volumes_recovers_automatically_with_higher_terms(depl
 
 
 @pytest.mark.nightly
-def test_repeated_reinstalls_start_new_era_only_when_volumes_are_deleted(deploy: Deploy, report: Report) -> None:
+def test_repeated_reinstalls_increment_recovery_era_only_when_volumes_are_deleted(
+    deploy: Deploy, report: Report
+) -> None:
     """Running sidecars receive the new CA. No Event wrongly reports a lost member, a replacement or a resize."""
     app, before = deploy(3.0), [events(reason) for reason in FALSE_REPORTS]
     for _ in range(2):
@@ -125,7 +127,9 @@ def test_reinstall_with_different_node_count_reaches_requested_size(deploy: Depl
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
-def test_election_after_reinstall_waits_for_duration_of_lease_declared_with_cli(deploy: Deploy, report: Report) -> None:
+def test_first_election_after_reinstall_waits_for_longest_lease_duration_declared_with_cli(
+    deploy: Deploy, report: Report
+) -> None:
     app, longest_s = deploy(3.0), 50
     in_node("declare", "jobs/long", "--duration", f"{longest_s}s")
     kube.until("it is recorded", lambda: f'"longestGrantMs":{longest_s}000' in str(kube.get("leaderquorums")))

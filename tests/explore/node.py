@@ -101,7 +101,7 @@ class Turn:
                 getattr(self, METHOD_OF[type(effect)])(effect)
 
     def context(self) -> StepContext:
-        """Return the read-only context for ``step``."""
+        """Return the read-only ``StepContext`` that is passed to the lease state machine with each event."""
         copy, who = self.copy, self.lease.queue.next
         remaining_ms = copy.left * STEP_MS if copy.guards() else 0
         is_silent = who is not None and self.node.arrived[who.session] > 0
@@ -252,7 +252,7 @@ class Turn:
             )
 
     def expired(self) -> None:
-        """Handle the expiry of this node's own timer."""
+        """Handle the expiry of the lease timer at this node's acceptor."""
         is_local = self.copy.accepted.member == self.member
         if is_local or not self.lease.is_idle():
             self.events.append(events.LeaseExpired(is_local))
@@ -341,7 +341,7 @@ class Turn:
     # --- renewals and reads --------------------------------------------------------------------------------------
 
     def ask_all(self, what: str, told: Any, age: int) -> int:
-        """Register a poll of all members under the lowest unused number, and return that number."""
+        """Register a pending renewal round or read under the lowest unused request number, and return the number."""
         number = next(n for n in range(1, 99) if all(poll.number != n for poll in self.node.polls))
         self.change(polls=(*self.node.polls, Poll(number, what, told, age)))
         return number
@@ -356,7 +356,7 @@ class Turn:
         self.tell_members(Peek(EPOCH, KEY, self.ask_all(what, told, 0)))
 
     def evaluate(self, poll: Poll, *, is_late: bool) -> None:
-        """Count the replies, and finish the poll once its result is known."""
+        """Count the members' replies to a renewal round or read, and finish it once the result is known."""
         others = tuple(other for other in self.node.polls if other.number != poll.number)
         is_whole = is_late or len(poll.answers) == len(MEMBERS)
         if poll.what in ("keep", "confirm"):
@@ -387,7 +387,7 @@ class Turn:
             self.reacquire(poll)
 
     def reacquire(self, poll: Poll) -> None:
-        """Report a rejected renewal, if this node still renews that grant."""
+        """Report a rejected renewal to the lease state machine, if this node is still renewing the same grant."""
         tenure: Tenure = poll.told[0]
         if self.lease.tenure is not None and self.lease.tenure.item == tenure.item:
             self.events.append(events.RenewalRejected(self.lease.tenure))
@@ -398,7 +398,7 @@ class Turn:
             self.sent.append((member, Accept(EPOCH, KEY, tenure.ballot, tenure.value)))
 
     def end_look(self, poll: Poll, reading: Any) -> None:
-        """Report the result of a majority read to the lease's queue."""
+        """Report the result of a majority read to the lease state machine."""
         is_available = reading.state is not ReadState.UNAVAILABLE
         self.events.append(
             events.ReadFinished(

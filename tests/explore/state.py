@@ -25,9 +25,9 @@ class Running(Struct, frozen=True):
 
     Attributes:
         session: The client session. Lease validity is measured from its last message before phase 2.
-        age: The age of that message plus one, or 0 if there is none.
+        age: One plus the number of time steps since that message was sent, or 0 if there is no such message.
         took: The number of time steps since phase 2 started, or -1 before phase 2.
-        awaited: For a standby ballot, the ballot of the grant that must be released first.
+        awaited: If phase 1 runs in advance, the ballot of the current grant, which must be released first.
     """
 
     attempt: tuple[Any, ...]
@@ -39,12 +39,14 @@ class Running(Struct, frozen=True):
 
 
 class Poll(Struct, frozen=True):
-    """A request to all members that needs no ballot: a renewal round or a read.
+    """A renewal round or a read. Both are sent to all members without starting a new ballot.
 
     Attributes:
-        what: keep (a keepalive), confirm, look (a read for the queue), admit or release.
-        told: Context for handling the result: the tenure, the client's message, or whether all members must reply.
-        age: One more than the age of the message from which the validity is counted.
+        what: The purpose. Renewal rounds are "keep" (for a keepalive) or "confirm" (for a grant). Reads are "look" (for
+            waiting candidates), "admit" or "release".
+        told: Context for handling the result: the grant being renewed, the client's message, or whether all members
+            must reply.
+        age: One plus the age, in time steps, of the client message from which the lease's validity is measured.
     """
 
     number: int
@@ -61,14 +63,14 @@ class Node(Struct, frozen=True):
     Attributes:
         lease: The fields of the real ``Lease``.
         prepared: A ballot whose phase 1 is complete.
-        heard: For each session, the age of its last message plus one.
-        arrived: For each session, the time steps since that message arrived.
+        heard: For each session, one plus the number of time steps since its last message was sent.
+        arrived: For each session, the number of time steps since its last message arrived.
         asked: The sessions whose next message the node is waiting for.
         last, last_term: The nonce and term of the last known holder.
-        chosen: The highest ballot that is known to have a majority.
-        gone: The nonces that are known to have released the lease.
+        chosen: The highest ballot that a majority is known to have accepted.
+        gone: The nonces of the holders that are known to have released the lease.
         boot: How many times the node was started.
-        looks: The number of short pauses that have ended in this time step.
+        looks: How many times the lease's wakeup timer has fired in this time step.
     """
 
     lease: tuple[Any, ...] = astuple(Lease(KEY))
@@ -87,7 +89,7 @@ class Node(Struct, frozen=True):
     looks: int = 0
 
     def state(self) -> Lease:
-        """Return the lease as a state of the state machine."""
+        """Rebuild the state machine's ``Lease`` object from the stored fields."""
         return Lease(*self.lease)
 
 

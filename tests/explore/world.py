@@ -63,7 +63,7 @@ def begin(past: Past) -> World:
 
 
 def note(world: World, **changes: Any) -> None:
-    """Update fields of the world's ``Past``."""
+    """Update the given fields of the world's ``Past``, which stores the fault budget and the history."""
     world[PAST] = one(replace(world[PAST], **changes))
 
 
@@ -120,7 +120,7 @@ def _is_awaited(world: World, number: int, answer: Any) -> bool:
 
 
 def _forget_polls(world: World, number: int, before: Node, sent: Any) -> None:
-    """Drop the messages of finished polls, because their numbers may be reused."""
+    """Drop the messages of finished renewal rounds and reads, because their request numbers may be reused."""
     if before.polls is world[NODE + number].polls:
         return
     new = {_number_of(message) for _, message in sent}

@@ -112,7 +112,7 @@ def _has_a_broken_frame(stream: bytes) -> bool:
 
 
 def changed(source: Source, tree: Any) -> Any:
-    """Return a tree of arrays with one mutation: a value, its type, or the number of elements."""
+    """Return a copy of the nested list ``tree`` with one random mutation to a value, a type or a list's length."""
     if isinstance(tree, list) and tree and not source.chance(4):
         at = source.whole(0, len(tree) - 1)
         if source.chance(8):

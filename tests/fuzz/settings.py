@@ -264,7 +264,7 @@ def _declared(source: Source) -> None:
 
 
 def _spec(source: Source) -> None:
-    """Fuzz a declaration that the codec accepts, as sent by ``declare``."""
+    """Fuzz a lease declaration that the codec accepts, as sent by ``declare``."""
     fields = msgspec.to_builtins(Spec(3_000, 0, ("a",), "Active", ("b",), ("c",), "", 2_000, 500, "Priority", 60_000))
     for _ in range(source.whole(1, 3)):
         fields = changed(source, fields)

@@ -90,7 +90,7 @@ def test_fault_injection_requires_complete_cluster_and_valid_node_name(tmp_path:
     assert "the nodes are node-1, node-2" in _drive(folder, "node", "kill", "node-3").stderr
 
 
-def test_cluster_with_different_version_is_neither_used_nor_removed(tmp_path: Path) -> None:
+def test_cluster_with_different_kubernetes_version_is_neither_used_nor_removed(tmp_path: Path) -> None:
     folder = tmp_path / "cluster"
     ledger.begin(folder)
     Cluster(folder, name="unused", version="1.34", size=3).save()

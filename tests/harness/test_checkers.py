@@ -152,7 +152,7 @@ def test_checker_accepts_grant_that_client_never_received() -> None:
 
 
 def test_checker_accepts_new_grant_to_former_holder_only_if_late_grants_are_allowed() -> None:
-    """A node that was disconnected from a candidate can elect it again after another node has already served it."""
+    """A node that has lost contact with a client can elect it again after another node has granted it the lease."""
     history = [believe(0, "a", 1, 10), unbelieve(5, "a", 1), chosen(9, "a", 3), chosen(10, "a", 3, "node-1")]
     check_honesty(history, may_be_late=True)
     with pytest.raises(Violation, match="chosen for 3 of shop/billing after it believed"):

@@ -110,7 +110,7 @@ def test_incomplete_line_is_read_exactly_once_after_completion(tmp_path: Path) -
     ],
     ids=["late", "campaigns at once", "elected again at once", "stepped down", "sidecar killed", "pod killed"],
 )
-def test_lost_lease_is_distinguished_from_step_down_and_kill(
+def test_journal_distinguishes_losing_a_lease_from_stepping_down_or_being_killed(
     tmp_path: Path, later: list[dict[str, object]], is_lost: bool
 ) -> None:
     write(tmp_path, "a", answer(10, 1, 2_900), answer(100, 1, 2_900), *later)

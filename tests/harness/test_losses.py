@@ -1,4 +1,4 @@
-"""Checking whether leases lost by real processes violate the availability guarantee, given the measured pauses."""
+"""Tests for deciding, from measured process pauses, whether a lost lease violates the availability guarantee."""
 
 import math
 

@@ -1,4 +1,4 @@
-"""A mutant that crashes on an outdated name counts as broken, not as killed."""
+"""A mutant that crashes because it uses an identifier that no longer exists counts as broken, not as killed."""
 
 from pathlib import Path
 

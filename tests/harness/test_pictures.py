@@ -38,7 +38,7 @@ def parts(svg: str, style: str) -> list[ElementTree.Element]:
 
 
 def test_timeline_has_bar_for_each_term_and_fault() -> None:
-    """Faults outside the time range are omitted, and a fault that affects two links appears in two rows."""
+    """Faults outside the time range are omitted, and a fault that affects two network links appears in two rows."""
     svg = draw(GOOD)
     tips = [one.text for one in ElementTree.fromstring(svg).iter() if one.tag.endswith("title")]
     assert tips.count("alice believes, term 1 at 1.000 s, for 1.200 s") == 1

@@ -98,7 +98,7 @@ def test_lease_loss_is_allowed_when_network_is_slow() -> None:
     assert not judge([LOSS], Surroundings([Members(THREE)], round_trip_ms=200)).broken
 
 
-def test_guarantee_during_membership_change_requires_both_majorities_and_working_disks() -> None:
+def test_availability_during_membership_change_requires_old_and_new_majorities_and_working_disks() -> None:
     members = [Members(THREE, until_ms=61_000), Members(FIVE, since_ms=59_000)]
     assert judge([LOSS], Surroundings(members, [Down("a", 0), Down("d", 0)])).broken
     assert not judge([LOSS], Surroundings(members, [Down("a", 0), Down("b", 0)])).broken

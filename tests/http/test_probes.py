@@ -22,6 +22,6 @@ def test_unready_process_lists_only_its_failed_checks():
     assert readyz(quorum="lost", query={}) == (503, "quorum: lost\n")
 
 
-def test_verbose_response_lists_every_check_with_its_symbol():
+def test_verbose_readyz_response_lists_every_check_with_a_status_symbol():
     lines = "[+] bootstrap: ok\n[-] quorum: lost\n[!] disk: slow\n[ ] role: standby\n"
     assert readyz(quorum="lost", query={"verbose": ""}) == (503, lines)

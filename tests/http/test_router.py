@@ -47,7 +47,7 @@ def test_wrong_method_gets_405_with_the_methods_of_all_matching_routes():
     assert (caught.value.status, caught.value.headers) == (405, [(b"allow", b"GET, HEAD, POST")])
 
 
-def test_method_of_two_overlapping_routes_is_listed_once():
+def test_allow_header_has_no_duplicates_when_two_routes_match_the_path():
     router = Router([Route(GET, "/a", lambda request: "a"), Route(GET, "/NAME", lambda request, name: name)])
     with pytest.raises(HttpError) as caught:
         handle("PUT", "/a", router)

@@ -1,4 +1,4 @@
-"""A changed declaration applies to candidates that are already waiting."""
+"""An updated lease declaration applies to candidates that are already waiting."""
 
 import asyncio
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
         (None, said.NOT_DECLARED),
     ],
 )
-async def test_waiting_candidate_is_rejected_when_declaration_no_longer_admits_it(
+async def test_waiting_candidate_is_rejected_when_lease_declaration_no_longer_admits_it(
     quorum: LocalQuorum, change: dict[str, object] | None, what: str
 ) -> None:
     """The candidate is rejected immediately, and the current holder keeps its lease."""

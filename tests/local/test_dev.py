@@ -142,7 +142,7 @@ def test_port_in_use_exits_2_and_names_port_and_option(command: Start, first_por
     dev.leaves_nothing()
 
 
-def test_json_output_has_one_transition_per_line(command: Start, first_port: int) -> None:
+def test_json_output_has_one_line_per_lease_event(command: Start, first_port: int) -> None:
     dev = command("dev", "--nodes", "1", "--port", str(first_port), "-o", "json")
     dev.said(said.DEV_IS_READY)
     assert _term(first_port) == 1

@@ -1,4 +1,4 @@
-"""Large terms in era 1: the documented command increases terms, and the CLI and metrics show them unrounded."""
+"""Tests that the documented command increases terms after a recovery, and that large terms are displayed exactly."""
 
 import json
 import shlex
@@ -17,7 +17,7 @@ START = 1 << 40
 OLD_TERM = START + 5_000_000_001
 
 
-def test_documented_command_increases_next_term_without_changing_era(
+def test_documented_command_increases_next_term_without_starting_a_new_recovery_era(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options = ("--era", "1", "--longest-grant", "0")

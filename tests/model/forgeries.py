@@ -19,7 +19,7 @@ STRANGER = "f" * 32
 
 
 class Seen(NamedTuple):
-    """One step of a trace, and the state before it.
+    """One step of a trace, and the state before that step.
 
     Attributes:
         at: The index of the step.
@@ -64,7 +64,7 @@ def _above(trace: Trace, owner: str) -> tuple[Trace, Ballot]:
 
 
 def guard_passed_over(trace: Trace) -> Trace | None:
-    """Forge a step in which a member promises another candidate's ballot just after starting the holder's timer."""
+    """Forge a step in which a member promises a rival candidate's ballot just after starting the lease timer."""
     for seen in _steps(trace):
         event = seen.event
         if event["kind"] == "accept" and event["v"].holder is not None and event["ab"] >= seen.top:

@@ -74,10 +74,10 @@ def test_tlc_finds_expected_violation_when_rule_is_disabled(name: str, results: 
 @pytest.mark.nightly
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", SPARE)
-def test_invariants_still_hold_when_non_safety_clause_is_disabled(
+def test_invariants_still_hold_when_a_protocol_rule_not_needed_for_safety_is_disabled(
     name: str, results: dict[str, Future[Result]]
 ) -> None:
-    """The clauses in ``SPARE`` are not needed for safety. This test fails if safety starts to depend on any of them."""
+    """``SPARE`` lists the rule clauses that safety should not depend on. This test fails if that changes."""
     _holds(name, results[name].result())
 
 
@@ -88,8 +88,8 @@ def test_every_mutation_switch_in_tla_spec_is_tested() -> None:
     assert switches == MUTANTS.keys() | SPARE.keys()
 
 
-def test_every_modeled_rule_has_mutation_switch() -> None:
-    """``configurations.py`` lists the clause that each switch disables, and explains why some clauses have none."""
+def test_every_modeled_protocol_rule_can_be_disabled_in_tla_spec() -> None:
+    """``configurations.py`` lists which rule clauses can be disabled, and explains why the others cannot."""
     named = {word for rule, *_ in MUTANTS.values() for word in re.findall(r"[RK]\d", rule)}
     assert named >= {f"R{number}" for number in range(1, 10)} | {"K2", "K3", "K4", "K6", "K7", "K9"}
 

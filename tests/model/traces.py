@@ -85,7 +85,7 @@ class Trace:
         self.events.append({"kind": kind, **fields})
 
     def waits_ms(self, nonce: str) -> int:
-        """Return how long the acceptor with the fastest clock reserves the lease for ``nonce``, in real time."""
+        """Return how long, in real time, the acceptor with the fastest clock reserves the lease for this holder."""
         spans = [v.duration_ms + v.lock_delay_ms for v in self._of(nonce) if v.duration_ms is not None]
         return math.floor(min(spans, default=0) / (1 + self.rho))
 
@@ -192,7 +192,7 @@ class _Writer:
         return "[" + ",\n".join(f"{name} |-> {text}" for name, text in fields.items()) + "]"
 
     def longest_ms(self) -> int:
-        """Return the longest validity of any holder in the trace."""
+        """Return the longest lease validity period of any holder in the trace."""
         return max((self.trace.believes_ms(nonce) for nonce in self.nonces[1:]), default=1)
 
     def _event(self, event: Event) -> str:

@@ -1,4 +1,7 @@
-"""Mutants of addresses (F11), redialling (F3) and a client's eras (F5). The fields are those of ``Mutant``."""
+"""Mutants for address handling (F11), reconnection (F3) and how clients track cluster recoveries (F5).
+
+Each entry lists the fields of a ``Mutant``.
+"""
 
 from typing import Final
 
@@ -46,7 +49,7 @@ ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = 
      " >= ENDPOINTS_LEVEL", " >= 0", (f"{DIVIDED}endpoints_are_sent_only_to_clients_whose_protocol_supports_them",)),
     ("a removed node sends its caller away", NO_RULE, "Server.leave",
      "if not is_member:", "if False:",
-     (f"{DIVIDED}removed_node_keeps_requesting_client_connected_until_result_is_sent",)),
+     (f"{DIVIDED}removed_node_stays_connected_to_client_that_requested_removal_until_result_is_sent",)),
     ("learners do not connect to each other", NO_RULE, "Peers.on_message",
      "self.connect(learner)", "pass", (f"{PEERS}learners_added_together_connect_to_each_other",)),
     ("members that cannot reach each other are chosen", NO_RULE, "MemberChanges._prepare",
@@ -62,7 +65,7 @@ ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = 
      "self._learns and not", "False and not",
      (f"{ROUTES}holder_fails_over_to_learned_endpoint_but_sends_no_token_without_tls",)),
     ("a client for one node moves to another", NO_RULE, "Session._handle",
-     "self._learns and not", "not", (f"{ROUTES}single_node_client_ignores_announced_endpoints",)),
+     "self._learns and not", "not", (f"{ROUTES}client_pinned_to_one_node_ignores_announced_endpoints",)),
     ("a learned endpoint gets the token without TLS", NO_RULE, "Route.may_get_token",
      "has_tls or not self.is_learned", "True",
      (f"{ROUTES}holder_fails_over_to_learned_endpoint_but_sends_no_token_without_tls",)),

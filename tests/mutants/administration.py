@@ -1,4 +1,7 @@
-"""Mutants of raised terms, and of the findings of administrative commands. The fields are those of ``Mutant``."""
+"""Mutants for increasing the minimum term and for the diagnostics of administrative commands.
+
+Each entry lists the fields of a ``Mutant``.
+"""
 
 from typing import Final
 
@@ -22,7 +25,7 @@ ADMINISTRATION: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...
      (f"{RAISED}::test_term_increase_fails_if_concurrent_compaction_sets_lower_minimum_term",)),
     ("status overlooks an old era", NO_RULE, "second_quorum",
      "if voter.status.era < latest:", "if False:",
-     (f"{FINDINGS}::test_status_fails_if_old_era_still_runs_alongside_new_era",)),
+     (f"{FINDINGS}::test_status_fails_if_cluster_from_before_recovery_is_still_running",)),
     ("status overlooks two quorums in one epoch", NO_RULE, "_are_rivals",
      "return earlier.members != later.members", "return False",
      (f"{FINDINGS}::test_status_fails_if_two_quorums_share_a_uuid",)),
@@ -34,8 +37,8 @@ ADMINISTRATION: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...
      (f"{FINDINGS}::test_nodes_of_one_quorum_are_not_reported_as_two_quorums",)),
     ("recover guesses the era", NO_RULE, "next_era",
      "if latest == NO_ERA:", "if False:",
-     (f"{FINDINGS}::test_next_era_cannot_be_determined_if_no_reachable_node_has_a_recorded_era",)),
+     (f"{FINDINGS}::test_computing_next_recovery_era_requires_reachable_node_with_recorded_era",)),
     ("recover takes the lowest mark", NO_RULE, "next_era",
      "max(map(_mark, relatives), default=NO_ERA)", "min(map(_mark, relatives), default=NO_ERA)",
-     (f"{FINDINGS}::test_next_era_exceeds_highest_era_recorded_by_any_node",)),
+     (f"{FINDINGS}::test_next_recovery_era_exceeds_highest_era_recorded_by_any_node",)),
 )  # fmt: skip

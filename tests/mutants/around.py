@@ -1,4 +1,4 @@
-"""Mutants of the driver, node, storage, client, sidecar and operator. The fields are those of ``Mutant``."""
+"""Mutants for the driver, node, storage, client, sidecar and operator. Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -32,7 +32,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      ("node/engine/grants/test_expiry.py::test_h6_restarted_node_detects_expiry_of_lease_loaded_from_disk",)),
     ("a value that the ceiling rejects is never repaired", "R5c", "_subscribe",
      "    hooks.on_accept_rejected += [repair.on_missed]", "    pass",
-     ("node/engine/grants/test_read_repair.py::test_restarted_node_enforces_declaration_made_while_it_was_down",)),
+     ("node/engine/grants/test_read_repair.py::test_restarted_node_enforces_lease_declaration_made_while_it_was_down",)),
     ("a repaired value does not update the keys", "R5c", "_subscribe",
      "[declarations.on_learned, authenticator.on_learned]", "[declarations.on_learned]",
      ("node/engine/grants/test_read_repair.py::test_repaired_value_takes_effect_before_it_is_stored",)),
@@ -99,7 +99,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     # --- the client -----------------------------------------------------------------------------------------------
     ("a nonce whose work is ending is used again", "R6e H18", "Campaign._lose",
      "Phase.ENDING if self.duration_ms is not None else Phase.ENDED", "Phase.ENDED",
-     (f"{T_NONCES}::test_h18_nonce_in_use_cannot_start_another_campaign",)),
+     (f"{T_NONCES}::test_h18_campaign_is_rejected_if_its_nonce_is_already_in_use",)),
     ("a holder does not send its term to the next node", "R6e H18", "Campaign.message",
      "self.term if is_held", "0 if is_held",
      (f"{T_NONCES}::test_h18_holder_sends_its_current_term_to_new_node_after_failover",)),
@@ -251,10 +251,10 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_TIMES}::test_h23_lease_is_released_only_after_last_deadline_reported_to_application",)),
     ("a sidecar forgets the deadline of its previous process", "R6g H23", "_last_deadline_ms",
      "state.inherited_until_ms", "0.0",
-     (f"{T_TIMES}::test_h23_sidecar_restarted_with_lower_deadline_limit_honors_previously_reported_deadline",)),
+     (f"{T_TIMES}::test_h23_sidecar_restarted_with_lower_max_remaining_setting_honors_earlier_deadline",)),
     ("a second restart forgets the deadline of the first process", "R6g H23", "horizon_ms",
      "state.inherited_until_ms - context.now_ms", "0.0",
-     (f"{T_TIMES}::test_h23_handover_honors_highest_deadline_limit_used_before_restart",)),
+     (f"{T_TIMES}::test_h23_handover_honors_highest_max_remaining_setting_used_before_restart",)),
     ("a sidecar releases a permanent lock on a timer", "R6g H23", "_last_deadline_ms",
      "if _term(state).is_permanent:", "if False:",
      (f"{T_TIMES}::test_h23_max_remaining_option_does_not_apply_to_permanent_lock",)),
@@ -274,7 +274,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a pause extends the stored deadline", "R6d H31", "StateDir.save",
      "        left_ms = min(remaining_ms, FOREVER_MS)\n",
      "        left_ms, now = min(remaining_ms, FOREVER_MS), self._clock()\n",
-     (f"{T_IDENTITY}::test_h31_pause_before_saving_record_does_not_extend_validity",)),
+     (f"{T_IDENTITY}::test_h31_process_pause_before_saving_lease_does_not_extend_its_validity",)),
     ("an unanswered release is forgotten", "R6g H18", "_release",
      "MarkRecord(0.0)", "EraseRecord()",
      (f"{T_CANDIDATE}::test_h18_nonce_file_is_kept_until_release_request_is_acknowledged",)),

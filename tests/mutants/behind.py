@@ -1,4 +1,7 @@
-"""Mutants of a holder whose majority has a member that is behind (S12). The fields are those of ``Mutant``."""
+"""Mutants for the code that keeps a lease alive when a member of the responding majority is out of date (S12).
+
+Each entry lists the fields of a ``Mutant``.
+"""
 
 from typing import Final
 
@@ -7,9 +10,9 @@ def _test(name: str) -> tuple[str, ...]:
     return (f"client/transport/test_members_behind.py::test_{name}",)
 
 
-BALLOTS = _test("new_ballots_do_not_wait_for_a_hung_member")
+BALLOTS = _test("renewal_by_new_ballot_does_not_wait_for_a_hung_member")
 LEAVES = _test("holder_fails_over_early_from_hung_node_if_leases_need_new_ballots")
-LACKS = _test("holder_keeps_lease_that_is_missing_on_its_new_node")
+LACKS = _test("holder_keeps_lease_after_failover_to_node_that_has_no_record_of_it")
 
 BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a divided round waits for a hung member", "S12", "Renewals._check_quorum",

@@ -1,4 +1,4 @@
-"""The small changes that mutmut makes to the functions of a module, and how to apply one to a running process."""
+"""Generates mutants of a module's functions with mutmut, and applies them in the running process."""
 
 import __future__
 
@@ -24,7 +24,7 @@ DECORATORS = re.compile(r"^ *@(property|cached_property|cache|lru_cache)\b.*$", 
 
 
 class Change(NamedTuple):
-    """A change as people read it: ``function`` or ``Class.function``, the old lines, and the new ones."""
+    """A mutation in readable form: the function's qualified name, the original lines and the mutated lines."""
 
     place: str
     old: str
@@ -32,13 +32,13 @@ class Change(NamedTuple):
 
 
 class Variant(NamedTuple):
-    """A function with one change.
+    """A function with a single mutation.
 
     Attributes:
-        name: Stays the same while the code of the function does.
-        module: Its path below ``leaderlease``, without ``.py``.
-        lines: The changed statement. Only a test that runs it can notice the change.
-        changed: Returns the new source of the function.
+        name: An identifier that is stable as long as the function's code is unchanged.
+        module: The module's path relative to ``leaderlease``, without ``.py``.
+        lines: The line numbers of the mutated statement. Only tests that execute it can detect the mutation.
+        changed: Returns the source code of the mutated function.
     """
 
     name: str
@@ -53,22 +53,22 @@ class Variant(NamedTuple):
         return importlib.import_module(f"leaderlease.{self.module.replace('/', '.')}")
 
     def target(self) -> Any:
-        """Return the function as its module has it, with its decorators."""
+        """Look up the function in its module and return it with its decorators applied."""
         return attrgetter(self.place)(self._module)
 
     def change(self) -> Change:
-        """Return the lines that differ."""
+        """Return the source lines that differ between the original and the mutated function."""
         old, new = ([line.strip() for line in text.splitlines()] for text in (self.original, self.changed()))
         start = len(os.path.commonprefix([old, new]))  # noqa: RUF071  (lists of lines)
         end = len(os.path.commonprefix([old[start:][::-1], new[start:][::-1]]))  # noqa: RUF071
         return Change(self.place, *(" ".join(lines[start : len(lines) - end]) for lines in (old, new)))
 
     def edit(self) -> Edit:
-        """Return the syntax that differs."""
+        """Return the smallest AST node that differs between the original and the mutated function."""
         return edit_between(self.original, self.changed(), self._module)
 
     def apply(self) -> None:
-        """Replace the code of the function in this process, for everything that refers to it."""
+        """Patch the function in place, so that all callers in this process run the mutated code."""
         defined: dict[str, Any] = {}
         # Inside a class, so that a method can call super().
         tree: Any = ast.parse("class Scope: pass")
@@ -82,7 +82,7 @@ class Variant(NamedTuple):
 
 
 def variants(module: str) -> Iterator[Variant]:
-    """Yield every change of a module. mutmut leaves out constants."""
+    """Yield every mutant of the functions in ``module``. Module-level constants are not mutated."""
     # Only `make mutation` installs mutmut.
     from mutmut.mutation.file_mutation import create_mutations
 
@@ -111,7 +111,7 @@ def variants(module: str) -> Iterator[Variant]:
 
 @cache
 def functions_of(module: str) -> dict[str, Any]:
-    """Return the functions and methods of a module by their qualified names."""
+    """Return the AST nodes of a module's functions and methods, keyed by qualified name."""
     return dict(_functions(ast.parse((SOURCE / f"{module}.py").read_text())))
 
 

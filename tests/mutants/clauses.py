@@ -1,4 +1,4 @@
-"""Write the mutants into the table of clauses in ``rules/README.md``: ``python tests/mutants/clauses.py``."""
+"""Update the mutants listed for each protocol rule in ``rules/README.md``: ``python tests/mutants/clauses.py``."""
 
 import re
 import sys
@@ -13,7 +13,7 @@ from mutants.patches import MUTANTS  # noqa: E402  (after the path is set)
 
 
 def rendered(text: str) -> str:
-    """Return the page with the current mutants of each clause."""
+    """Return the README text with an up-to-date list of mutants for each clause of the protocol rules."""
 
     def row(found: re.Match[str]) -> str:
         names = [mutant.name for mutant in MUTANTS if found[2] in mutant.rule.split()]

@@ -1,4 +1,4 @@
-"""Mutants of the disk timeout, and of a node whose disk stalls (R9). The fields are those of ``Mutant``."""
+"""Mutants for the disk timeout and the handling of stalled disks (R9). Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -10,24 +10,24 @@ STALLS = "node/lifecycle/test_stalls.py::test_"
 _DISK_TIMEOUT: Final = (
     ("a successor process ignores the stored timeout", "R9e", "Hold.__init__", "heir_wait_s(stored_s)",
      "heir_wait_s(None)",
-     f"{TIMEOUT}new_disk_owner_waits_based_on_stored_timeout_then_stores_its_own"),
+     f"{TIMEOUT}node_on_new_machine_bases_startup_delay_on_stored_disk_timeout_then_replaces_it"),
     ("a successor process waits for only one timeout", "R9e", "heir_wait_s", "2 *", "1 *",
      "storage/test_opening.py::test_new_process_waits_until_previous_process_no_longer_owns_disk"),
     ("a successor process replaces the timeout before its wait", "R9e", "_open_to_write",
      "None if hold.wait_s else timeout_s",
-     "timeout_s", f"{TIMEOUT}stored_timeout_is_preserved_if_process_exits_during_startup_delay"),
+     "timeout_s", f"{TIMEOUT}stored_disk_timeout_is_preserved_if_process_exits_during_startup_delay"),
     ("a start stores no timeout", "R9e", "_open_to_write", "None if hold.wait_s else timeout_s", "None",
-     f"{TIMEOUT}restart_on_same_kernel_replaces_stored_timeout_without_waiting"),
+     f"{TIMEOUT}restart_without_reboot_replaces_stored_disk_timeout_with_no_startup_delay"),
     ("a stop during the wait marks the disk as free", "R9e", "Writer._end", " and not self._hold.wait_s", "",
-     f"{TIMEOUT}stored_timeout_is_preserved_if_process_exits_during_startup_delay"),
+     f"{TIMEOUT}stored_disk_timeout_is_preserved_if_process_exits_during_startup_delay"),
     ("a stop after the timeout marks the disk as free", "R9e", "Writer._end", " and self._proof.holds()", "",
      f"{TIMEOUT}close_after_disk_timeout_keeps_stored_timeout_and_marker_file"),
     ("a timeout without a mark is ignored", "R9e", "Hold.__init__", "if last is None and stored_s is not None:",
-     "if False:", f"{TIMEOUT}stored_timeout_applies_even_if_marker_file_is_missing_or_corrupt"),
+     "if False:", f"{TIMEOUT}stored_disk_timeout_applies_even_if_marker_file_is_missing_or_corrupt"),
     ("earlier releases open a disk in use", "R9e", "_begin", 'f"PRAGMA user_version={FORMAT}"', '"SELECT 1"',
-     f"{TIMEOUT}restart_on_same_kernel_replaces_stored_timeout_without_waiting"),
+     f"{TIMEOUT}restart_without_reboot_replaces_stored_disk_timeout_with_no_startup_delay"),
     ("earlier releases open the disk of a successor process", "R9e", "format_of", "if has_owner:", "if False:",
-     f"{TIMEOUT}new_disk_owner_uses_fallback_wait_if_no_timeout_is_stored"),
+     f"{TIMEOUT}node_on_new_machine_uses_fallback_startup_delay_if_no_disk_timeout_is_stored"),
     ("a successor process waits on a clock that NTP speeds up", "R9e", "wait_for_last_owner", "while (left_s",
      "if (left_s",
      f"{STALLS}wait_for_previous_disk_owner_is_not_shortened_by_fast_event_loop_clock"),

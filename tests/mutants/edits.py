@@ -1,4 +1,4 @@
-"""Describe a change by the syntax that it replaces, independently of names and formatting."""
+"""Describes a mutation by the AST node that it replaces, regardless of identifiers and formatting."""
 
 import ast
 from enum import StrEnum
@@ -9,7 +9,7 @@ ORDERINGS = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
 
 
 class Kind(StrEnum):
-    """The kinds of change that mutmut makes."""
+    """The kinds of mutation that mutmut generates."""
 
     NONE = "none"  # A value becomes None, or None becomes a value.
     FLAG = "flag"  # True and False are swapped.
@@ -25,10 +25,10 @@ class Kind(StrEnum):
 
 
 class Edit(NamedTuple):
-    """The smallest node that differs between two versions of a function.
+    """The smallest AST node that differs between two versions of a function.
 
     Attributes:
-        parents: The nodes around ``old``, innermost first.
+        parents: The AST nodes that enclose ``old``, innermost first.
         module: The module that defines the function.
     """
 
@@ -62,7 +62,7 @@ class Edit(NamedTuple):
 
 
 def edit_between(original: str, changed: str, module: ModuleType) -> Edit:
-    """Compare two versions of a function's source."""
+    """Return the smallest AST difference between the original and the mutated source of a function."""
     edit = Edit(ast.parse(original), ast.parse(changed), parents=(), module=module)
     while type(edit.old) is type(edit.new):
         old, new = list(ast.iter_child_nodes(edit.old)), list(ast.iter_child_nodes(edit.new))

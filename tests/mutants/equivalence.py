@@ -1,7 +1,7 @@
-"""Rules for changes that need no test. The docstring of each rule gives its reason.
+"""Rules that identify harmless mutations, which need no test. Each rule's docstring explains why they are harmless.
 
-A rule must not match changes that matter, or it would hide the loss of their tests. ``general.py --rules`` counts
-the changes that each rule matches although a test notices them.
+A rule that also matched harmful mutations could hide a missing test. To reveal such rules, ``general.py --rules``
+counts the killed mutants that each rule matches.
 """
 
 import ast
@@ -17,7 +17,7 @@ LOG_CALLS = ("log.debug", "log.info", "log.warning", "log.error")
 
 
 def wording(edit: Edit) -> bool:
-    """Tests leave the wording of messages free. A message is a log call, or a string with a space."""
+    """Match mutations of log calls and of strings that contain a space, because tests do not check message wording."""
     for node in (edit.old, *edit.parents):
         match node:
             case ast.Constant(str() | bytes()) | ast.JoinedStr() if " " in ast.unparse(node):
@@ -28,7 +28,7 @@ def wording(edit: Edit) -> bool:
 
 
 def stays_false(edit: Edit) -> bool:
-    """A condition treats None like False or an empty string."""
+    """Match mutations that replace False or an empty string with None, which is also falsy."""
     match edit:
         case Edit(ast.Constant(False | ""), ast.Constant(None)):
             return True
@@ -36,7 +36,7 @@ def stays_false(edit: Edit) -> bool:
 
 
 def infinity(edit: Edit) -> bool:
-    """``float`` reads "inf" in either case."""
+    """Match the mutation of ``float("inf")`` to ``float("INF")``, which has the same value."""
     match edit:
         case Edit(ast.Constant("inf"), ast.Constant("INF"), [ast.Call(ast.Name("float")), *_]):
             return True
@@ -44,7 +44,7 @@ def infinity(edit: Edit) -> bool:
 
 
 def empty_callback(edit: Edit) -> bool:
-    """``lambda: None`` is a callback that does nothing, and its caller ignores the result."""
+    """Match the mutation of ``lambda: None`` to ``lambda: 0``, because the result of a no-op callback is ignored."""
     match edit:
         case Edit(ast.Constant(None), ast.Constant(0), [ast.Lambda(body=body), *_]):
             return body is edit.old
@@ -52,7 +52,10 @@ def empty_callback(edit: Edit) -> bool:
 
 
 def placeholder(edit: Edit) -> bool:
-    """The wiring replaces a constructor's stub, which returns a constant or only calls its own argument."""
+    """Match mutations of a placeholder lambda that is assigned in ``__init__`` and later replaced by the real callback.
+
+    A lambda counts as a placeholder if it only returns a constant or calls one of its arguments.
+    """
     for statement, function in pairwise(edit.parents):
         match statement, function:
             case ast.AnnAssign(ast.Attribute(), value=ast.Lambda() as stub), ast.FunctionDef("__init__"):
@@ -68,7 +71,7 @@ def _is_stub(function: ast.Lambda) -> bool:
 
 
 def request_number(edit: Edit) -> bool:
-    """A client builds a request with the number 0, which its session replaces before sending."""
+    """Match mutations of the placeholder request ID 0, which the client session overwrites before sending."""
     match edit:
         case Edit(ast.Constant(0), _, [ast.keyword("request"), ast.Call(message), *_]):
             return _is_request(message)
@@ -82,7 +85,7 @@ def _is_request(message: ast.expr) -> bool:
 
 
 def ordered_set(edit: Edit) -> bool:
-    """``keys[key] = None`` uses a dictionary as an ordered set, whose values are never read."""
+    """Match mutations of the value in ``keys[key] = None``. The dict serves as a set, so its values are unused."""
     match edit:
         case Edit(ast.Constant(None), ast.Constant(""), [ast.Assign([ast.Subscript(ast.Attribute())]), *_]):
             return True
@@ -90,7 +93,7 @@ def ordered_set(edit: Edit) -> bool:
 
 
 def strict_zip(edit: Edit) -> bool:
-    """``zip(..., strict=True)`` is an assertion. Removing it changes nothing unless there is another bug."""
+    """Match mutations that disable ``strict=True`` in ``zip``, which matters only if there is another bug."""
     match edit:
         case Edit(ast.Constant(True), _, [ast.keyword("strict"), ast.Call(ast.Name("zip")), *_]):
             return True
@@ -100,7 +103,7 @@ def strict_zip(edit: Edit) -> bool:
 
 
 def tie(edit: Edit) -> bool:
-    """Code that only selects the larger or smaller of two values may select either when they are equal."""
+    """Match mutations such as ``<`` to ``<=`` in code that selects a minimum or maximum, where ties do not matter."""
     if edit.kind is not Kind.BOUNDARY:
         return False
     comparison, user = edit.parents[:2]
@@ -116,7 +119,10 @@ def _value(node: ast.expr) -> str:
 
 
 def time_is_set(edit: Edit) -> bool:
-    """In ``0 < due_ms <= now_ms``, 0 means "not set". No clock reads 1 ms, so 1 serves as well."""
+    """Match the mutation of 0 to 1 in ``0 < due_ms <= now_ms``.
+
+    Zero means "not set", and no real timestamp is 1 ms, so the result is the same.
+    """
     match edit:
         case Edit(ast.Constant(0), ast.Constant(1), [ast.Compare(left, [ast.Lt(), ast.LtE()], [_, now]), *_]):
             return left is edit.old and ast.unparse(now).endswith("now_ms")
@@ -124,7 +130,7 @@ def time_is_set(edit: Edit) -> bool:
 
 
 def default_argument(edit: Edit) -> bool:
-    """An argument that repeats the default of its parameter is only there for the reader."""
+    """Match mutations that remove an argument whose value equals the parameter's default."""
     match edit:
         case Edit(ast.Call(function) as old, ast.Call() as new) if edit.kind is Kind.ARGUMENT:
             # The signature is unknown for methods, local functions and most built-in functions.
@@ -135,7 +141,7 @@ def default_argument(edit: Edit) -> bool:
 
 
 def _arguments(signature: inspect.Signature, call: ast.Call) -> dict[str, object]:
-    """Return the source text of the value that each parameter gets."""
+    """Map each parameter name to the source text of its argument in ``call``, or of its default value."""
     keywords = {keyword.arg: ast.unparse(keyword.value) for keyword in call.keywords}
     defaults = {name: repr(parameter.default) for name, parameter in signature.parameters.items()}
     return defaults | signature.bind(*map(ast.unparse, call.args), **keywords).arguments
@@ -157,5 +163,5 @@ RULES = (
 
 
 def rule_for(edit: Edit) -> str | None:
-    """Return the name of the first rule that covers a change."""
+    """Return the name of the first rule that classifies the mutation as harmless, or None."""
     return next((rule.__name__ for rule in RULES if rule(edit)), None)

@@ -1,4 +1,4 @@
-"""Read ``exemptions.toml``, which counts the surviving changes that need no test although no rule covers them."""
+"""Reads ``exemptions.toml``, which allows harmless mutants to survive when no rule in ``equivalence.py`` matches."""
 
 import tomllib
 from collections import Counter
@@ -9,19 +9,22 @@ from mutants.edits import Kind
 
 
 class Site(NamedTuple):
-    """One kind of change in one function."""
+    """A function and a kind of mutation. Surviving mutants are counted for each such pair."""
 
     place: str
     kind: Kind
 
 
 def listed_name(module: str, place: str) -> str:
-    """Return the name of a function in the list. It omits the file, so that code can move within its package."""
+    """Return a function's key in ``exemptions.toml``.
+
+    The key omits the file name, so it stays valid when the function moves within its package.
+    """
     return f"{module.partition('/')[0]}:{place}"
 
 
 def parse(text: str) -> Counter[Site]:
-    """Return how many changes may survive at each site, summed over all reasons."""
+    """Parse the exemptions, and return the total number of mutants that may survive per function and mutation kind."""
     counts: Counter[Site] = Counter()
     for places in tomllib.loads(text).values():
         for place, kinds in places.items():

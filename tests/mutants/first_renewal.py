@@ -1,4 +1,4 @@
-"""Mutants of a new holder's first renewal (S14). The fields are those of ``Mutant``."""
+"""Mutants for a new holder's first lease renewal (S14). Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Mutants of the first start and of recovery (F1 to F9). The fields are those of ``Mutant``."""
+"""Mutants for cluster bootstrap and recovery (F1 to F9). Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -59,7 +59,7 @@ _MUTANTS: Final = (
      _refused("earlier-era")),
     ("a node reports ready for an era that its mark bars", "F4", "is_ready",
      " and facts.settings.era > facts.latest_era",
-     "", _directed("wiped_node_does_not_bootstrap_an_era_in_which_it_was_already_a_member")),
+     "", _directed("wiped_former_member_is_not_ready_to_bootstrap_unless_recovery_is_requested")),
     ("a restart forgets the mark", "F4", "note_own_disk", "mark=facts.mark",
      "mark=replace(facts, memory=type(facts.memory)()).mark", _short("learner")),
     ("--known-clusters bars no era", "F4", "Facts.latest_era", "max(self.mark, self.listed)", "self.mark",
@@ -129,7 +129,7 @@ _MUTANTS: Final = (
      _directed("node_does_not_copy_state_from_stopped_or_outdated_member")),
     ("a member votes although it asks for a later era", "F1", "decide",
      "facts.settings.era > configuration.era", "False",
-     _directed("restarted_member_resumes_after_dialing_each_peer_once_unless_later_era_is_requested")),
+     _directed("restarted_member_resumes_after_dialing_each_peer_once_unless_recovery_is_requested")),
     ("a node that asks for a later era joins an earlier one", "F1", "_as_blank", "latest.era < settings.era", "False",
      _directed("empty_node_joins_using_newest_configuration")),
     ("a learner continues the copy of another cluster", "F1", "_as_blank",
@@ -150,11 +150,12 @@ _MUTANTS: Final = (
     ("a founder forgets the members of the disk that it has set aside", "F3", "addresses_to_dial",
      ", *facts.memory.addresses", "", _directed("starting_node_dials_former_members_and_addresses_learned_from_peers")),
     ("a damaged disk of an unknown era is given up", "F4", "asks_to_found", "if facts.disk.is_damaged:", "if False:",
-     _directed("bootstrap_sets_corrupt_disk_aside_only_with_evidence_of_earlier_era")),
+     _directed("bootstrap_sets_corrupt_disk_aside_only_in_recovery_with_evidence_of_previous_cluster")),
     ("a voter that is behind stops the disk that replaced a member", "F5", "_expects_another_disk",
-     " or theirs.epoch < mine.epoch", "", _directed("only_up_to_date_voter_can_prove_that_disk_was_replaced")),
+     " or theirs.epoch < mine.epoch", "",
+     _directed("node_considers_itself_replaced_only_if_an_up_to_date_voter_reports_the_replacement")),
     ("a removed member stops before the next ones have copied", "F5", "_expects_another_disk", ", *theirs.before", ",",
-     _directed("only_up_to_date_voter_can_prove_that_disk_was_replaced")),
+     _directed("node_considers_itself_replaced_only_if_an_up_to_date_voter_reports_the_replacement")),
     ("founders accept any permit", "F7", "_as_founder",
      "facts.permit != Permit(settings.era, tuple(sorted(identities)))", "facts.permit is None",
      _directed("bootstrap_waits_until_operator_grants_permission_for_same_era_and_members")),

@@ -1,9 +1,11 @@
-"""Make every small change that mutmut knows, and report those that no test notices: ``general.py [NAME...]``.
+"""Test every mutant that mutmut generates, and report the survivors: ``general.py [NAME...]``.
 
-Name groups of ``groups.py`` (by default ``paxos``), folders (``node/engine/lease/``), files (``client/lease``) or
-functions (``paxos/quorum.majority``). ``paxos/`` may be omitted before a file. A surviving change needs a test, a rule
-in ``equivalence.py`` or an entry in ``exemptions.toml``. ``--again`` then tries only the unexplained survivors, the
-changes of edited functions, and those for which the time ran out.
+Each NAME is a group from ``groups.py`` (by default ``paxos``), a folder (``node/engine/lease/``), a file
+(``client/lease``) or a function (``paxos/quorum.majority``). The prefix ``paxos/`` may be omitted before a file name.
+
+A surviving mutant needs a test, a rule in ``equivalence.py`` or an entry in ``exemptions.toml``. With ``--again``, the
+script tests only the survivors that are not exempt, the mutants of edited functions, and the mutants that the previous
+run had no time to finish.
 """
 
 import argparse
@@ -36,12 +38,12 @@ COLUMNS = ("changes", "noticed", "by rule", "listed", "survived", "untried")
 
 
 def verdicts() -> dict[str, str]:
-    """Return the last result of each change that was tried."""
+    """Return the latest result of each tested mutant, keyed by mutant name."""
     return dict(line.split() for line in RESULTS.read_text().splitlines())
 
 
 def survivors(changes: list[Variant], found: dict[str, str]) -> dict[Site, list[Variant]]:
-    """Return the surviving changes that no rule covers."""
+    """Return the surviving mutants that match no equivalence rule, grouped by function and mutation kind."""
     sites = defaultdict(list)
     for variant in changes:
         if found.get(variant.name) == SURVIVED and not rule_for(edit := variant.edit()):
@@ -50,19 +52,23 @@ def survivors(changes: list[Variant], found: dict[str, str]) -> dict[Site, list[
 
 
 def untried(changes: list[Variant], found: dict[str, str]) -> list[Variant]:
-    """Return the changes that have no result."""
+    """Return the mutants that have no conclusive result yet."""
     return [variant for variant in changes if found.get(variant.name) not in (*NOTICED, SURVIVED)]
 
 
 def unsettled(changes: list[Variant], found: dict[str, str], exempt: Counter[Site]) -> list[Variant]:
-    """Return the changes that have no result, or survived where more survive than are listed."""
+    """Return the mutants that still need to be tested.
+
+    These are the mutants without a conclusive result, and all survivors of any ``Site`` that has more survivors than
+    ``exempt`` allows.
+    """
     sites = survivors(changes, found)
     unexplained = [variant for site, there in sites.items() if len(there) > exempt[site] for variant in there]
     return unexplained + untried(changes, found)
 
 
 def report(changes: list[Variant], found: dict[str, str], exempt: Counter[Site]) -> bool:
-    """Print the unexplained changes and the score of each file; return whether nothing is left to do."""
+    """Print the non-exempt surviving mutants and each file's mutation score, and return whether the run passed."""
     columns = {variant.name: "untried" for variant in untried(changes, found)}
     sites = survivors(changes, found)
     for site, there in sites.items():
@@ -93,7 +99,7 @@ def report(changes: list[Variant], found: dict[str, str], exempt: Counter[Site])
 
 
 def report_rules(changes: list[Variant], found: dict[str, str]) -> None:
-    """Print how many survivors each rule explains, and how many noticed changes it would also excuse."""
+    """Print how many surviving mutants and how many killed mutants each equivalence rule matches."""
     counts = Counter((rule_for(variant.edit()), found.get(variant.name)) for variant in changes)
     for name in (rule.__name__ for rule in RULES):
         noticed = sum(counts[name, verdict] for verdict in NOTICED)
@@ -101,7 +107,7 @@ def report_rules(changes: list[Variant], found: dict[str, str]) -> None:
 
 
 def main() -> int:
-    """Try the changes. Exit with 1 if one is unexplained or untried, or if an exemption is outdated."""
+    """Test the mutants. Return 1 if any is untested or survives without an exemption, or an exemption is outdated."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("files", nargs="*", default=["paxos"], metavar="GROUP|FOLDER/|FILE[.FUNCTION]")
     parser.add_argument("--minutes", type=float, default=MINUTES, help="stop after so many, and count what is left")

@@ -1,4 +1,4 @@
-"""The code that ``make mutation`` changes, and the tests that it runs."""
+"""The code that ``make mutation`` mutates, and the tests that it runs."""
 
 from collections import defaultdict
 
@@ -64,10 +64,10 @@ LEFT_OUT = [
 
 
 def selected(names: list[str]) -> dict[str, set[str]]:
-    """Return the functions of these groups, folders, files and functions, by module.
+    """Expand the names of groups, folders, files and functions into the functions to mutate, keyed by module.
 
     Raises:
-        LookupError: A name matches nothing that may be changed.
+        LookupError: A name matches no code that may be mutated.
     """
     places: dict[str, set[str]] = defaultdict(set)
     for part in (part for name in names for part in GROUPS.get(name, [name])):

@@ -1,4 +1,7 @@
-"""Mutants of logs, files, checks and signals that must not delay a renewal. The fields are those of ``Mutant``."""
+"""Mutants for logging, file writes, health checks and signal handling, none of which may delay a lease renewal.
+
+Each entry lists the fields of a ``Mutant``.
+"""
 
 from typing import Final
 
@@ -12,13 +15,13 @@ BLOCKING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("the queue of the log has no bound", NO_RULE, "Backlog.put", "self._weight >= LINES_MAX or ", "",
      (f"{RELAY}records_beyond_backlog_limit_are_dropped_and_counted",)),
     ("each line waits for a log that hangs", NO_RULE, "Worker.wait_briefly", " or self._is_behind", "",
-     (f"{WORKER}caller_waits_only_once_for_hung_worker_and_exhausts_time_budget",)),
+     (f"{WORKER}first_wait_for_hung_worker_exhausts_time_budget_and_later_waits_are_skipped",)),
     ("a name can inject a line into the log", NO_RULE, "_LogFormat.formatMessage", "printable_line(", "(",
      (f"{STREAMS}control_characters_in_message_or_exception_cannot_forge_log_line",)),
     ("a name can inject a line into the application's log", NO_RULE, "_divert", "printable_line(text)", "text",
      (f"{RELAY}fast_handler_receives_record_before_log_call_returns",)),
     ("a reload kills the workers of a command", NO_RULE, "_Watchdog._signal", "number in FOR_CMD_ALONE", "False",
-     ("run/test_wrapper.py::test_workers_receive_sigterm_but_not_reload_signals",)),
+     ("run/test_wrapper.py::test_child_processes_of_command_receive_sigterm_but_not_reload_signals",)),
     ("SIGHUP ends a service", NO_RULE, "Commands.resolve_command", "args[0].strip() in SERVICES", "False",
      ("background/test_hangup.py::test_operator_survives_sighup_but_get_command_does_not",)),
     ("a daemon outlives its health check", NO_RULE, "_execute", " and has_proc()", " and False",
@@ -30,12 +33,12 @@ BLOCKING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a queued write does not count as published", "H23", "LeaderFile._possible_claims", "self._next.claims", "[]",
      (IN_PROGRESS,)),
     ("a release does not wait for leader.json", "H23", "Releases._until_written", "await self._leave_file()", "pass",
-     (f"{HANGING}h23_lease_is_not_released_on_shutdown_while_file_still_reports_leadership",)),
+     (f"{HANGING}h23_lease_is_not_released_on_shutdown_while_leader_file_still_reports_leadership",)),
     ("a release does not wait for its mark", "H18", "Releases._until_written",
      "await self._directory.is_written()", "pass",
      (f"{HANGING}h18_release_request_is_not_sent_until_it_is_recorded_on_disk",)),
     ("a higher limit is recorded late", "H23", "StateDir.extend_horizon", "record.horizon_ms < horizon_ms", "False",
-     ("sidecar/test_candidate.py::test_h23_increased_deadline_limit_is_persisted_before_lease_is_resumed",)),
+     ("sidecar/test_candidate.py::test_h23_increased_max_remaining_setting_is_persisted_before_lease_is_resumed",)),
     ("a directory is unlocked during a write", "H19", "StateDir.close", "self.worker.backlog", "False",
      ("sidecar/test_identity.py::test_h19_directory_stays_locked_while_write_is_in_progress",)),
     ("a release does not wait for the status file", "H23", "Wrapper._remove_status",

@@ -1,4 +1,4 @@
-"""Mutants of how a node grants, renews and releases leases. The fields are those of ``Mutant``."""
+"""Mutants for the node code that grants, renews and releases leases. Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -67,10 +67,10 @@ HOLDING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_HOLDING}::test_s4_newer_request_from_holder_moves_lease_to_that_connection",)),
     ("another candidate is mistaken for a late request", "S4", "Tenure.supersedes",
      "candidate.nonce == self.nonce and ", "",
-     (f"{T_HOLDING}::test_s4_candidate_connected_before_holder_is_granted_lease_after_expiry",)),
+     (f"{T_HOLDING}::test_s4_expired_lease_is_granted_to_candidate_that_connected_earlier_than_holder",)),
     ("a new declaration refuses a holder that moves", "S4", "Admission.admit_again",
      " or who.held_term or ", " or ",
-     ("node/engine/grants/test_leases.py::test_new_declaration_does_not_reject_holder_that_is_switching_nodes",)),
+     ("node/engine/grants/test_leases.py::test_holder_that_is_switching_nodes_is_not_rejected_after_lease_is_redeclared",)),
     ("the current holder must be admitted again", "S4", "Admission._admit",
      "if reading.value is not None and reading.value.nonce == message.holder.nonce:", "if False:",
      (f"{T_HOLDING}::test_s4_holder_that_missed_its_grant_recovers_lease_while_elections_are_paused",)),
@@ -222,7 +222,7 @@ HOLDING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      ("rules/test_ends.py::test_s7_retried_revocation_succeeds_when_it_finds_its_own_earlier_write",)),
     ("a declaration overwrites any generation", "S8", "Declarations._propose_write",
      "Write(body, after)", "Write(body)",
-     (f"{T_HOLDING}::test_s8_retried_declaration_does_not_overwrite_newer_one",)),
+     (f"{T_HOLDING}::test_s8_retried_lease_declaration_does_not_overwrite_newer_one",)),
     ("a release is confirmed before it is sent to the peers", "S9", "Connection._flush",
      "self._before_write()", "pass",
      ("node/test_write_order.py::test_s9_release_is_sent_to_peers_before_it_is_acknowledged",)),

@@ -1,4 +1,7 @@
-"""Mutants of permanent locks and declarations after a recovery (F8, F9). The fields are those of ``Mutant``."""
+"""Mutants for the handling of permanent locks and lease declarations after a recovery (F8, F9).
+
+Each entry lists the fields of a ``Mutant``.
+"""
 
 from typing import Final
 
@@ -9,7 +12,7 @@ CARRIED = "node/lifecycle/test_carried.py::test_"
 
 _LOCKS: Final = (
     ("an unconfirmed era grants permanent locks", "Candidates._items_of", "not candidate.is_barred", "True",
-     f"{GRANTS}candidate_receives_wait_reason_and_acquires_lock_once_old_locks_are_confirmed_ended"),
+     f"{GRANTS}candidate_receives_reason_for_waiting_and_acquires_lock_after_admin_confirmation"),
     ("a barred holder cannot continue its term", "Candidates._items_of", "candidate.held_term or ", "",
      f"{GRANTS}holder_can_switch_nodes_after_timed_lease_is_redeclared_as_permanent"),
     ("timed leases wait for the confirmation", "Locks.marked", "who.duration_ms is None and ", "",
@@ -24,9 +27,9 @@ _LOCKS: Final = (
      "pause_queue(step, Pause.YIELDING, 0)", "pass",
      f"{GRANTS}unresponsive_candidate_is_not_granted_lock_after_admin_confirmation"),
     ("a node trusts that its own copy has no register", "Locks.__init__", "driver.configuration.era == 0", "True",
-     f"{GRANTS}recovered_node_waits_for_quorum_read_if_its_confirmation_record_is_missing"),
+     f"{GRANTS}recovered_node_waits_for_quorum_read_if_it_has_no_record_of_admin_confirmation"),
     ("a majority without the register hides it", "Reads._finish", "answer.value is not None", "False",
-     f"{GRANTS}recovered_node_does_not_grant_permanent_lock_if_its_confirmation_record_is_missing"),
+     f"{GRANTS}recovered_node_does_not_grant_permanent_lock_without_record_of_admin_confirmation"),
     ("an era of an earlier release waits", "Locks.look_up", "not reading.is_written", "False",
      f"{GRANTS}cluster_recovered_by_older_version_grants_locks_without_admin_confirmation"),
     ("a node does not look for a missed confirmation", "Locks._continue", "self.look_up(lambda missing: None)", "pass",
@@ -34,7 +37,7 @@ _LOCKS: Final = (
     ("a node looks for the register before its copy", "Locks._continue", "not self._driver.epoch or ", "",
      f"{GRANTS}new_members_do_not_grant_locks_before_copying_state_from_old_members"),
     ("a confirmation counts for any era", "Locks.confirm", "era != present", "False",
-     f"{GRANTS}confirm_locks_command_with_wrong_era_is_rejected_and_changes_nothing"),
+     f"{GRANTS}confirm_locks_command_for_wrong_recovery_is_rejected_and_changes_nothing"),
     ("an interrupted confirmation is never finished", "Locks._take", "self._is_confirmed = self._is_wanted = True",
      "self._is_confirmed = True", f"{GRANTS}confirm_locks_command_is_atomic_when_node_crashes_at_any_point"),
     ("a confirmation ends only one batch of locks", "Locks._end_some", "self._end_some(keys)", 'self._finished("", "")',
@@ -50,17 +53,17 @@ _LOCKS: Final = (
     ("a pod releases a carried lock", "own_release", "message.nonce == CARRIED_NONCE", "False",
      "node/engine/requests/test_permissions.py::test_pod_may_send_only_requests_about_its_own_namespace_and_itself"),
     ("a new era begins confirmed", "first_records", "if configuration.era:", "if False:",
-     f"{CARRIED}permanent_locks_need_confirmation_after_recovery_but_not_first_bootstrap"),
+     f"{CARRIED}permanent_locks_need_admin_confirmation_after_recovery_but_not_after_first_bootstrap"),
     ("a held lock is not carried", "_survives", "value.is_permanent", "False",
      f"{GRANTS}lock_held_before_recovery_is_not_granted_as_timed_lease_until_admin_confirms"),
     ("a declared lock is not carried", "first_records", "_declares_lock(one.value)", "False",
-     f"{CARRIED}recovery_creates_lock_only_if_newest_declaration_is_permanent"),
+     f"{CARRIED}recovery_creates_lock_only_if_lease_was_last_declared_as_permanent"),
     ("a ballot of an earlier era wins a merge", "_order", "one.era, one.ballot", "one.ballot, one.era",
-     f"{CARRIED}merging_registers_prefers_later_era_then_higher_ballot"),
+     f"{CARRIED}merging_registers_prefers_value_from_later_recovery_then_higher_ballot"),
     ("the order of copies decides a merge", "_order", "_encode(one.value)", 'b""',
      f"{CARRIED}merge_of_conflicting_values_with_same_ballot_is_order_independent"),
     ("a declaration stays carried", "Declarations._store_declaration", "self.carried.discard(name)", "pass",
-     f"{GRANTS}declaration_is_marked_as_carried_over_from_recovery_until_redeclared"),
+     f"{GRANTS}lease_declaration_is_marked_as_carried_over_from_recovery_until_redeclared"),
 )  # fmt: skip
 
 LOCKS: Final = tuple((name, NO_RULE, place, old, new, (test,)) for name, place, old, new, test in _LOCKS)

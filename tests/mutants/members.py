@@ -1,4 +1,4 @@
-"""Mutants of membership changes and compaction. The fields are those of ``Mutant``."""
+"""Mutants for membership changes and compaction. Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -42,7 +42,7 @@ MEMBERS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_K}::test_k3_copied_value_with_highest_ballot_replaces_local_value",)),
     ("an unchanged lease keeps its old timer", "K4 H30", "Table.carry_timers",
      "register.expires_ms = carried_expiry(register.value, end_ms, now_ms)", "pass",
-     (f"{T_K}::test_k4_timer_of_unchanged_lease_is_copied_from_source_nodes",)),
+     (f"{T_K}::test_k4_timer_of_unchanged_lease_is_copied_from_members_of_old_epoch",)),
     ("timers are not copied", "K4 H30", "Acceptor.open",
      "RELEASED if is_released else carried_expiry(value, end_ms, now_ms)", "RELEASED",
      (f"{T_K}::test_k4_lease_copied_without_remaining_time_is_held_for_full_duration",)),
@@ -111,7 +111,7 @@ MEMBERS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_K9}::test_k9_compaction_keeps_lease_renewed_after_being_copied_as_expired",)),
     ("a lease that is vacant only at this member is dropped", "K9", "Table.is_vacant",
      "key not in self.spared", "True",
-     (f"{T_K9}::test_k9_compaction_keeps_record_of_release_while_any_source_node_considers_lock_held",)),
+     (f"{T_K9}::test_k9_compaction_keeps_released_lock_if_member_of_old_epoch_reports_it_as_held",)),
     ("a term above the floor is dropped", "K9", "Table.drop",
      " and is_covered", "",
      (f"{T_K9}::test_k9_compaction_keeps_lease_with_term_above_new_minimum_term",)),
@@ -132,7 +132,7 @@ MEMBERS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      ("storage/test_floor.py::test_format_version_increases_only_if_minimum_term_is_stored",)),
     ("a value accepted during the copy is overlooked", "K3 H30", "Copy.compare",
      "number > self._began or ", "",
-     (f"{T_K}::test_k3_register_modified_after_comparison_is_compared_again",)),
+     (f"{T_K}::test_k3_register_modified_during_state_transfer_is_overwritten_by_copied_value",)),
     ("a blank disk starts as a member", "R8e H24", "_as_blank",
      "return Join(latest)", "return Found(latest, ())",
      (f"{T_DISK}::test_node_with_wiped_disk_rejoins_as_learner_despite_bootstrap_flag",)),

@@ -1,4 +1,4 @@
-"""Mutants of a holder that moves to another node (S11). The fields are those of ``Mutant``."""
+"""Mutants for the code that lets a holder switch nodes (S11). Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -61,7 +61,8 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("leases that wait to move are resumed only once", "S11", "SessionCore.tick",
      "self._resume(now)", "self._resumes.stop()", IN_PARTS),
     ("a lease that needs a ballot waits for its turn", "S11", "SessionCore._on_resumed",
-     "self._send_acquire(campaign, now)", "pass", _links("leases_that_need_new_ballot_bypass_the_batch_limit")),
+     "self._send_acquire(campaign, now)", "pass",
+     _links("failover_batch_limit_does_not_apply_to_leases_that_need_a_new_ballot")),
     ("a node of an earlier release is asked to resume", "S11", "SessionCore._on_hello",
      " if hello.level >= wire.RESUME_LEVEL else {}", "", EARLIER),
     ("a spare of an earlier release is asked to resume", "S11", "Link.can_resume",

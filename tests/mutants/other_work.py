@@ -1,4 +1,4 @@
-"""Mutants of the bounds on other clients' work, of requests to step down, and of relayed text."""
+"""Mutants for the limits on the work that clients can cause, for step-down requests, and for text that nodes relay."""
 
 from typing import Final
 
@@ -17,7 +17,7 @@ _OTHER_WORK: Final = (
      f"{CANDIDATES}cost_per_candidate_stays_bounded_as_queue_grows[cancel-400-None-True]"),
     ("each new candidate updates its whole ReplicaSet", "Candidates._with_updated_ages",
      "len(replicas) <= REPLICAS_MAX", "True",
-     f"{CANDIDATES}replicaset_age_is_computed_from_a_limited_number_of_its_first_candidates"),
+     f"{CANDIDATES}replicaset_age_is_computed_from_a_limited_number_of_candidates"),
     ("a holder loses its place at the head", "Candidates.ranked", "not entry.candidate.held_term and ", "",
      f"{CANDIDATES}holder_is_second_in_queue_when_another_candidate_is_pinned_to_front"),
     ("a turn has no message limit", "TurnBudget._work", "self._messages < self._messages_max", "True",

@@ -1,6 +1,7 @@
-"""The directed mutants: each removes one rule from the source, and names the tests that must then fail.
+"""Targeted mutants, each of which disables one rule in the source code and lists the tests that must detect this.
 
-``run.py`` applies each to a copy of ``operator/`` and runs its tests there. A survivor is a missing test.
+``run.py`` applies each mutant to a copy of ``operator/`` and runs the listed tests against that copy. A surviving
+mutant indicates a missing test.
 """
 
 from pathlib import Path
@@ -28,15 +29,16 @@ from mutants.standby import STANDBY
 
 
 class Mutant(NamedTuple):
-    """A change that removes one rule.
+    """A source code mutation that disables one rule.
 
     Attributes:
-        name: What the mutant does wrong.
-        rule: The clauses and holes that it affects, as numbered in ``rules/README.md``.
-        place: The qualified name of the changed function, class or constant, in any file of the package.
-        old: Code that occurs exactly once there; line breaks, indentation and comments do not count.
+        name: A description of the bug that the mutant introduces.
+        rule: The IDs of the affected rule clauses and protocol pitfalls, as listed in ``rules/README.md``.
+        place: The qualified name of the mutated function, class or constant, in any file of the package.
+        old: The code to replace, which must occur exactly once in ``place``. Line breaks, indentation and comments are
+            ignored.
         new: The replacement, indented like ``old``.
-        tests: Node ids below ``tests/``, or files; at least one test must fail.
+        tests: pytest node IDs or files, relative to ``tests/``. At least one of the tests must fail.
     """
 
     name: str
@@ -47,10 +49,10 @@ class Mutant(NamedTuple):
     tests: tuple[str, ...]
 
     def applied(self, source: Path) -> tuple[Path, str]:
-        """Return the path and the new text of the file that this mutant changes.
+        """Return the path and the mutated text of the file that this mutant applies to.
 
         Raises:
-            ValueError: The code does not occur exactly once, or the replacement cannot run there.
+            ValueError: ``old`` does not occur exactly once, or ``new`` is not valid code in its place.
         """
         found = occurrences(source, self.place, self.old)
         if len(found) != 1:
@@ -152,7 +154,7 @@ MUTANTS = (
     Mutant("a proposer adopts a counter that jumps too far", "R3d H12", "Proposer.observe",
            "if self.counter < ballot.counter <= self.counter + COUNTER_JUMP_MAX:",
            "if self.counter < ballot.counter:",
-           (f"{NODES}::test_h12_out_of_range_ballot_does_not_advance_proposer_counter",)),
+           (f"{NODES}::test_h12_out_of_range_ballot_does_not_advance_ballot_counter_of_proposer",)),
     Mutant("a proposer ignores the counters of others", "R3e", "Proposer.observe",
            "            self.counter = ballot.counter", "            pass",
            (f"{T_PROPOSER}::test_r3_next_ballot_exceeds_observed_ballot_unless_jump_is_too_large",)),
@@ -276,7 +278,7 @@ MUTANTS = (
            (f"{R7}::test_h18_resuming_holder_is_never_granted_different_term",)),
     Mutant("a nonce is reused after a reboot", "R6e H33 S3", "StateDir._may_continue",
            "record.place, record.boot_id) ==", "record.place, self._boot_id) ==",
-           ("sidecar/test_identity.py::test_mismatched_or_malformed_record_is_discarded",)),
+           ("sidecar/test_identity.py::test_mismatched_or_malformed_nonce_file_is_discarded",)),
     # --- R7 -------------------------------------------------------------------------------------------------------
     Mutant("a proposer uses the first reported value", "R7a H13", "Attempt.seen",
            "            if value is not None and ballot > best[0]:",
@@ -299,7 +301,7 @@ MUTANTS = (
     Mutant("a partly accepted permanent lock goes to another candidate", "R7a H13", "decide",
            "            if seen is not None and seen.is_permanent:", "            if False:",
 
-           ("rules/test_walkthrough.py::test_5_highest_of_three_partially_accepted_locks_is_completed_and_announced",)),
+           ("rules/test_walkthrough.py::test_5_lock_goes_to_candidate_with_highest_ballot_after_three_incomplete_grants",)),
     Mutant("a continued term gets a new duration", "R7d H20", "decide", "return "
            "Decision(seen, True) if held_term",
            "return Decision(Value(term, holder, duration_ms), True) if held_term",
@@ -431,10 +433,10 @@ MUTANTS = (
            (f"{READS}::test_h21_verify_accepts_only_current_term_of_unexpired_lease",)),
     Mutant("a late read undoes a newer declaration", "H21", "Declarations._store_declaration",
            "        if ballot < self._known.get(name, (ZERO, 0))[0]:", "        if False:",
-           (f"{NODES}::test_h21_late_read_does_not_overwrite_newer_declaration",)),
+           (f"{NODES}::test_h21_late_read_does_not_overwrite_newer_lease_declaration",)),
     Mutant("a late read restores old keys", "H21", "Authenticator._store_keys",
            "        if ballot < self._ballot:\n", "        if False:\n",
-           ("node/engine/grants/test_read_repair.py::test_stale_read_does_not_restore_replaced_keys",)),
+           ("node/engine/grants/test_read_repair.py::test_stale_read_does_not_restore_replaced_token_verification_keys",)),
     Mutant("a watch does not report missed terms", "H21", "ChosenValues.record",
            "if value.term not in (before + 1, self.floor + 1) else", "if False else",
            (f"{NODES}::test_watch_reports_resync_after_missed_term",)),

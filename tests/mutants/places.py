@@ -1,4 +1,4 @@
-"""Find the code that a mutant changes: the function by its name, then the quoted code by its tokens.
+"""Locates the code that a mutant replaces, by looking up the function by name and then matching tokens.
 
 A mutant therefore still applies after its function is moved to another file or reformatted.
 """
@@ -28,12 +28,12 @@ class Token(NamedTuple):
 
 
 class Place(NamedTuple):
-    """A piece of one file.
+    """A range of characters in a source file.
 
     Attributes:
-        path: The file.
-        start: The offset of its first character.
-        end: The offset after its last character.
+        path: The source file.
+        start: The offset of the first character in the range.
+        end: The offset just past the last character in the range.
     """
 
     path: Path
@@ -63,7 +63,7 @@ def _definitions(node: ast.AST, prefix: str) -> Iterator[tuple[str, int, int]]:
 
 @cache
 def defined(source: Path) -> dict[str, list[Place]]:
-    """Return every function, class and constant of a package by its qualified name."""
+    """Return the locations of all functions, classes and constants in a package, keyed by qualified name."""
     found: dict[str, list[Place]] = {}
     for path in sorted(source.rglob("*.py")):
         text = path.read_text()
@@ -81,7 +81,7 @@ def _tokens_at(place: Place) -> list[Token]:
 
 
 def occurrences(source: Path, name: str, quoted: str) -> list[Place]:
-    """Return where the code is found in the functions, classes or constants of this name."""
+    """Return every location of the snippet ``quoted`` within the functions, classes or constants called ``name``."""
     wanted = [token.text for token in tokens(quoted)]
     found = []
     for place in defined(source).get(name, ()):
@@ -96,7 +96,7 @@ def occurrences(source: Path, name: str, quoted: str) -> list[Place]:
 
 
 def replaced(place: Place, quoted: str, new: str) -> str:
-    """Return the text of the file with ``new`` at this place, indented to fit."""
+    """Return the file's text with the code at ``place`` replaced by ``new``, reindented to match."""
     text = place.path.read_text()
     deeper = _indentation(text[text.rfind("\n", 0, place.start) + 1 :]) - _indentation(quoted)
     first, *others = new.strip().split("\n")

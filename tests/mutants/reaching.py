@@ -1,4 +1,4 @@
-"""Mutants of lookups, renewed certificates, tokens and handshakes. The fields are those of ``Mutant``."""
+"""Mutants for DNS lookups, certificate renewal, tokens and handshakes. Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -16,7 +16,7 @@ REACHING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a kept name is not refreshed", NO_RULE, "Names._answered", "if place in self._kept and", "if False and",
      (f"{NAMES}registered_hostnames_are_refreshed_periodically_until_cache_is_closed",)),
     ("a fresh address is not tried", NO_RULE, "_race", "if one not in known]", "if not known]",
-     (f"{NAMES}single_connect_attempt_uses_new_address_when_cached_address_fails",)),
+     (f"{NAMES}connection_attempt_switches_to_newly_resolved_address_when_cached_address_fails",)),
     ("a failed lookup drops the addresses", NO_RULE, "after",
      "Known(known.found, known.failures + 1, known.gone_s)", "Known()",
      (f"{NAMES}cached_address_is_still_used_after_failed_lookup",)),
@@ -24,7 +24,7 @@ REACHING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{NAMES}cached_address_survives_dns_outage_but_expires_after_name_is_removed",)),
     ("a lookup result of any age is reused", NO_RULE, "Names._reuse_recent_answer",
      " or time.monotonic() > at_s + REFRESH_S", "",
-     (f"{NAMES}new_client_prefers_fresh_lookup_and_falls_back_only_to_recent_result",)),
+     (f"{NAMES}new_client_uses_cached_address_only_if_it_is_recent_and_dns_lookup_is_slow",)),
     ("a node does not resolve its peers in advance", NO_RULE, "Dialer.keep", "self._names.keep(places)", "pass",
      ("node/lifecycle/test_slow_lookups.py::test_node_resolves_configured_peer_names_before_it_needs_them",)),
     ("a renewed certificate is not tried as a client", NO_RULE, "plan_trials", "(False, dials)", "(False, False)",
@@ -55,9 +55,9 @@ REACHING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "if self._good and self._failures > 1:", "if False:",
      (f"{TOKENS}cached_token_is_used_until_broken_token_file_is_rewritten",)),
     ("a late token replaces a newer one", NO_RULE, "TokenFunction._read", "if number < self.returned:", "if False:",
-     (f"{TOKENS}hung_token_calls_are_limited_and_their_late_results_ignored",)),
+     (f"{TOKENS}number_of_hung_token_function_calls_is_limited_and_late_results_are_ignored",)),
     ("hung calls pile up", NO_RULE, "Errand.start", "len(hung) >= THREADS_MAX or ", "",
-     (f"{TOKENS}hung_token_calls_are_limited_and_their_late_results_ignored",)),
+     (f"{TOKENS}number_of_hung_token_function_calls_is_limited_and_late_results_are_ignored",)),
     ("all handshakes begin in one turn", NO_RULE, "Handshakes._begin_some",
      "self._at_once", "len(self._queue)",
      (f"{CROWD}node_yields_to_event_loop_between_groups_of_handshakes",)),

@@ -1,4 +1,4 @@
-"""Mutants of the operator's part in the first start and in a recovery. The fields are those of ``Mutant``."""
+"""Mutants for the operator's role in cluster bootstrap and recovery. Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 
@@ -20,15 +20,15 @@ RECOVERY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a give-up of an earlier era counts", NO_RULE, "_judge_give_up", "max(0, record.founded) <= era", "0 <= era",
      (f"{TEST}recovery_request_for_another_cluster_or_era_is_rejected",)),
     ("the operator ignores marks", NO_RULE, "observe", "max(one.mark, one.listed)", "one.listed",
-     (f"{TEST}new_era_is_higher_than_any_era_recorded_by_a_node",)),
+     (f"{TEST}new_recovery_era_is_higher_than_any_era_recorded_by_a_node",)),
     ("the operator suggests a value that it has already judged", NO_RULE, "fresh_value", "value not in judged", "True",
      REFUSED),
     ("old pods keep running in a new era", NO_RULE, "_must_restart", "(pod.name, pod.uid) in record.restart", "False",
      (f"{TEST}new_recovery_request_supersedes_stuck_bootstrap", f"{TEST}recovery_restarts_unreachable_pods_once")),
     ("the operator acts before its record is stored", NO_RULE, "plan_recovery", "record != stored", "False",
-     (f"{TEST}first_bootstrap_is_permitted_when_all_blank_disks_are_ready",)),
+     (f"{TEST}first_bootstrap_is_permitted_when_all_nodes_are_ready_with_blank_disks",)),
     ("an era gets a second permit", NO_RULE, "_permit", " or record.is_permitted", "",
-     (f"{TEST}only_one_bootstrap_permit_is_issued_per_era",)),
+     (f"{TEST}only_one_bootstrap_permit_is_issued_per_recovery_era",)),
     ("a disk with data gets a permit", NO_RULE, "_permit", " and not standing.has_data", "", FOUNDERS),
     ("a founder that is not ready gets a permit", NO_RULE, "_permit", "standing.is_ready and ", "", FOUNDERS),
     ("blank disks begin an era within one installation", NO_RULE, "_is_reinstalled_blank",
@@ -39,12 +39,13 @@ RECOVERY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a new installation ignores the former hosts", NO_RULE, "_unready_hosts", "- site.ready_hosts", "& set()", WAITS),
     ("another Helm release starts at term 1", NO_RULE, "_begin_era", "max(record.highest, before.highest)",
      "record.highest",
-     (f"{TEST}renamed_helm_release_starts_higher_era_than_its_predecessor",)),
+     (f"{TEST}reinstall_under_new_helm_release_name_increments_recovery_era",)),
     ("the operator shortens the longest grant", NO_RULE, "observe", "record.longest_grant_ms, ", "",
      (f"{TEST}recorded_maximum_lease_duration_never_decreases",)),
     ("the annotation confirms any era", NO_RULE, "_confirmed", "site.locks_ended.strip() == str(record.era)",
      "site.locks_ended.isdigit()",
-     (f"{TEST}confirmation_that_locks_have_ended_applies_only_to_current_era_and_restarts_no_pod",)),
+     (f"{TEST}confirming_end_of_permanent_locks_applies_only_to_latest_recovery_and_restarts_no_pod",)),
     ("a leftover annotation confirms a later era", NO_RULE, "_confirmed", "record.bare_era == record.era",
-     "record.bare_era is not None", (f"{TEST}old_confirmation_that_locks_have_ended_does_not_apply_to_later_era",)),
+     "record.bare_era is not None",
+     (f"{TEST}old_confirmation_that_permanent_locks_have_ended_does_not_apply_to_later_recovery",)),
 )  # fmt: skip

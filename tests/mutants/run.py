@@ -1,11 +1,12 @@
-"""Remove one rule at a time and check that its tests fail: ``python tests/mutants/run.py [WORD...]``.
+"""Apply one mutant at a time and check that its tests fail: ``python tests/mutants/run.py [WORD...]``.
 
-Each mutant of ``patches.py`` is applied to a copy of ``operator/``, and its tests run in a separate process that
-imports that copy. Words select the mutants whose name, rule or place contains one of them. Exits with 1 if a mutant
-survives, cannot be applied or is broken (``stale.py``), or if the tests fail without a mutant.
+Each mutant in ``patches.py`` is applied to a copy of ``operator/``, and its tests run in a separate process that
+imports that copy. If WORD arguments are given, only the mutants whose ``name``, ``rule`` or ``place`` contains one of
+the words are run. The exit code is 1 if a mutant survives, cannot be applied or is broken (see ``stale.py``), or if the
+tests fail on the original code.
 
-The processes are forked from this one, which imports the common dependencies but not ``leaderlease``. That saves four
-fifths of the cost of a new interpreter.
+The test processes are forked from the main process, which imports the common dependencies but not ``leaderlease``.
+Forking saves 80% of the cost of starting a new interpreter.
 """
 
 import asyncio  # noqa: F401  (the unused imports are preloaded for the forked processes)
@@ -48,12 +49,12 @@ from mutants.stale import stale_error  # noqa: E402
 
 
 class Trial(NamedTuple):
-    """Tests that run against one copy of the package.
+    """A test run against one copy of the package.
 
     Attributes:
-        mutant: The mutant applied to the copy, or None for the unchanged code.
-        folder: Holds the copy and the output.
-        until: The deadline, in monotonic seconds.
+        mutant: The mutant applied to the copy, or None for the original code.
+        folder: The directory that contains the copy and the test output.
+        until: The deadline, as a ``time.monotonic`` value.
     """
 
     mutant: Mutant | None
@@ -62,7 +63,7 @@ class Trial(NamedTuple):
 
 
 def copy_of(base: Path, folder: Path, mutant: Mutant | None) -> str:
-    """Copy the package and apply the mutant. Return the error message, or an empty string."""
+    """Copy the package and apply the mutant. Return an error message on failure, or an empty string on success."""
     shutil.copytree(base, folder)
     if mutant is None:
         return ""
@@ -78,7 +79,7 @@ def copy_of(base: Path, folder: Path, mutant: Mutant | None) -> str:
 
 
 def run_tests(folder: Path, tests: tuple[str, ...]) -> NoReturn:
-    """In a forked process: run tests against the package below ``folder``, and exit with pytest's exit code."""
+    """Run the tests against the package copy in ``folder``, and exit this forked process with pytest's exit code."""
     code = WRONG_COPY
     try:
         os.setsid()
@@ -98,7 +99,7 @@ def run_tests(folder: Path, tests: tuple[str, ...]) -> NoReturn:
 
 
 def start(mutant: Mutant | None, tests: tuple[str, ...], base: Path, folder: Path) -> tuple[int, Trial] | str:
-    """Start a trial and return it with its process id, or return why the mutant cannot be applied."""
+    """Fork a test run and return its PID and ``Trial``, or an error message if the mutant cannot be applied."""
     if problem := copy_of(base, folder / "operator", mutant):
         return problem
     trial = Trial(mutant, folder, time.monotonic() + (ALL_TIMEOUT_S if mutant is None else TIMEOUT_S))
@@ -109,7 +110,7 @@ def start(mutant: Mutant | None, tests: tuple[str, ...], base: Path, folder: Pat
 
 
 def verdict_of(code: int, output: str, *, is_overdue: bool) -> str:
-    """Return the result of a trial from pytest's exit code and output."""
+    """Classify a mutant as killed, surviving or broken, based on pytest's exit code and output."""
     if code == 0:
         return "SURVIVED"
     if error := stale_error(output):
@@ -120,7 +121,7 @@ def verdict_of(code: int, output: str, *, is_overdue: bool) -> str:
 
 
 def ended(running: dict[int, Trial]) -> tuple[Trial, str]:
-    """Wait until a trial finishes or times out, and return it with its result."""
+    """Wait until any test run finishes or times out, and return its ``Trial`` and result."""
     while True:
         process, status = os.waitpid(-1, os.WNOHANG)
         if process:
@@ -135,7 +136,10 @@ def ended(running: dict[int, Trial]) -> tuple[Trial, str]:
 
 
 def verdicts(wanted: list[Mutant | None], scratch: Path) -> dict[Mutant | None, str]:
-    """Return the result of each mutant. None runs the tests of all mutants on the unchanged code."""
+    """Test each mutant in ``wanted`` and return the results.
+
+    For a None entry, the tests of all these mutants are run against the original code.
+    """
     base = scratch / "base"
     shutil.copytree(ROOT / "operator", base, ignore=shutil.ignore_patterns("__pycache__", "*.pyc"))
     compileall.compile_dir(base, quiet=2)

@@ -1,6 +1,6 @@
-"""Recognise a mutant whose replacement no longer fits the code around it.
+"""Detects outdated mutants, which use identifiers or function signatures that no longer exist.
 
-Such a mutant crashes, so its tests fail even if they do not check the rule that it removes.
+Such a mutant crashes, so its tests fail even if they do not check the rule that the mutant disables.
 """
 
 import builtins
@@ -20,16 +20,21 @@ ATTRIBUTE_ERROR_IN_TEST = re.compile(r"^tests/\S+:\d+: in .*\n(?: .*\n)*E +Attri
 
 
 def stale_error(output: str) -> str:
-    """Return the first error about a name or a signature in pytest's output, which includes the captured logs."""
+    """Return the first error that indicates an outdated mutant, such as a NameError, or an empty string.
+
+    ``output`` is pytest's output, including the captured logs.
+    """
     found = STALE_ERROR.search(ATTRIBUTE_ERROR_IN_TEST.sub("", output))
     return found[0] if found else ""
 
 
 def undefined_names(text: str) -> set[str]:
-    """Return the names that a module uses but does not define. At run time, a handler could hide their NameError.
+    """Return the names that a module uses but does not define.
+
+    The check is static because an exception handler could swallow the NameError at run time.
 
     Raises:
-        SyntaxError: The text is not Python.
+        SyntaxError: The text is not valid Python.
     """
     module = symtable.symtable(text, "mutant", "exec")
     defined = {symbol.get_name() for symbol in module.get_symbols() if symbol.is_assigned() or symbol.is_imported()}

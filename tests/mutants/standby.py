@@ -1,4 +1,4 @@
-"""Mutants of the handover in one round trip. The fields are those of ``Mutant``."""
+"""Mutants for the lease handover that takes a single round trip. Each entry lists the fields of a ``Mutant``."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Runs the directed mutants under pytest. ``make mutants`` runs the same script directly."""
+"""Runs the mutants from ``patches.py`` under pytest. ``make mutants`` runs the same script directly."""
 
 import subprocess
 import sys

@@ -1,7 +1,8 @@
-"""A pytest plugin that tries many changes after collecting the tests once.
+"""A pytest plugin that collects the tests once and then runs them against many mutants.
 
-A first run records the lines that each test reaches. Then each change gets a forked process, which runs the tests
-that reach it until one fails. Limits count CPU time, so a busy machine cannot make a change look noticed.
+An initial run records the lines that each test covers. For each mutant, a forked process then runs the tests that cover
+the mutated statement until one fails. Infinite loops are detected by CPU time, so a busy machine cannot cause a mutant
+to be counted as killed.
 """
 
 import gc
@@ -51,7 +52,10 @@ def _runs_in_real_time(item: pytest.Item) -> bool:
 
 
 class Trials:
-    """Calls ``on_verdict`` for each change that it starts before ``until``, a reading of ``time.monotonic``."""
+    """A pytest plugin that tests each mutant and passes the result to ``on_verdict``.
+
+    No mutant is started after the deadline ``until``, which is a ``time.monotonic`` value.
+    """
 
     def __init__(
         self, variants: list[Variant], workers: int, until: float, on_verdict: Callable[[Variant, str], None]
@@ -70,7 +74,7 @@ class Trials:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> None:
-        """End the process at the first failure: a report would take longer than the tests."""
+        """Exit at the first test failure, because building a failure report would take longer than the tests."""
         if call.excinfo is not None and not call.excinfo.errisinstance(pytest.skip.Exception):
             if not self._is_changed:
                 print(f"{item.nodeid}: {call.excinfo.exconly()}", flush=True)

@@ -46,7 +46,7 @@ class End:
         )
 
     def remembered(self) -> dict[str, int]:
-        """Return the incarnation stored on disk for each peer."""
+        """Return the incarnation number (restart counter) stored on disk for each peer."""
         self.storage.flush()
         return {member: boot.incarnation for member, boot in self.storage.peers().items()}
 
@@ -64,7 +64,10 @@ STRANGERS = pytest.mark.parametrize(
 
 @STRANGERS
 async def test_h28_outbound_connection_rejects_unexpected_peer(hello: Hello) -> None:
-    """The cases are another cluster, an unknown node, the wrong member, and a clone of this node's disk (R8)."""
+    """The peer belongs to another cluster, is unknown, is not the dialed member, or has a clone of this node's disk.
+
+    Covers rule R8.
+    """
     end = End()
     link = end.peers.links["b"]
     connection = Connection(asyncio.get_running_loop(), PEER, link)

@@ -54,7 +54,7 @@ def read(quorum: LocalQuorum, path: str) -> Any:
     return json.loads(fetch(quorum, path)[1])
 
 
-def test_health_endpoints_return_ok_and_verbose_lists_each_check(quorum: LocalQuorum) -> None:
+def test_healthy_node_passes_health_checks_and_lists_each_one_in_verbose_mode(quorum: LocalQuorum) -> None:
     assert fetch(quorum, "/livez") == (200, "ok\n")
     assert fetch(quorum, "/readyz") == (200, "ok\n")
     status, body = fetch(quorum, "/readyz?verbose")
@@ -181,7 +181,7 @@ def test_membership_change_requires_loopback_host_and_valid_json_request(
 
 @pytest.mark.parametrize("query", ["_=1", "_", "=", "limit=5&watch=", "Prefix=x", "%ff=%00"])
 @pytest.mark.parametrize("path", ["/", "/livez", "/readyz", "/metrics", "/v1/quorum", "/v1/members", "/v1/leases"])
-def test_unknown_parameters_are_ignored(quorum: LocalQuorum, path: str, query: str) -> None:
+def test_unknown_query_parameters_are_ignored(quorum: LocalQuorum, path: str, query: str) -> None:
     assert fetch(quorum, f"{path}?{query}")[0] == 200
 
 

@@ -33,13 +33,13 @@ def test_page_is_full_once_keys_and_bodies_exceed_byte_limit(excess: int, is_ful
     assert (page.entries, page.is_end) == ((entries[:3], False) if is_full else (entries, True))
 
 
-def test_only_first_page_from_empty_source_is_flagged_as_start_of_data() -> None:
+def test_only_first_page_is_flagged_as_start_of_data_when_copying_from_empty_peer() -> None:
     copy, source, own = Copy(), holding(), holding()
     assert [_read_page(copy, source, own).is_from_start for _ in range(2)] == [True, False]
 
 
 @pytest.mark.parametrize("is_compacting", [False, True])
-def test_k9_copy_of_registers_records_whether_source_node_is_compacting(is_compacting: bool) -> None:
+def test_k9_copying_registers_from_peer_records_whether_peer_is_compacting(is_compacting: bool) -> None:
     copy, source = Copy(), holding()
     source.open(2, {}, 0, is_compacting=is_compacting)
     _read_page(copy, source, holding())
@@ -56,7 +56,7 @@ def test_progress_of_copying_registers_is_updated_after_each_page() -> None:
     assert (copy.registers, copy.has_ended, copy.is_first_pass) == (count, True, False)
 
 
-def test_registers_missing_from_source_are_detected_in_batches() -> None:
+def test_local_registers_that_peer_lacks_are_detected_in_batches() -> None:
     keys = ["l/a", "l/b", "l/c"]
     copy, own = Copy(), Acceptor(1, [Record(key, BALLOT, BALLOT, VALUE) for key in keys], 0, 0)
     _read_page(copy, holding(), own)
@@ -64,7 +64,7 @@ def test_registers_missing_from_source_are_detected_in_batches() -> None:
     assert (copy.compare(own, 2), list(copy.differing)) == (True, keys)
 
 
-def test_register_matches_source_node_after_same_value_is_accepted_locally() -> None:
+def test_register_no_longer_differs_from_peer_after_same_value_is_accepted_locally() -> None:
     copy, own = Copy(), holding()
     _read_page(copy, holding(KEY), own)
     assert list(copy.differing) == [KEY]
@@ -73,7 +73,7 @@ def test_register_matches_source_node_after_same_value_is_accepted_locally() -> 
     assert not copy.differing
 
 
-def test_register_removed_on_source_node_is_removed_from_local_copy() -> None:
+def test_register_deleted_on_peer_is_removed_from_data_copied_from_that_peer() -> None:
     copy, source, own = Copy(), holding(KEY), holding(KEY)
     _read_page(copy, source, own)
     source.open(2, {KEY: Copied(KEY, ZERO, None)}, 0)
@@ -81,7 +81,7 @@ def test_register_removed_on_source_node_is_removed_from_local_copy() -> None:
     assert (copy.entries, list(copy.differing)) == ({}, [KEY])
 
 
-def test_k4_only_missing_values_and_ballots_are_written_before_epoch_opens() -> None:
+def test_k4_only_missing_values_and_ballots_are_written_before_new_epoch_starts() -> None:
     copies = [
         Copied("l/gone", ZERO, None),
         Copied("l/same", BALLOT, VALUE),

@@ -34,18 +34,18 @@ def test_k5_restart_keeps_only_promises_of_current_epoch() -> None:
     assert acceptor.handle("3", Accept(2, KEY, lower, VALUE), 0) == [Respond("3", Nack(KEY, lower, promised))]
 
 
-def test_k5_opening_same_epoch_twice_raises_invariant_violation() -> None:
+def test_k5_starting_same_epoch_twice_raises_invariant_violation() -> None:
     with pytest.raises(InvariantViolated):
         holding().open(1, {}, 0)
 
 
-def test_k6_opening_epoch_resets_reserved_ballot_range() -> None:
+def test_k6_starting_an_epoch_resets_reserved_ballot_range() -> None:
     acceptor = Acceptor(1, [], 500, 0)
     acceptor.open(2, {}, 0)
     assert acceptor.ceiling == 0
 
 
-def test_k3_opening_epoch_reports_only_changed_registers() -> None:
+def test_k3_starting_an_epoch_reports_only_changed_registers() -> None:
     acceptor, newer = holding("l/same", "l/newer", "l/gone"), Value(2, BOB)
     cursor = acceptor.changes.last
     copies = [Copied("l/same", BALLOT, VALUE), Copied("l/newer", HIGHER, newer), Copied("l/gone", ZERO, None)]
@@ -53,7 +53,7 @@ def test_k3_opening_epoch_reports_only_changed_registers() -> None:
     assert changed_since(acceptor, cursor) == ["l/newer", "l/gone"]
 
 
-def test_k4_locally_expired_lease_is_reactivated_if_still_held_on_source_node() -> None:
+def test_k4_epoch_change_reactivates_locally_expired_lease_that_is_still_held_on_peer() -> None:
     acceptor = holding(KEY)
     acceptor.expire(KEY, 5_000)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE)}, 5_000)
@@ -61,7 +61,7 @@ def test_k4_locally_expired_lease_is_reactivated_if_still_held_on_source_node() 
     assert acceptor.registers[KEY].remaining_ms(5_000) == EXPIRY_MS
 
 
-def test_k4_lease_released_on_source_node_cannot_be_renewed_in_new_epoch() -> None:
+def test_k4_lease_copied_from_peer_as_released_cannot_be_renewed_in_new_epoch() -> None:
     acceptor = holding(KEY)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE, released=True)}, 0)
     assert acceptor.is_vacant(KEY)
@@ -77,7 +77,7 @@ def test_k4_timer_of_released_lease_is_not_restored_in_new_epoch() -> None:
     assert not renews(acceptor, KEY, 0)
 
 
-def test_k9_lease_expired_on_all_source_nodes_is_dropped_and_cannot_be_renewed() -> None:
+def test_k9_lease_that_expired_on_all_old_members_is_dropped_and_cannot_be_renewed() -> None:
     acceptor = holding(KEY)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE, is_vacant=True)}, 10, is_compacting=True)
     assert not renews(acceptor, KEY, 10)

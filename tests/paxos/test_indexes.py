@@ -29,7 +29,7 @@ def test_k9_lease_renewed_exactly_at_expiry_is_not_vacant() -> None:
 
 
 @pytest.mark.parametrize(("limit", "held"), [(2, 1), (1, 2)])
-def test_s10_count_of_held_leases_checks_timers_only_up_to_limit(
+def test_s10_counting_held_leases_checks_expiry_timers_only_if_there_are_few_leases(
     limit: int, held: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.paxos.table.COUNTED_MAX", limit)
@@ -89,7 +89,9 @@ def test_caught_up_member_gets_empty_page_and_same_cursor() -> None:
 
 
 @pytest.mark.parametrize(("superseded", "kept"), [(3 + STALE_MAX, 3 + STALE_MAX), (4 + STALE_MAX, 0)])
-def test_superseded_changes_are_pruned_only_when_their_number_exceeds_threshold(superseded: int, kept: int) -> None:
+def test_superseded_change_log_entries_are_pruned_only_when_their_number_exceeds_threshold(
+    superseded: int, kept: int
+) -> None:
     """Pruning reads all entries, so it must be rare."""
     changes = Changes(0)
     changes.restart("abc")
@@ -100,7 +102,9 @@ def test_superseded_changes_are_pruned_only_when_their_number_exceeds_threshold(
 
 
 @pytest.mark.parametrize(("periods", "pruned"), [(2, 0), (3, PRUNED_MAX)])
-def test_s10_pruning_advances_past_unchanged_registers_by_one_batch_per_period(periods: int, pruned: int) -> None:
+def test_s10_change_log_pruning_scans_one_batch_per_period_even_if_no_entry_is_superseded(
+    periods: int, pruned: int
+) -> None:
     keys = [*map(str, range(3 * PRUNED_MAX)), KEY]
     superseded = len(keys) + STALE_MAX + 1 + periods * PRUNE_PERIOD
     changes = Changes(0)

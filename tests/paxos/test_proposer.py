@@ -100,7 +100,7 @@ def test_digest_is_empty_until_value_is_proposed() -> None:
     assert attempt.digest == digest(Value(1, BOB, 1_000))
 
 
-def test_r1_promise_overrides_same_members_reply_that_lease_is_held() -> None:
+def test_r1_promise_from_a_member_overrides_its_report_that_lease_is_held() -> None:
     """A promise shows that the member no longer considers the lease held, so the proposer need not wait for expiry."""
     attempt = _attempt("12345")
     _live(attempt, "2", 13, ALICE)
@@ -139,7 +139,7 @@ def test_r1_duplicate_reply_that_lease_is_held_is_not_treated_as_final() -> None
 
 
 def test_r1_prepare_is_resent_with_proof_of_newer_holder_when_member_reports_different_holder() -> None:
-    """The member has not yet compared its newly accepted value with the evidence that a later holder exists."""
+    """The member now reports a different holder, so it must be sent the proof of a newer holder again."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
     (first,) = _live(attempt, "3", 35, CHARLIE)
@@ -268,7 +268,7 @@ def test_proposer_does_not_wait_for_disconnected_member_after_nack() -> None:
 @pytest.mark.parametrize(
     ("promised", "accepted", "expected"), [("1", "", False), ("12", "", True), ("123", "1", False), ("123", "12", True)]
 )
-def test_s12_rejected_ballot_needs_silent_members_once_majority_has_replied_in_current_phase(
+def test_s12_ballot_depends_on_remaining_members_once_a_majority_has_replied_with_one_rejection(
     promised: str, accepted: str, expected: bool
 ) -> None:
     attempt = _attempt("12345", intent=Acquire(BOB, 1_000))
@@ -280,7 +280,7 @@ def test_s12_rejected_ballot_needs_silent_members_once_majority_has_replied_in_c
     assert attempt.needs_silent_members() is expected
 
 
-def test_r1_prepare_is_not_resent_when_higher_ballot_has_same_holder() -> None:
+def test_r1_prepare_is_not_resent_when_members_report_same_holder_under_different_ballots() -> None:
     attempt = _attempt()
     _live(attempt, "1", 11, ALICE)
     assert _live(attempt, "2", 22, ALICE) == []

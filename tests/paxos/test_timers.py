@@ -1,4 +1,4 @@
-"""Tests for how the remaining time of a lease is copied from source members into a new epoch (F10)."""
+"""Tests for how the remaining time of a lease is preserved when a membership change starts a new epoch (F10)."""
 
 import pytest
 from msgspec.structs import replace
@@ -40,7 +40,7 @@ def _read(source: Acceptor, own: Acceptor, now_ms: int) -> Copy:
 
 
 def _open(own: Acceptor, others: list[Copy], now_ms: int) -> int | None:
-    """Open the second epoch, and return the time left on the lease."""
+    """Start the second epoch, and return the time left on the lease."""
     planned = plan(own, SECOND, others, now_ms, is_source=own.is_sealed and all(one.is_sealed for one in others))
     planned = planned.at(now_ms)
     own.open(2, planned.copies, now_ms, ends_ms=planned.ends_ms)
@@ -53,7 +53,7 @@ def _learner() -> Acceptor:
 
 
 @pytest.mark.parametrize(("own_ms", "other_ms", "end_ms"), [(100, 400, 1_402), (400, 100, 1_401)])
-def test_new_epoch_uses_longer_remaining_lease_time_reported_by_two_source_nodes(
+def test_new_epoch_uses_longer_remaining_lease_time_reported_by_two_old_members(
     own_ms: int, other_ms: int, end_ms: int
 ) -> None:
     own = _renewed_at(own_ms)
@@ -73,14 +73,14 @@ def test_copied_remaining_time_includes_lock_delay() -> None:
     assert _open(own, [_read(_sealed(Acceptor(1, records, 0, 0)), own, 2_000) for _ in "12"], 2_000) == 4_002
 
 
-def test_new_epoch_uses_median_remaining_lease_time_reported_by_three_source_nodes() -> None:
+def test_new_epoch_uses_median_remaining_lease_time_reported_by_three_old_members() -> None:
     own = _renewed_at(100)
     copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
     assert _open(own, copies, 900) == 402
 
 
 def test_new_epoch_uses_longest_remaining_lease_time_if_three_of_five_members_report() -> None:
-    """The last renewal reached only one of the three, and the two members that did not report."""
+    """The majority for the last renewal consisted of one reporting member and the two members that did not report."""
     five = first_configuration("cluster", {uuid: (f"node-{uuid}", "") for uuid in "12345"})
     own = _renewed_at(100)
     copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
@@ -88,7 +88,7 @@ def test_new_epoch_uses_longest_remaining_lease_time_if_three_of_five_members_re
 
 
 @pytest.mark.parametrize(("later_ms", "is_disputed"), [(DISPUTE_MS - 1, False), (DISPUTE_MS, True)])
-def test_timer_is_marked_disputed_only_if_source_nodes_differ_by_threshold_or_more(
+def test_lease_timer_is_marked_disputed_only_if_reported_times_differ_by_at_least_threshold(
     later_ms: int, is_disputed: bool
 ) -> None:
     own = _renewed_at(0)
@@ -102,7 +102,7 @@ def test_timer_that_expires_soon_is_not_marked_disputed(left_ms: int, is_dispute
     assert plan(own, SECOND, copies, 1_502 - left_ms, is_source=True).is_disputed is is_disputed
 
 
-def test_timer_of_lease_released_on_one_source_node_is_not_marked_disputed() -> None:
+def test_timer_of_lease_released_on_one_old_member_is_not_marked_disputed() -> None:
     own, other = _renewed_at(0), _renewed_at(0)
     release(other, KEY)
     assert not plan(own, SECOND, [_read(other, own, 500)], 500, is_source=True).is_disputed
@@ -117,8 +117,8 @@ def test_lease_copied_early_uses_remaining_time_reported_after_old_epoch_closes(
     assert _open(own, copies, 900) == 902
 
 
-def test_source_node_does_not_count_toward_majority_until_it_reports_lease_timers() -> None:
-    """The first request is sent before the source node stops voting in the old epoch, but is handled afterwards."""
+def test_old_member_counts_toward_majority_for_epoch_change_only_after_reporting_lease_timers() -> None:
+    """The first request for registers is sent before the peer stops voting in the old epoch, but is handled later."""
     own, source, copy = _sealed(holding(KEY)), _renewed_at(0), Copy()
     _page(copy, source, own, epoch=0)
     assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == ((), True)
@@ -126,8 +126,8 @@ def test_source_node_does_not_count_toward_majority_until_it_reports_lease_timer
     assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == (("1", "2"), False)
 
 
-def test_timers_are_read_again_after_source_node_stops_voting_in_its_epoch() -> None:
-    """After the first read, the source node renews the lease in epoch 2 and then stops voting in that epoch."""
+def test_lease_timers_are_read_again_after_peer_stops_voting_in_its_epoch() -> None:
+    """After its timers are first read, the peer renews the lease in epoch 2 and then stops voting in that epoch."""
     own, source, copy = _learner(), holding(KEY), Copy()
     source.open(2, {}, 0)
     _page(copy, source, own)
@@ -157,7 +157,7 @@ def test_no_timer_is_skipped_when_leases_are_released_between_pages() -> None:
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
-def test_lease_expired_on_all_source_nodes_stays_vacant(is_noticed: bool) -> None:
+def test_lease_that_expired_on_all_old_members_stays_vacant_in_new_epoch(is_noticed: bool) -> None:
     own, copies = _learner(), []
     for source in (_renewed_at(0), _renewed_at(0)):
         if is_noticed:
@@ -169,7 +169,7 @@ def test_lease_expired_on_all_source_nodes_stays_vacant(is_noticed: bool) -> Non
 
 @pytest.mark.parametrize("is_new", [False, True])
 @pytest.mark.parametrize(("is_vacant", "left_ms"), [(False, EXPIRY_MS), (True, 0)])
-def test_held_lease_gets_full_duration_if_source_node_reports_no_timers(
+def test_held_lease_gets_full_duration_in_new_epoch_if_old_member_reports_no_timers(
     is_new: bool, is_vacant: bool, left_ms: int
 ) -> None:
     own, old, copy = _learner() if is_new else _renewed_at(0), _renewed_at(0), Copy()
@@ -203,8 +203,8 @@ def test_permanent_lock_stays_permanent_in_new_epoch(is_new: bool) -> None:
 
 
 @pytest.mark.parametrize("is_new", [False, True])
-def test_copied_timer_starts_when_epoch_opens_if_source_is_already_in_new_epoch(is_new: bool) -> None:
-    """The source node may keep renewing the lease while the local member writes the copied registers to disk."""
+def test_timer_copied_from_peer_in_new_epoch_starts_only_when_local_member_enters_that_epoch(is_new: bool) -> None:
+    """The peer may keep renewing the lease while the local member writes the copied registers to disk."""
     own, source = _learner() if is_new else _renewed_at(0), holding(KEY)
     source.open(2, {}, 0)
     assert _open(own, [_read(source, own, 400)], 9_000) == 602
@@ -212,10 +212,10 @@ def test_copied_timer_starts_when_epoch_opens_if_source_is_already_in_new_epoch(
 
 @pytest.mark.parametrize("is_compacting", [False, True])
 @pytest.mark.parametrize("is_expired_locally", [False, True])
-def test_lease_that_expired_on_source_node_in_new_epoch_gets_no_time(
+def test_expired_lease_stays_expired_when_copied_from_peer_that_is_already_in_new_epoch(
     is_compacting: bool, is_expired_locally: bool
 ) -> None:
-    """A source node that is compacting reports neither a timer nor that the lease is vacant."""
+    """A peer that is compacting sends no timer for the expired lease, and does not mark the lease as vacant."""
     own, source = _renewed_at(0), holding(KEY)
     source.open(2, {}, 0, is_compacting=is_compacting)
     source.carry_timers({KEY: EXPIRY_MS}, 0)

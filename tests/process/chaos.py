@@ -185,7 +185,7 @@ class Chaos:
         self.carried: list[Carried] = []
 
     def run(self) -> None:
-        """Inject and heal all scheduled faults, then rerun on its own each kind of fault that had no effect."""
+        """Inject and heal all scheduled faults. If a kind of fault had no effect, retry it in isolation."""
         self._carry_out(self.schedule.faults)
         chance = random.Random(self.schedule.seed)
         for kind in self.schedule.kinds:

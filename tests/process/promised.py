@@ -52,7 +52,7 @@ class Watch:
         return weigh(holdings, Surroundings(members, troubles, ROUND_TRIP_MS, WRITE_MS, leases))
 
     def _troubles(self, fault: Carried) -> list[Trouble]:
-        """Return the outages and partitions caused by a fault that are not already measured."""
+        """Return the outages and partitions that ``fault`` causes, except for those that are measured directly."""
         machines = range(len(self._field.nodes))
         match fault.kind.harm:
             case Harm.LEAVES:

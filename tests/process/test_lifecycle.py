@@ -97,7 +97,7 @@ def test_documented_recovery_works_after_losing_two_of_three_disks(site: Site, f
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("fate", ["is removed", "loses its disk"])
-def test_bootstrap_node_of_expanded_quorum_does_not_create_second_quorum(site: Site, fate: str) -> None:
+def test_node_with_leftover_bootstrap_flag_rejoins_instead_of_creating_second_quorum(site: Site, fate: str) -> None:
     nodes, flags = site.nodes[:3], ("--join", "--replace-damaged")
     first, others = nodes[:1], nodes[1:]
     holder = found(site, first, *flags, duration="20s")
@@ -120,7 +120,7 @@ def test_bootstrap_node_of_expanded_quorum_does_not_create_second_quorum(site: S
 
 
 @pytest.mark.nightly
-def test_bootstrap_warning_clears_after_restart_with_join_flag(site: Site) -> None:
+def test_warning_about_bootstrap_flag_clears_after_node_restarts_with_join_flag(site: Site) -> None:
     nodes = site.nodes[:2]
     found(site, nodes[:1])
     site.boot(nodes[1:], nodes, "--join")

@@ -29,7 +29,7 @@ def start_two(quorum: Quorum, lease: str) -> tuple[Holder, Event, Holder]:
 
 
 def check_takeover(quorum: Quorum, first: Event, alice: Holder, bob: Holder, cut_ms: float) -> Event:
-    """Assert that Alice stops leading before Bob starts, and that Bob is elected within the time limit."""
+    """Assert that the holder, Alice, stops leading before the standby, Bob, starts, and that Bob is elected in time."""
     second = bob.wait(Kind.BELIEVE)
     stopped = alice.wait(Kind.UNBELIEVE, cut_ms)
     assert stopped.at_ms < second.at_ms
@@ -50,7 +50,7 @@ def pings_answered(quorum: Quorum) -> float:
 
 
 def check_rejoined(network: Network, quorum: Quorum, second: Event, bob: Holder) -> None:
-    """Heal the partition and kill node 2, then assert that Bob keeps his lease with the vote of node 0."""
+    """Heal the partition and kill node 2, then assert that the holder ``bob`` keeps the lease using node 0's vote."""
     network.heal()
     # After a short cut the nodes still count each other as connected, while TCP waits to retransmit.
     before = pings_answered(quorum)

@@ -1,7 +1,7 @@
 """Tests in which a node abandons an attempt and the same candidate acquires the lease through another node (S5).
 
 A 0.1.0 client can reuse the nonce of a cancelled request. A client of any version may already have switched nodes when
-its old request is rejected because the declaration has changed.
+its old request is rejected because the lease declaration has changed.
 """
 
 import pytest
@@ -50,7 +50,7 @@ def test_s5_abandoned_attempt_does_not_release_grant_made_by_another_node(
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
 def test_s5_lease_won_by_abandoned_attempt_becomes_free(duration_ms: int | None) -> None:
-    """Alice never reconnects, so a timed lease expires and a permanent lock is revoked."""
+    """The candidate cancels its request and never retries. A timed lease expires, and a permanent lock is revoked."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[2].client("bob")
     cluster.holds = of_kind(Accepted)
@@ -65,7 +65,7 @@ def test_s5_lease_won_by_abandoned_attempt_becomes_free(duration_ms: int | None)
 
 
 def test_s5_disconnect_while_switching_nodes_does_not_revoke_permanent_lock() -> None:
-    """Alice still relies on the lock, because node 2 was only confirming an existing grant."""
+    """The holder still relies on the lock, which it acquired before it started switching to node 2."""
     cluster = Cluster()
     holding(cluster, duration_ms=None).cut()
     moved, bob = cluster[2].client("alice, moved"), cluster[3].client("bob")
@@ -82,7 +82,10 @@ def test_s5_disconnect_while_switching_nodes_does_not_revoke_permanent_lock() ->
 
 @pytest.mark.parametrize("cause", ["cancelled", "paused"])
 def test_s5_candidate_that_leaves_during_liveness_probe_is_not_granted_lease(cause: str) -> None:
-    """After phase 1, the node waits for Bob to respond. His keepalive arrives after his request was dropped."""
+    """After phase 1, the node waits for a keepalive from the candidate.
+
+    The keepalive arrives only after the candidate has cancelled its request or elections have been paused.
+    """
     cluster = Cluster()
     declare(cluster, Spec(60_000))
     alice, bob = holding(cluster), cluster[1].client("bob")

@@ -26,10 +26,10 @@ from support.nodes import KEY, NAME, Cluster, between, declare, holding, nowhere
 
 
 def _stopped_release() -> Cluster:
-    """Return a cluster in which Alice's release requests are blocked by a partially accepted grant to Bob (R1).
+    """Return a cluster in which a partially accepted grant blocks the previous holder's release requests (R1).
 
-    Node 3 is permanently down. Only node 1 has accepted Bob's value, so node 1 rejects Prepare messages for other
-    candidates.
+    Node 3 is permanently down. Only node 1 has accepted the grant to the new candidate, Bob, so node 1 rejects Prepare
+    messages for other candidates.
     """
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
@@ -51,7 +51,7 @@ def _stopped_release() -> Cluster:
 
 
 def test_revocation_does_not_wait_for_blocked_release_request() -> None:
-    """Node 1 considers Bob the holder, so it blocks Alice's release but allows Bob's term to be revoked."""
+    """Node 1 treats a new candidate as the holder, which blocks the previous holder's release but not a revocation."""
     cluster = _stopped_release()
     operator = cluster[1].client("operator")
     operator.tell(RevokeRequest(1, NAME, 2))
@@ -60,7 +60,7 @@ def test_revocation_does_not_wait_for_blocked_release_request() -> None:
 
 
 def test_revocation_does_not_wait_for_long_queue_of_blocked_release_requests() -> None:
-    """A partially accepted grant to Bob makes each release request time out, so running them all would take minutes."""
+    """A partially accepted grant makes each release request time out, so processing the queue would take minutes."""
     cluster = _stopped_release()
     others = cluster[1].client("others")
     for number in range(1, 21):
@@ -72,7 +72,7 @@ def test_revocation_does_not_wait_for_long_queue_of_blocked_release_requests() -
 
 
 def test_blocked_release_requests_do_not_starve_candidate() -> None:
-    """A partially accepted grant to Bob blocks the release requests. Bob can still acquire the lock on reconnecting."""
+    """A partially accepted grant blocks the release requests. Its candidate can still reconnect and get the lock."""
     cluster = _stopped_release()
     bob = cluster[1].client("bob, again")
     bob.acquire(BOB, duration_ms=None)
@@ -81,9 +81,10 @@ def test_blocked_release_requests_do_not_starve_candidate() -> None:
 
 
 def test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attempt() -> None:
-    """Only node 1 has accepted Bob's value, and node 3 is permanently down.
+    """Only node 1 has accepted the candidate's value, and node 3 is permanently down.
 
-    Node 1 considers Bob the holder and rejects a Prepare without a nonce, so the retry must include Bob's nonce (R1).
+    Node 1 treats the candidate as the holder and rejects a Prepare without a nonce, so the retry must include the
+    candidate's nonce (R1).
     """
     cluster = Cluster()
     bob = cluster[1].client("bob")
@@ -99,7 +100,7 @@ def test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attemp
 
 
 @pytest.mark.parametrize("duration_ms", [60_000, None], ids=["ends", "never"])
-def test_s5_cancel_during_declaration_lookup_prevents_grant(duration_ms: int | None) -> None:
+def test_s5_request_cancelled_during_lookup_of_lease_declaration_is_not_granted(duration_ms: int | None) -> None:
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.holds = of_kind(Peek)
@@ -157,7 +158,7 @@ def test_s7_retried_revocation_succeeds_when_it_finds_its_own_earlier_write() ->
 
 
 def test_s9_releasing_lease_cancels_grant_in_progress_on_another_node() -> None:
-    """Alice disconnects from node 1 and releases through node 2 while node 1's Accept messages are in flight."""
+    """The client leaves node 1 and releases the lease through node 2 while node 1's Accept messages are in flight."""
     cluster = Cluster()
     gone, elsewhere = cluster[1].client("alice"), cluster[2].client("alice, elsewhere")
     cluster.holds = of_kind(Accept, source="1")
@@ -176,7 +177,7 @@ def test_s9_releasing_lease_cancels_grant_in_progress_on_another_node() -> None:
 
 
 def test_s9_release_request_without_majority_completes_after_partition_heals() -> None:
-    """Alice exits while the nodes are partitioned. Her permanent lock must not stay held."""
+    """The holder requests the release and exits while the nodes are partitioned. Its lock must still become free."""
     cluster = Cluster()
     holding(cluster, duration_ms=None).cut()
     cluster.loses = between("12", "13", "23")
@@ -191,7 +192,7 @@ def test_s9_release_request_without_majority_completes_after_partition_heals() -
 
 
 def test_s7_releasing_lease_also_releases_duplicate_grant_made_by_another_node() -> None:
-    """Alice also requested the lease through node 2. Node 1 learns of that ballot only after her release."""
+    """The holder also requested the lease through node 2. Node 1 learns of node 2's ballot only after the release."""
     cluster = Cluster()
     alice, gone = holding(cluster), cluster[2].client("alice, before")
     cluster.holds = of_kind(Prepare, Accept, Chosen, source="2", target="1")

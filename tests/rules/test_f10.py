@@ -153,7 +153,7 @@ def test_one_restarted_member_does_not_revive_expired_lease_in_new_epoch(change:
     assert _guards(cluster) == ""
 
 
-def test_conflicting_lease_timers_delay_new_epoch_only_briefly_if_third_member_is_unresponsive() -> None:
+def test_epoch_change_waits_only_briefly_for_third_member_when_two_disagree_on_lease_expiry() -> None:
     cluster = Cluster()
     holding(cluster, 1, 15_000).cut()
     cluster.run(16_000)
@@ -168,7 +168,9 @@ def test_conflicting_lease_timers_delay_new_epoch_only_briefly_if_third_member_i
     assert (cluster[1].driver.epoch, cluster[1].is_live()) == (2, True)
 
 
-def test_epoch_change_copies_lease_timers_without_delay_between_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_epoch_change_is_not_delayed_when_copying_lease_timers_takes_several_messages(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(timers, "TIMERS_PAGE_MAX", 2)
     cluster = Cluster()
     client = cluster[1].client()
@@ -220,7 +222,7 @@ def test_statistics_of_removed_member_are_dropped() -> None:
     assert cluster[1].driver.stats.peers.keys() == {"2"}
 
 
-def test_node_votes_even_if_disk_records_closed_epoch_of_previous_cluster() -> None:
+def test_node_votes_even_if_its_disk_records_that_it_stopped_voting_in_previous_cluster() -> None:
     cluster = Cluster()
     given_up = first_configuration("the previous era", {uuid: (uuid, "") for uuid in "789"})
     cluster[3].disk.records[SEAL_KEY] = seal_record(given_up.next(given_up.members))
@@ -252,7 +254,7 @@ def _reconnect_3(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("chosen", [None, Spec(1_000, identities=("alice",))])
 @pytest.mark.parametrize("unchosen", [None, Spec(1_000, identities=("bob",))])
-def test_uncommitted_declaration_or_withdrawal_is_discarded_in_new_epoch(
+def test_uncommitted_change_to_lease_declaration_is_discarded_in_new_epoch(
     chosen: Spec | None, unchosen: Spec | None
 ) -> None:
     cluster = Cluster()
@@ -266,7 +268,7 @@ def test_uncommitted_declaration_or_withdrawal_is_discarded_in_new_epoch(
 
 
 @pytest.mark.parametrize("chosen", ["", "the chosen issuer"])
-def test_uncommitted_token_keys_are_discarded_in_new_epoch(chosen: str) -> None:
+def test_uncommitted_keys_for_verifying_tokens_are_discarded_in_new_epoch(chosen: str) -> None:
     public = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key()))
     jwks = json.dumps({"keys": [{**public, "kid": "k1"}]}).encode()
     cluster = Cluster()

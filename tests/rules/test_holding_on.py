@@ -132,7 +132,7 @@ def test_s2_holder_keeps_lease_when_one_node_restarts_with_slow_disks() -> None:
 
 
 def test_s4_holder_that_missed_its_grant_recovers_lease_while_elections_are_paused() -> None:
-    """The request contains no term, so the node must look up the holder with a quorum read before rejecting it."""
+    """The retried request contains no term, so the node needs a quorum read to recognize the client as the holder."""
     cluster = Cluster()
     declare(cluster, Spec(60_000))
     cluster.loses = of_kind(Accept, target="3")
@@ -150,7 +150,7 @@ def test_s4_holder_that_missed_its_grant_recovers_lease_while_elections_are_paus
 def test_s4_holder_can_switch_nodes_after_lease_is_withdrawn_paused_or_restricted(
     spec: Spec | None, duration_ms: int | None
 ) -> None:
-    """The holder's node restarts after the lease was withdrawn, paused, or restricted to other identities."""
+    """The holder's node restarts after the lease declaration is withdrawn, paused or limited to other identities."""
     cluster = Cluster()
     for node in cluster.nodes.values():
         node.sessions.declarations.is_automatic = False
@@ -217,7 +217,7 @@ def test_s5_cancel_arriving_after_grant_releases_lease(duration_ms: int | None) 
 
 
 def test_s5_silent_candidate_is_probed_and_skipped_until_it_responds() -> None:
-    """Bob stops responding while his connection stays open, as after a power failure."""
+    """The first candidate stops responding while its connection stays open, as after a power failure."""
     cluster = Cluster()
     alice, bob, charlie = holding(cluster), cluster[1].client("bob"), cluster[1].client("charlie")
     for client, who in ((bob, BOB), (charlie, CHARLIE)):
@@ -274,7 +274,7 @@ def test_s6_election_succeeds_with_slow_disks(fsync_ms: int) -> None:
 # --- S8: a write specifies the version that it replaces ---
 
 
-def test_s8_retried_declaration_does_not_overwrite_newer_one() -> None:
+def test_s8_retried_lease_declaration_does_not_overwrite_newer_one() -> None:
     """Node 1 keeps trying to pause the lease while node 2 declares it active."""
     cluster = Cluster()
     declare(cluster, Spec(3_000))
@@ -291,7 +291,7 @@ def test_s8_retried_declaration_does_not_overwrite_newer_one() -> None:
     assert ends == ["unknown"]
 
 
-def test_s8_conditional_declaration_is_rejected_after_concurrent_change() -> None:
+def test_s8_conditional_lease_declaration_is_rejected_after_concurrent_change() -> None:
     cluster = Cluster()
     ends: list[tuple[int, str]] = []
     for number, duration_ms in enumerate((1_000, 2_000)):
@@ -365,7 +365,7 @@ def test_s4_node_switch_completes_only_after_majority_renews_lease() -> None:
 
 
 def test_s4_holder_can_switch_to_node_with_stale_prepared_ballot() -> None:
-    """Node 1 ran phase 1 while the lease was vacant and does not know that Bob has since acquired it at node 2."""
+    """Node 1 ran phase 1 while the lease was vacant and does not know that node 2 has since granted the lease."""
     cluster = Cluster()
     holding(cluster).release(ALICE)
     cluster.run(100)
@@ -384,7 +384,7 @@ def test_s4_holder_can_switch_to_node_with_stale_prepared_ballot() -> None:
 def test_s4_request_on_abandoned_connection_does_not_displace_reconnected_client(
     duration_ms: int | None, is_old_first: bool
 ) -> None:
-    """Bob has reconnected, and the node has not yet detected that his first connection is closed."""
+    """The client has reconnected, and the node has not yet detected that the first connection is closed."""
     cluster = Cluster()
     alice = holding(cluster, 1, duration_ms)
     old, new = cluster[1].client("bob"), cluster[1].client("bob")
@@ -431,7 +431,7 @@ def test_s4_newer_request_from_holder_moves_lease_to_that_connection(connection:
     assert [grant.term for grant in clients[connection].got(Granted)] == [1]
 
 
-def test_s4_candidate_connected_before_holder_is_granted_lease_after_expiry() -> None:
+def test_s4_expired_lease_is_granted_to_candidate_that_connected_earlier_than_holder() -> None:
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[1].client("bob")
     _asks(bob, 2, 3_000)

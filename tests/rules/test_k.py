@@ -48,7 +48,7 @@ SECOND = FIRST.next([*FIRST.members[:2], Member("4", "n4", "n4:7401")])
 
 
 def _holding(records: Iterable[Record] = ()) -> Acceptor:
-    """Return an acceptor in epoch 1 that has accepted Alice's lease under ballot 13, unless ``records`` is given."""
+    """Return an acceptor in epoch 1 that stores ``records``, by default one lease accepted under ballot 13."""
     records = list(records) or [Record(KEY, ballot_of(13), ballot_of(13), VALUE)]
     return Acceptor(1, records, 0, 0)
 
@@ -177,8 +177,8 @@ def test_k3_copied_value_with_highest_ballot_replaces_local_value() -> None:
     assert "l/b" not in acceptor.registers
 
 
-def test_k3_register_modified_after_comparison_is_compared_again() -> None:
-    """The member accepts a newer value that the source node lacks. The source node's value must take precedence."""
+def test_k3_register_modified_during_state_transfer_is_overwritten_by_copied_value() -> None:
+    """The member accepts a newer value after comparing its registers with a peer's, so it must compare them again."""
     source, acceptor, copy = _holding(), _holding(), Copy()
     copy.take(copy_page(source, CopyRequest(1, -1), 0), acceptor, 0)
     assert (copy.compare(acceptor), copy.differing) == (True, {})
@@ -204,7 +204,7 @@ def test_k4_lease_copied_without_remaining_time_is_held_for_full_duration() -> N
 
 
 def test_k4_lease_released_during_membership_change_stays_released() -> None:
-    """The release is known to only one source node, or arrives after the registers were copied.
+    """Only one member of the old epoch knows of the release, or the release arrives after the registers were copied.
 
     Losing the release would delay the next holder by a full lease duration.
     """
@@ -218,7 +218,7 @@ def test_k4_lease_released_during_membership_change_stays_released() -> None:
         assert acceptor.registers[KEY].is_live(0) == is_live
 
 
-def test_k4_timer_of_unchanged_lease_is_copied_from_source_nodes() -> None:
+def test_k4_timer_of_unchanged_lease_is_copied_from_members_of_old_epoch() -> None:
     """The local timer expires while the copied state is written to disk. The old epoch's promise is discarded (K5)."""
     acceptor = _holding([Record(KEY, ballot_of(45), ballot_of(13), VALUE)])
     _seal(acceptor)
@@ -261,7 +261,10 @@ def test_k5_promise_from_earlier_epoch_does_not_block_renewal() -> None:
 
 @pytest.mark.parametrize("first", ["1", "3"])
 def test_k5_only_one_of_two_partially_accepted_leases_is_granted_in_new_epoch(first: str) -> None:
-    """A majority has copied Alice's term 1, and one member has kept Bob's term 1 under a higher ballot."""
+    """Two candidates compete for term 1, and the members enter the new epoch with different values.
+
+    Two members store the grant to Alice, and the third stores the grant to Bob under a higher ballot.
+    """
     cluster = Cluster()
     clients = {"1": cluster[1].client("alice"), "3": cluster[3].client("bob")}
     cluster.loses = lambda source, target, message: isinstance(message, Accept) or {source, target} == {"1", "3"}

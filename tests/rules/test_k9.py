@@ -82,7 +82,7 @@ def test_k9_compaction_keeps_held_lease(duration_ms: int | None) -> None:
 
 
 def test_k9_compaction_keeps_lease_that_has_expired_on_only_one_node() -> None:
-    """State is copied from members 2 and 3. Alice still holds the lease, but member 3 has missed her renewals."""
+    """State is copied from members 2 and 3. The lease is still held, but member 3 has missed its renewals."""
     cluster = Cluster()
     alice = holding(cluster, 1, 3_000)
     cluster.loses = of_kind(Renew, target="3")
@@ -100,7 +100,7 @@ def test_k9_compaction_keeps_lease_that_has_expired_on_only_one_node() -> None:
 
 @pytest.mark.parametrize("by", ["renewal", "repeated accept"])
 def test_k9_compaction_keeps_lease_renewed_after_being_copied_as_expired(by: str) -> None:
-    """Of the members that supply the state for the new epoch, only member 2 has received Alice's last renewal."""
+    """Of the members that supply the state for the new epoch, only member 2 has received the holder's last renewal."""
     cluster = Cluster()
     alice = holding(cluster, 1, 3_000)
     cluster.run(3_000)
@@ -121,7 +121,7 @@ def test_k9_compaction_keeps_lease_renewed_after_being_copied_as_expired(by: str
 
 
 @pytest.mark.parametrize(("promised_for", "is_renewed"), [(ALICE, True), (BOB, False)])
-def test_k9_compaction_keeps_lease_renewed_late_unless_promised_to_another_candidate(
+def test_k9_late_renewal_during_compaction_keeps_lease_unless_another_candidate_got_promise(
     promised_for: Holder, is_renewed: bool
 ) -> None:
     acceptor = acceptors.holding(KEY)
@@ -133,7 +133,7 @@ def test_k9_compaction_keeps_lease_renewed_late_unless_promised_to_another_candi
     assert acceptor.drop([KEY], floor=1) == ([] if is_renewed else [KEY])
 
 
-def test_k9_compaction_keeps_record_of_release_while_any_source_node_considers_lock_held() -> None:
+def test_k9_compaction_keeps_released_lock_if_member_of_old_epoch_reports_it_as_held() -> None:
     """If the record of the release were deleted, a member with the older value would restore the lock."""
     locked, ended = Copied(KEY, ballot_of(13), Value(1, ALICE, None)), Copied(KEY, ballot_of(23), Value(1), False, True)
     acceptor = Acceptor(1, [], 0, 0)
@@ -164,7 +164,7 @@ def test_k9_member_does_not_remove_leases_after_it_stops_voting_in_epoch() -> No
 
 
 def test_k9_member_copying_state_from_one_node_compacts_only_if_that_node_is_compacting() -> None:
-    """After compacting, the source node reports its own timers rather than the timers of the old epoch's majority."""
+    """A node that has finished compacting reports its own lease timers, not those of the old epoch's majority."""
     first, source = Cluster().configuration, Copy()
     for source.is_compacting in (False, True):
         planned = plan(Acceptor(1, [], 0, 0), first.next(first.members), [source], 0, is_source=False)

@@ -70,7 +70,7 @@ def test_restarted_member_stores_missed_release_of_permanent_lock() -> None:
 
 
 @pytest.mark.parametrize("spec", [Spec(5_000), None])
-def test_restarted_member_stores_missed_declaration_or_withdrawal(spec: Spec | None) -> None:
+def test_restarted_member_stores_missed_change_to_lease_declaration(spec: Spec | None) -> None:
     cluster = _with_3_down()
     declare(cluster, spec)
     _return_3(cluster)
@@ -145,7 +145,7 @@ def test_missed_value_does_not_inherit_lease_timer_of_previous_holder() -> None:
     assert acceptor.registers[KEY].remaining_ms(0) == 10
 
 
-def test_missed_value_is_ignored_if_it_is_stale_or_epoch_is_not_open_or_write_is_pending() -> None:
+def test_acceptor_ignores_missed_value_when_stale_or_outside_open_epoch_or_during_write() -> None:
     acceptor, sealed, writing = (acceptors.holding(KEY) for _ in range(3))
     sealed.seal(SECOND)
     writing.handle("2", Accept(1, KEY, PROMISED, VALUE), 0)

@@ -15,7 +15,7 @@ from support.traffic import Traffic
 
 
 def _take_over_under_way(cluster: Cluster) -> Client:
-    """Return Alice's client at node 1, which is re-proposing her lease after a rejected renewal.
+    """Return the holder's client at node 1, while that node is re-proposing the lease after a rejected renewal.
 
     The new ballot is paused in phase 2.
     """
@@ -30,7 +30,7 @@ def _take_over_under_way(cluster: Cluster) -> Client:
 
 
 def test_h23_lease_stays_held_if_holder_disconnects_during_ballot_change() -> None:
-    """Alice still believes that she holds the lease, so other candidates must wait until it expires (R6, H17)."""
+    """The disconnected client still considers itself the holder, so others must wait for the expiry (R6, H17)."""
     cluster = Cluster()
     alice = _take_over_under_way(cluster)
     alice.cut()
@@ -46,7 +46,7 @@ def test_h23_lease_stays_held_if_holder_disconnects_during_ballot_change() -> No
 
 
 def test_h23_lease_stays_held_if_ballot_change_is_preempted_by_another_node() -> None:
-    """Alice has switched to node 2 by the time node 1 finishes re-proposing her lease under a higher ballot."""
+    """The holder has switched to node 2 by the time node 1 finishes re-proposing the lease under a higher ballot."""
     cluster = Cluster()
     _take_over_under_way(cluster)
     at_two = cluster[2].client("alice, again")
@@ -64,7 +64,7 @@ def test_h23_lease_stays_held_if_ballot_change_is_preempted_by_another_node() ->
 
 
 def test_h23_release_during_ballot_change_frees_lease() -> None:
-    """Alice releases the lease while her node is moving to a higher ballot. The release must cover both ballots."""
+    """The holder releases the lease while its node moves to a higher ballot. The release must cover both ballots."""
     cluster = Cluster()
     alice = _take_over_under_way(cluster)
     alice.release(ALICE)
@@ -133,7 +133,7 @@ def test_lease_is_released_when_candidate_cancels_during_phase_2() -> None:
     assert [cluster[n].is_live() for n in (1, 2, 3)] == [False] * 3
 
 
-def test_h12_out_of_range_ballot_does_not_advance_proposer_counter() -> None:
+def test_h12_out_of_range_ballot_does_not_advance_ballot_counter_of_proposer() -> None:
     cluster = Cluster()
     poison = Ballot(1 << 62, "2", 1)
     for message in (
@@ -298,7 +298,7 @@ def test_waiting_candidate_is_granted_lease_after_quorum_recovers() -> None:
     assert bob.got(Granted)
 
 
-def test_h21_late_read_does_not_overwrite_newer_declaration() -> None:
+def test_h21_late_read_does_not_overwrite_newer_lease_declaration() -> None:
     cluster = Cluster()
     outcomes: list[object] = []
     first, second = Spec(1_000), Spec(2_000)
@@ -395,7 +395,7 @@ def test_lock_delay_does_not_apply_after_holder_releases_lease() -> None:
 
 
 def test_node_without_majority_redirects_holders_and_candidates() -> None:
-    """Node 1 is partitioned from its peers but not from its clients. Alice keeps her term at another node."""
+    """Node 1 is partitioned from its peers but not from its clients. The holder keeps its term at another node."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=3_000), cluster[1].client("bob")
     bob.acquire(BOB)

@@ -68,7 +68,7 @@ def test_h15_accept_for_new_holder_succeeds_while_old_lease_timer_is_running() -
 
 
 def test_h8_prepare_is_rejected_if_holder_renews_lease_after_it_was_read_as_expired() -> None:
-    """Bob's read (a ``Peek`` message) finds the lease expired, but does not reserve the lease for him."""
+    """A read (a ``Peek`` message) that finds the lease expired does not reserve the lease for the reader."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     world.advance(1_002)
@@ -96,15 +96,15 @@ def test_h8_prepare_is_rejected_if_holder_renews_lease_after_it_was_read_as_expi
     ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_prepare_with_insufficient_evidence_of_newer_holder_is_rejected(pair: Evidence, why: str) -> None:
-    """Trusting any of these ballots as evidence of a newer holder would violate mutual exclusion.
+    """Trusting the ballot in any of these test cases as evidence of a newer holder would violate mutual exclusion.
 
-    This was checked with TLC (``seensame``, ``seenlower``).
+    TLC confirms this with the mutants ``seensame`` and ``seenlower``.
     """
     assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Guarded), why
 
 
 def test_prepare_with_evidence_of_newer_holder_succeeds_before_lease_expires() -> None:
-    """Bob's ballot 24 could have been accepted only after a majority had stopped treating Alice as the holder."""
+    """The newer holder's ballot 24 could have been accepted only after a majority considered the old lease over."""
     pair = Evidence(ballot_of(24), BOB.nonce)
     assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Promise)
 
@@ -123,7 +123,7 @@ def test_two_partially_accepted_leases_do_not_block_third_candidate() -> None:
 
 
 def test_proposer_completes_partially_accepted_permanent_lock_with_highest_ballot() -> None:
-    """Charlie's acquire attempt finishes granting the lock to Bob, so Charlie does not get the lock."""
+    """The proposer finishes granting the lock to an earlier candidate, so its own candidate does not get the lock."""
     world = _two_half_finished(None)
     charlie = world.acquire(3, CHARLIE)
     assert charlie.outcome is Outcome.COMPLETED
@@ -199,7 +199,7 @@ def test_acquire_fails_immediately_when_majority_reports_lease_as_held() -> None
 
 
 def test_holder_keeps_lease_when_its_new_ballot_reaches_only_one_node() -> None:
-    """If Alice's own higher ballot counted as evidence of a newer holder, Bob could acquire her unexpired lease."""
+    """If the holder's own higher ballot counted as evidence of a newer holder, a rival could take the valid lease."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)

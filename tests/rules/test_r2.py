@@ -68,7 +68,7 @@ def test_h1_promise_to_holder_does_not_interrupt_its_renewals() -> None:
 
 
 def test_h1_renewal_lacks_majority_after_one_node_promises_another_candidate() -> None:
-    """If node 2 renewed Alice's lease after its promise to Bob, both would be holders once node 3's timer expired."""
+    """If node 2 renewed the lease after its promise, there would be two holders once node 3's timer expired."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     world.advance(600)
@@ -130,7 +130,7 @@ def test_h2_member_acknowledges_renewal_only_after_storing_value() -> None:
 
 
 def test_h2_member_without_value_does_not_count_toward_renewal_majority() -> None:
-    """Node 3 never stored Alice's value, so after a restart it can elect Bob together with node 1."""
+    """Node 3 never stored the holder's value, so after it restarts, nodes 1 and 3 can elect another candidate."""
     world = World(3)
     alice = world.ask(1, ALICE)
     world.settle(among={1, 2})
@@ -170,7 +170,7 @@ def test_h3_renewal_is_rejected_while_value_of_another_holder_is_being_written()
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20).nacked == (0,)
 
 
-def test_h3_acceptor_reports_lease_as_unknown_if_renewed_before_first_fsync() -> None:
+def test_h3_acceptor_reports_unknown_lease_if_renewal_arrives_before_grant_is_durable() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 1) == Renewed(7, unknown=(0,))

@@ -56,7 +56,7 @@ def test_h12_duplicate_prepare_does_not_abort_attempt() -> None:
 
 
 def test_h12_two_incarnations_of_member_never_share_ballot() -> None:
-    """Counters are reset by a restart, so only the incarnation distinguishes the ballots."""
+    """A restart resets the ballot counter, so only the incarnation number distinguishes the ballots."""
     lives = [Proposer("3", incarnation) for incarnation in (1, 2)]
     first, second = ([life.next_ballot() for _ in range(3)] for life in lives)
     assert [ballot.counter for ballot in first] == [ballot.counter for ballot in second]
@@ -64,7 +64,7 @@ def test_h12_two_incarnations_of_member_never_share_ballot() -> None:
 
 
 def test_h12_restarted_proposer_does_not_reuse_ballot() -> None:
-    """Node 1 restarts while it is the only node that has accepted Alice's ballot 11.
+    """Node 1 restarts while it is the only node that has accepted its ballot 11.
 
     The safety checker detects any reuse of a ballot.
     """
@@ -164,7 +164,7 @@ def test_h11_acceptor_halts_on_two_durations_under_one_ballot() -> None:
     ids=["jump", "overflow", "zero", "negative", "nobody"],
 )
 def test_h12_invalid_ballot_is_rejected_without_changing_state(ballot: Ballot) -> None:
-    """A counter far above all previous ones could exhaust the counter space, so it is a protocol error."""
+    """A ballot counter far above all previous ones could exhaust the counter's range, so it is a protocol error."""
     acceptor = Acceptor(1, [], 0, 0)
     for message in (Prepare(1, KEY, ballot, ""), Accept(1, KEY, ballot, VALUE)):
         with pytest.raises(RemoteProtocolError):
@@ -187,12 +187,12 @@ def test_maximum_allowed_ballot_is_relative_to_highest_reserved_ballot_after_res
     assert isinstance(_prepare(acceptor, Ballot(ceiling + COUNTER_JUMP_MAX, "3", 1)), Promise)
 
 
-def test_ceiling_ballot_sorts_above_all_ballots_with_same_counter() -> None:
+def test_ballot_ceiling_sorts_above_all_ballots_with_same_counter() -> None:
     assert Ballot(7, "~" * 36, 1 << 40) < ceiling_ballot(7) < Ballot(8, "0", 1)
     assert ceiling_ballot(0) == ZERO
 
 
-def test_exactly_one_of_two_proposers_with_equal_counters_wins() -> None:
+def test_exactly_one_of_two_proposers_with_equal_ballot_counters_wins() -> None:
     """The member ID is part of the ballot and breaks the tie."""
     world = World(3)
     alice, bob = world.ask(1, ALICE), world.ask(2, BOB)

@@ -63,9 +63,9 @@ def test_h10_accept_below_promised_ballot_is_rejected() -> None:
 
 
 def test_h10_accept_arriving_without_prepare_blocks_lower_ballot() -> None:
-    """Node 3 accepts Bob's ballot 12 without having received its Prepare.
+    """Node 3 accepts a value under ballot 12 without having received the Prepare for that ballot.
 
-    Alice's delayed ballot 11 must not overwrite Bob's value.
+    A delayed Accept for ballot 11 must not overwrite the value.
     """
     world = World(3)
     alice = world.ask(1, ALICE)
@@ -173,7 +173,7 @@ def test_h27_unexpected_commit_notification_violates_invariant() -> None:
 
 
 def test_h27_accept_lost_in_crash_before_fsync_is_never_acknowledged() -> None:
-    """Two nodes lose Alice's Accept in a crash. Term 1 was never granted to Alice, so it can be granted to Bob."""
+    """Two nodes lose an Accept in a crash. Term 1 was never granted, so another candidate can still receive it."""
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare)

@@ -66,7 +66,7 @@ def test_vacant_register_stays_vacant_after_restart() -> None:
 
 
 def test_h6_candidate_waits_full_duration_after_all_nodes_restart() -> None:
-    """Every timer is lost in the restart, but Alice still believes that she holds the lease."""
+    """Every lease timer is lost in the restart, but the holder still considers its lease valid."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)
@@ -151,7 +151,10 @@ def test_h5_restarted_acceptor_rejects_renewals_with_ballot_in_previously_reserv
 
 
 def test_h5_promise_lost_in_restart_does_not_let_two_values_be_chosen() -> None:
-    """Alice prepares at nodes 1 and 2, and Bob at nodes 2 and 3. Node 2 restarts before their Accepts arrive."""
+    """One proposer gets promises from nodes 1 and 2, and another from nodes 2 and 3.
+
+    Node 2 restarts before their Accept messages arrive.
+    """
     world = World(3)
     world.prepare_ahead(3, "l/shop/other")
     world.settle()  # Every node has a ceiling now, so that promises below it are volatile.
@@ -190,10 +193,10 @@ def test_attempt_succeeds_when_member_restarts_before_promise_is_durable() -> No
 
 
 def test_restarted_acceptor_rejects_other_candidates_before_first_fsync() -> None:
-    """Bob's low ballot is rejected because a higher ballot may have been promised before the restart.
+    """A candidate's low ballot is rejected because a higher ballot may have been promised before the restart.
 
-    His high ballot is rejected because the lease is held. No disk write completes after the restart, so both checks
-    must be active before the first message arrives.
+    The candidate's high ballot is rejected because the lease is held. No disk write completes after the restart, so
+    both checks must be active before the first message arrives.
     """
     world = World(3)
     world.acquire(1, ALICE)

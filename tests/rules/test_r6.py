@@ -99,7 +99,7 @@ def test_h16_acknowledgements_of_different_renewals_do_not_form_majority() -> No
 
 
 def test_h16_late_reply_to_earlier_renewal_does_not_confirm_later_one() -> None:
-    """If the late reply were counted, Alice would consider her lease renewed while nodes 2 and 3 elected Bob."""
+    """If the late reply counted, the holder would consider its lease renewed while nodes 2 and 3 elected a rival."""
     world = World(3)
     alice = world.acquire(1, ALICE)
     assert world.believe(ALICE, alice)
@@ -166,7 +166,7 @@ def test_h16_validity_of_renewed_lease_starts_when_keepalive_is_sent() -> None:
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 200
 
 
-def test_h16_confirmed_lease_is_valid_from_send_time_of_referenced_keepalive() -> None:
+def test_h16_lease_confirmation_extends_validity_from_send_time_of_keepalive_it_refers_to() -> None:
     """``LeaseConfirmed`` refers to the last message that the node received before it started the new ballot."""
     client, campaign = _held()
     client.pause(100)
@@ -179,7 +179,7 @@ def test_h16_confirmed_lease_is_valid_from_send_time_of_referenced_keepalive() -
 
 
 def test_h16_keepalive_does_not_renew_lease_that_was_granted_later() -> None:
-    """The reply's ``ordinal`` is 0 and the grant's is 1, which shows that the renewal did not include this lease."""
+    """The reply has a lower ``ordinal`` than the grant, which shows that the renewal started before the grant."""
     client, campaign = _held()
     client.pause(100)
     seq = _keepalive(client)

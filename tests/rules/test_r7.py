@@ -40,7 +40,7 @@ def test_h13_next_term_is_derived_from_highest_ballot_regardless_of_promise_orde
 
 
 def test_h13_proposer_does_not_complete_partially_accepted_timed_lease_of_another_candidate() -> None:
-    """Bob's partially accepted term is skipped, and Charlie gets the next one."""
+    """The partially accepted term is skipped, and the new candidate gets the next term."""
     decision = decide(Acquire(CHARLIE, 1_000), Value(2, BOB, 1_000))
     assert decision is not None
     assert (decision.value.term, decision.value.holder, decision.is_wanted) == (3, CHARLIE, True)
@@ -97,7 +97,7 @@ def test_release_by_non_holder_does_not_change_value() -> None:
 
 
 def test_each_write_increments_register_generation() -> None:
-    """A declaration that is withdrawn and recreated must have a higher generation than the original."""
+    """A lease declaration that is withdrawn and recreated must have a higher generation than the original."""
     value = None
     for generation in (1, 2, 3):
         decision = decide(Write(b"" if generation == 2 else b"x"), value)
@@ -148,7 +148,7 @@ def test_h22_released_lock_keeps_term_when_all_nodes_restart() -> None:
 
 
 def test_h22_delayed_accept_does_not_overwrite_tombstone() -> None:
-    """Alice's Accept reaches node 3 after she has released the lock, when the node has promised a higher ballot."""
+    """The grant's Accept reaches node 3 after the lock was released, when the node has promised a higher ballot."""
     world = World(3, duration_ms=None)
     world.ask(1, ALICE)
     world.deliver(Prepare)

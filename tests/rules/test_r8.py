@@ -119,7 +119,7 @@ def test_h24_non_member_votes_are_ignored_in_both_phases() -> None:
 
 
 def test_h24_reusing_uuid_with_wiped_disk_violates_agreement() -> None:
-    """A node that lost its disk must join as a new member. Otherwise, both Alice and Bob could be chosen.
+    """A node that lost its disk must join as a new member. Otherwise, two different holders could be chosen.
 
     The test also shows that the safety checker detects the violation.
     """

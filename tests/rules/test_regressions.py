@@ -146,9 +146,9 @@ def test_watch_resumed_at_restarted_node_reports_resync_for_missed_term() -> Non
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
 def test_late_attempt_for_closed_connection_does_not_displace_holder(duration_ms: int | None) -> None:
-    """Node 3 finishes an attempt for Alice after she has moved to node 2 (R7, chaos seed 868).
+    """Node 3 finishes an acquire attempt for a client that has already switched to node 2 (R7, chaos seed 868).
 
-    If Alice lost a permanent lock this way, no client could release it.
+    If the holder lost a permanent lock this way, no client could release the lock.
     """
     cluster = Cluster()
     first, late, last = cluster[1].client(), cluster[3].client(), cluster[2].client()
@@ -204,9 +204,10 @@ def test_refusal_received_on_incoming_peer_connection_is_not_a_protocol_error() 
 
 
 def test_permanent_lock_holder_is_not_blocked_by_candidate_whose_attempts_time_out() -> None:
-    """Node 2 lacks the value and node 3 is down, so Bob's attempts get one promise and one rejection, then time out.
+    """Node 2 lacks the lock's value and node 3 is down, so the candidate's attempts time out.
 
-    Alice is queued behind Bob at node 2. Her attempt is not rejected, because she is the holder.
+    Each attempt gets one promise and one rejection. The holder is queued behind the candidate at node 2, and the
+    holder's own attempt is not rejected.
     """
     cluster = Cluster()
     alice = cluster[1].client("alice")
@@ -323,7 +324,7 @@ def _is_end(message: object) -> bool:
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
 def test_h18_stale_request_at_another_node_is_not_granted_after_lease_is_released(duration_ms: int | None) -> None:
-    """Alice's first request is still queued at node 3 while she acquires and releases the lease at node 2."""
+    """A client's first request is still queued at node 3 while the client acquires and releases the lease at node 2."""
     cluster = Cluster()
     bob, left, alice = cluster[1].client("bob"), cluster[3].client("alice"), cluster[2].client("alice")
     bob.acquire(BOB, duration_ms=duration_ms)
@@ -347,7 +348,7 @@ def test_h18_stale_request_at_another_node_is_not_granted_after_lease_is_release
 
 
 def test_h18_node_that_releases_lease_rejects_queued_requests_with_same_nonce() -> None:
-    """Alice acquires the lock at node 2 and releases it at node 3, where her first request is still queued."""
+    """A client acquires the lock at node 2 and releases it at node 3, where its first request is still queued."""
     cluster = Cluster()
     bob = holding(cluster, 1, None, BOB)
     left, alice = cluster[3].client("alice"), cluster[2].client("alice")
@@ -381,7 +382,10 @@ def test_h18_acquire_request_is_rejected_if_lease_with_same_nonce_was_already_re
 
 @pytest.mark.parametrize("is_repeated_elsewhere", [False, True], ids=["retry of the node", "retry of the client"])
 def test_r7_release_of_permanent_lock_is_acknowledged_only_after_majority_accepts(is_repeated_elsewhere: bool) -> None:
-    """The retry finds the tombstone on one disk and must replicate it, or losing that disk would undo the release."""
+    """The first attempt stores the release on only one disk, so the retry must replicate it to a majority.
+
+    Otherwise, losing that disk would undo the release.
+    """
     cluster = Cluster()
     alice = cluster[1].client("alice")
     alice.acquire(ALICE, duration_ms=None)

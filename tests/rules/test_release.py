@@ -62,7 +62,7 @@ def test_releasing_lease_is_not_delayed_by_pending_write_of_promise() -> None:
 
 
 def _released() -> Acceptor:
-    """Return an acceptor on which Alice's ten-minute lease is released in memory but not yet on disk."""
+    """Return an acceptor on which a ten-minute lease is released in memory but not yet on disk."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), HELD), 0)
     assert isinstance(persist, Persist)
@@ -99,7 +99,7 @@ def test_s7_released_flag_on_disk_does_not_free_permanent_lock() -> None:
 
 
 def test_s7_release_record_never_overwrites_newer_value() -> None:
-    """Bob's value is being written. A release record written after it would restore Alice's value."""
+    """The new holder's value is being written. A release record written after it would restore the old value."""
     acceptor = _released()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 1_000)), 0)
     assert acceptor.notes(10) == []
@@ -160,7 +160,7 @@ def test_s7_release_is_not_persisted_when_lease_is_quickly_reacquired() -> None:
 
 
 def _missed_by_two() -> Cluster:
-    """Return a cluster in which node 1 has Alice's release, node 2 has missed it, and node 3 is down."""
+    """Return a cluster in which node 1 knows that the lease was released, node 2 does not, and node 3 is down."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=600_000)
     cluster.loses = of_kind(Release)
@@ -192,7 +192,7 @@ def test_s7_member_learns_from_next_quorum_read_that_lease_was_released() -> Non
 
 
 def test_s7_restarted_member_learns_from_sync_that_lease_was_released() -> None:
-    """Node 3 has Alice's value on disk, so it considers her the holder until it syncs with a peer."""
+    """Node 3 has the grant on disk, so it considers the lease held until it syncs with a peer."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=600_000)
     cluster.crash(3)

@@ -1,4 +1,7 @@
-"""Checks that the tables in ``README.md`` are complete, refer to existing tests, and have a mutant for each clause."""
+"""Checks that the tables of protocol rules in ``README.md`` are complete and refer to existing tests.
+
+Each clause of a rule must also have a mutant.
+"""
 
 import ast
 import re
@@ -38,14 +41,14 @@ def _missing(names: list[str]) -> list[str]:
     return missing
 
 
-def test_readme_table_lists_every_protocol_rule_and_hole() -> None:
+def test_readme_table_lists_every_protocol_rule_and_protocol_hole() -> None:
     """Each of R1 to R9 and H1 to H37 must list a test or explain why it has none yet."""
     assert list(ROWS) == [f"R{n}" for n in range(1, 10)] + [f"H{n}" for n in range(1, 38)]
     for name, row in ROWS.items():
         assert "`" in row or LATER in row, f"{name} names no test and no reason"
 
 
-def test_protocol_page_describes_every_rule_and_hole() -> None:
+def test_protocol_page_describes_every_rule_and_protocol_hole() -> None:
     """Code and tests cite rules by number, so ``docs/protocol.md`` must define each one."""
     page = (TESTS.parent / "docs" / "protocol.md").read_text()
     named = re.findall(r"^\| \**([RSH]\d+)\** \| \S", page, re.MULTILINE)
@@ -73,8 +76,8 @@ def test_mutants_refer_to_existing_tests_and_source_text() -> None:
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 100
 
 
-def test_every_rule_clause_and_protocol_hole_has_a_mutant() -> None:
-    """Each mutant must also refer to a listed clause, one of rules F1 to F9, or a hole that the code avoids."""
+def test_mutants_cover_every_clause_of_protocol_rules_and_every_protocol_hole() -> None:
+    """Conversely, a mutant may cite only a listed clause, a rule from F1 to F9, or a pitfall that the code avoids."""
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {NO_RULE}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
@@ -82,7 +85,7 @@ def test_every_rule_clause_and_protocol_hole_has_a_mutant() -> None:
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 
 
-def test_clause_table_lists_current_mutants() -> None:
+def test_table_of_protocol_rule_clauses_lists_current_mutants() -> None:
     """Run `python tests/mutants/clauses.py` to regenerate the table."""
     assert rendered(README) == README
 

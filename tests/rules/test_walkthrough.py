@@ -28,7 +28,7 @@ ANSWERS = (Promise, Nack, Accepted)
 
 
 def _half_accepted(world: World, member: int, who: object, promise: set[int], accept: set[int]) -> Attempt:
-    """Start an attempt whose Prepare reaches only ``promise`` and whose Accept reaches only ``accept``."""
+    """Start a Paxos round whose Prepare and Accept reach only the nodes in ``promise`` and ``accept`` respectively."""
     attempt = world.ask(member, who)  # type: ignore[arg-type]
     world.deliver(Prepare, to=promise)
     world.drop(Prepare)
@@ -90,7 +90,7 @@ def _nodes_2_and_3_come_back(duration_ms: int | None) -> tuple[World, Attempt]:
 def test_3_stale_ballot_is_rejected_and_retry_discovers_holder(
     duration_ms: int | None,
 ) -> None:
-    """The nodes that promised ballot 15 reject Bob's ballot 12. His retry finds Alice's value and preserves it."""
+    """The nodes that promised ballot 15 reject ballot 12. The retry finds the holder's value and preserves it."""
     world, _ = _nodes_2_and_3_come_back(duration_ms)
     first = world.ask(2, BOB)
     assert first.ballot == ballot_of(12, incarnation=2)
@@ -115,7 +115,7 @@ def test_3_stale_ballot_is_rejected_and_retry_discovers_holder(
 
 
 def test_3_restarted_nodes_learn_current_holder() -> None:
-    """Node 3 learns the holder from a quorum read. Nodes 2 and 3 store the value on the next write by Alice's node."""
+    """Node 3 learns the holder from a quorum read. Nodes 2 and 3 store the value when the holder's node next writes."""
     world, alice = _nodes_2_and_3_come_back(1_000)
     for _ in range(2):
         world.acquire(2, BOB)
@@ -155,10 +155,10 @@ def test_4_next_candidate_wins_when_proposer_crashes_after_phase_1() -> None:
     assert [world[n].accepted() for n in (1, 2, 4, 5)] == [(24, "bob")] * 4
 
 
-def test_5_highest_of_three_partially_accepted_locks_is_completed_and_announced() -> None:
-    """Three different nodes have accepted Alice, Bob and Charlie under ballots 13, 14 and 15 (R1 ``seen``, R7, H13).
+def test_5_lock_goes_to_candidate_with_highest_ballot_after_three_incomplete_grants() -> None:
+    """Three nodes have each accepted a different candidate, under ballots 13, 14 and 15 (R1 ``seen``, R7, H13).
 
-    Permanent locks never expire, but Charlie's higher ballot proves that the other two values are superseded.
+    Permanent locks never expire, but ballot 15 proves that the other two values are superseded.
     """
     world = World(5, NEVER)
     _half_accepted(world, 3, ALICE, promise={1, 2, 3}, accept={1})
@@ -188,9 +188,9 @@ def _node_3_dies_after_two_accepted(duration_ms: int | None = NEVER) -> World:
 
 
 def test_6_partially_accepted_lock_goes_to_original_candidate_after_proposer_crash() -> None:
-    """Node 3 crashes after two of five nodes have accepted Alice's value.
+    """Node 3 crashes after two of five nodes have accepted the first candidate's value.
 
-    Node 4 then denies Bob's request and grants the lock to Alice when she retries.
+    Node 4 then denies a second candidate's request, and grants the lock to the first candidate when it retries.
     """
     world = _node_3_dies_after_two_accepted()
     bob = world.acquire(4, BOB)

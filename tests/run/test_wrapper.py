@@ -100,7 +100,7 @@ def test_status_file_write_failure_is_logged_once(runs: Runs) -> None:
     names(err, "--status-file", str(file))
 
 
-def test_status_file_is_removed_while_writes_fail_and_then_restored(runs: Runs) -> None:
+def test_status_file_is_removed_when_writes_fail_and_recreated_when_they_succeed(runs: Runs) -> None:
     file = runs.directory / "status.json"
     process = runs.start("sleep", "60", options=("--duration", "2s", "--status-file", str(file)))
     until("a status file", file.exists)
@@ -138,7 +138,7 @@ def test_signals_are_forwarded_without_terminating_wrapper(runs: Runs) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2])
-def test_workers_receive_sigterm_but_not_reload_signals(runs: Runs, number: signal.Signals) -> None:
+def test_child_processes_of_command_receive_sigterm_but_not_reload_signals(runs: Runs, number: signal.Signals) -> None:
     process = runs.start(sys.executable, "-c", HAS_A_WORKER, int(number))
     assert next_line(process) == "ready"
     process.send_signal(number)

@@ -134,5 +134,8 @@ def test_command_is_killed_when_watchdog_dies(runs: Runs) -> None:
 def test_sigkill_margin_scales_with_lease_duration(
     duration_s: float | None, give_up_s: float, margin_ms: float
 ) -> None:
-    """The margin is 5% of the duration and at least 25 ms, but at most half of the SIGTERM margin."""
+    """SIGKILL is sent 5% of the lease duration before expiry, with a minimum margin of 25 ms.
+
+    The margin is capped at half of the time between SIGTERM and expiry.
+    """
     assert kill_margin_ms(duration_s, give_up_s) == margin_ms

@@ -234,7 +234,7 @@ async def test_h32_lease_loss_stops_command_immediately(
         await run.task
 
 
-async def test_permanent_lock_has_no_deadline(run: Run, tmp_path: Path) -> None:
+async def test_command_has_no_deadline_when_wrapper_holds_permanent_lock(run: Run, tmp_path: Path) -> None:
     await run.start("never", status_file=tmp_path / "status")
     await asyncio.sleep(10)
     assert run.orders[0][:3] == ("start", math.inf, math.inf)
@@ -343,7 +343,7 @@ async def test_wrapper_stops_campaigning_after_sigterm_but_not_after_sighup(run:
     assert run.task.done() == (number == signal.SIGTERM)
 
 
-async def test_signal_between_election_and_start_skips_command_and_sets_exit_code(
+async def test_signal_just_after_election_makes_wrapper_exit_without_starting_command(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The signal arrives when the wrapper prints that it is elected."""

@@ -137,7 +137,7 @@ def test_ipv6_listener_counts_as_open_port(applications: Callable[..., Applicati
     assert is_listening(applications("::").start().port)
 
 
-def test_sidecar_hands_over_lease_after_deadline_and_reports_unready_when_app_port_closes(
+def test_closing_app_port_marks_candidate_unready_and_hands_over_lease_after_deadline(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
@@ -296,7 +296,7 @@ def test_app_port_variable_is_ignored_if_it_contains_kubernetes_service_url(side
 
 
 @pytest.mark.parametrize("label", ["", "false"])
-def test_sidecar_in_unlabeled_pod_starts_but_does_not_campaign(
+def test_sidecar_in_pod_without_injection_label_starts_but_does_not_campaign(
     sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path, label: str
 ) -> None:
     """A copy of a pod has neither the injection label nor the CA annotation, so its CA file is empty."""
@@ -309,7 +309,7 @@ def test_sidecar_in_unlabeled_pod_starts_but_does_not_campaign(
     assert copy.stop() == 0
 
 
-def test_sidecar_in_labeled_pod_acquires_lease(sidecars: Sidecars) -> None:
+def test_sidecar_in_pod_with_injection_label_acquires_lease(sidecars: Sidecars) -> None:
     sidecar = sidecars.make("pod-a", "labelled", *LONG)
     sidecar.variables["LEADERLEASE_POD_LABEL"] = "labelled"
     assert sidecar.start().until_leader()["term"] == 1

@@ -271,7 +271,7 @@ async def test_h18_record_of_permanent_lock_survives_shutdown_when_no_node_respo
 async def test_h23_lease_lost_at_renew_deadline_is_released_after_published_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """The application's deadline is only 1 s away, so other candidates need not wait for the full 30 s (R6)."""
+    """The application's deadline is only 1 s away, so others need not wait for the 30 s lease to expire (R6)."""
     node = quorum.nodes[0]
 
     def grant(connection: Any, message: wire.AcquireRequest) -> None:
@@ -289,12 +289,12 @@ async def test_h23_lease_lost_at_renew_deadline_is_released_after_published_dead
         assert (release.nonce, release.is_holder) == (nonce, True)
 
 
-async def test_h23_increased_deadline_limit_is_persisted_before_lease_is_resumed(
+async def test_h23_increased_max_remaining_setting_is_persisted_before_lease_is_resumed(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """The limit is set by ``--max-remaining``.
+    """``--max-remaining`` limits how far in the future the application's deadline can be.
 
-    If it were saved later and the write hung, a restarted sidecar would not honor the longer deadlines.
+    If the new limit were saved later and the write hung, a restarted sidecar would not honor the longer deadlines.
     """
     async with living(quorum, tmp_path, max_remaining_s=1.0) as life:
         await life.has_said("elected")

@@ -303,7 +303,7 @@ async def test_h23_new_leader_reports_short_deadline_while_its_application_is_do
         assert releases[:1] == [released_ms]
 
 
-async def test_application_that_listens_only_while_leading_gets_full_deadline_after_crash(
+async def test_deadline_is_not_shortened_after_crash_if_application_listens_only_while_leading(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """The application might not open its port until enough lease time remains to complete a job."""
@@ -501,7 +501,7 @@ async def test_passing_health_check_does_not_restart_campaign(quorum: FakeQuorum
 
 
 @pytest.mark.parametrize("event", ["shutdown", "unhealthy", "lost"])
-async def test_leadership_is_not_reported_if_grant_races_with_shutdown_failed_check_or_lease_loss(
+async def test_sidecar_does_not_lead_if_it_shuts_down_becomes_unhealthy_or_loses_lease_during_grant(
     quorum: FakeQuorum, tmp_path: Path, event: str
 ) -> None:
     """The sidecar releases the unused lease unless it is already lost."""
@@ -573,7 +573,7 @@ async def test_h23_resumed_lease_is_left_to_expire_if_crash_races_with_grant(
         assert (dropped, _releases(quorum)) == ({NONCE}, [])
 
 
-async def test_h23_sidecar_restarted_with_lower_deadline_limit_honors_previously_reported_deadline(
+async def test_h23_sidecar_restarted_with_lower_max_remaining_setting_honors_earlier_deadline(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     _inherit(quorum, tmp_path, 20_000)
@@ -585,7 +585,7 @@ async def test_h23_sidecar_restarted_with_lower_deadline_limit_honors_previously
 
 
 @pytest.mark.parametrize(("limits_s", "waits_ms"), [((3, 3), 3_000), ((9, 1), 9_000), ((9, 1, 1), 9_000)])
-async def test_h23_handover_honors_highest_deadline_limit_used_before_restart(
+async def test_h23_handover_honors_highest_max_remaining_setting_used_before_restart(
     quorum: FakeQuorum, tmp_path: Path, limits_s: tuple[int, ...], waits_ms: int
 ) -> None:
     for limit_s in limits_s[:-1]:

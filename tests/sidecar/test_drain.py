@@ -52,7 +52,7 @@ async def test_exec_check_detects_application_exit_only_on_nonzero_status() -> N
     assert not await has_ended(parse_gate("exec:/nonexistent", timeout_s=30))
 
 
-def test_busy_application_keeps_its_lease(sidecars: Sidecars, busy: int) -> None:
+def test_terminating_sidecar_does_not_mistake_busy_application_for_exited_one(sidecars: Sidecars, busy: int) -> None:
     """The sidecar receives SIGTERM while the application's accept queue is full, and must not release the lease."""
     first = sidecars.start(
         "pod-a", "busy", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1"

@@ -87,7 +87,7 @@ def test_sidecar_renews_lease_and_serves_requests_while_file_writes_hang(
     until("the file is current", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > boot_ms())
 
 
-def test_h23_lease_is_not_released_on_shutdown_while_file_still_reports_leadership(
+def test_h23_lease_is_not_released_on_shutdown_while_leader_file_still_reports_leadership(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
 ) -> None:
     sidecar = _lead(sidecars, "exit", *LONG)
@@ -112,7 +112,7 @@ def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
 
 
 @pytest.mark.parametrize("proof", ["release", "lock file"])
-def test_lease_is_released_early_as_soon_as_slow_file_write_completes(
+def test_pending_lease_release_proceeds_as_soon_as_slow_write_of_leader_file_completes(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, tmp_path: Path, proof: str
 ) -> None:
     """If the sidecar waited for the deadline instead, a slow disk would delay the next holder by ten minutes."""

@@ -63,7 +63,7 @@ def _content(directory: Path) -> Path:
     return found
 
 
-def test_record_is_loaded_with_remaining_validity(state: StateDir, clock: Clock) -> None:
+def test_saved_lease_is_loaded_with_remaining_validity(state: StateDir, clock: Clock) -> None:
     clock.move(1_000, 900)
     record = state.load(LEASE, "pod-a")
     assert record is not None
@@ -71,10 +71,10 @@ def test_record_is_loaded_with_remaining_validity(state: StateDir, clock: Clock)
 
 
 @pytest.mark.parametrize(("boot_ms", "raw_ms"), [(3_000, 3_000), (3_000, 0), (0, 3_000)])
-def test_record_is_discarded_when_expired_on_either_clock(
+def test_saved_lease_is_discarded_when_expired_on_either_boot_or_raw_clock(
     state: StateDir, clock: Clock, boot_ms: int, raw_ms: int
 ) -> None:
-    """Only one of the clocks may advance, for example during a suspend (H18, H31)."""
+    """One clock can advance while the other is stopped, for example during a suspend (H18, H31)."""
     clock.move(boot_ms, raw_ms)
     assert state.load(LEASE, "pod-a") is None
     clock.move(-3_000, -3_000)
@@ -94,7 +94,9 @@ def test_record_is_discarded_when_expired_on_either_clock(
     ],
     ids=str,
 )
-def test_mismatched_or_malformed_record_is_discarded(state: StateDir, tmp_path: Path, change: dict[str, str]) -> None:
+def test_mismatched_or_malformed_nonce_file_is_discarded(
+    state: StateDir, tmp_path: Path, change: dict[str, str]
+) -> None:
     """The identity, lease and boot ID must all match. Clock readings are not comparable across reboots (H33)."""
     path = _content(tmp_path)
     record = msgspec.json.decode(path.read_bytes(), type=Record)
@@ -108,7 +110,7 @@ def test_mismatched_or_malformed_record_is_discarded(state: StateDir, tmp_path: 
     [b"", b"{", b"[]", b'{"nonce": 7}', b'{"nonce": "\xd4"}', b'{"\xd4": 7}', b"\xff" * 10_000],
     ids=lambda content: repr(content[:20]),
 )
-def test_corrupt_record_is_deleted(state: StateDir, tmp_path: Path, content: bytes) -> None:
+def test_corrupt_nonce_file_is_deleted(state: StateDir, tmp_path: Path, content: bytes) -> None:
     _content(tmp_path).write_bytes(content)
     assert state.load(LEASE, "pod-a") is None
     assert not list(tmp_path.glob("*.nonce"))
@@ -261,7 +263,7 @@ def test_h18_only_latest_change_of_record_waits_for_slow_disk(state: StateDir, c
     assert state.load(LEASE, "pod-a").term == 8
 
 
-def test_record_is_erased_only_if_nonce_matches(state: StateDir, tmp_path: Path) -> None:
+def test_saved_lease_is_erased_only_if_nonce_matches(state: StateDir, tmp_path: Path) -> None:
     """A late reply for an earlier nonce must not erase the current record."""
     state.erase(LEASE, "f" * 32)
     assert _content(tmp_path).exists()
@@ -269,7 +271,7 @@ def test_record_is_erased_only_if_nonce_matches(state: StateDir, tmp_path: Path)
     assert not list(tmp_path.glob("*.nonce"))
 
 
-def test_h31_pause_before_saving_record_does_not_extend_validity(tmp_path: Path, clock: Clock) -> None:
+def test_h31_process_pause_before_saving_lease_does_not_extend_its_validity(tmp_path: Path, clock: Clock) -> None:
     """The validity is measured from the earlier clock reading, not from the time of the write (R6)."""
     state = StateDir(tmp_path, clock)
     now = clock()
@@ -313,7 +315,7 @@ def test_nothing_is_persisted_without_state_directory(clock: Clock) -> None:
     state.close()
 
 
-def test_record_that_cannot_be_written_is_removed(
+def test_nonce_file_is_removed_if_it_cannot_be_updated(
     state: StateDir, tmp_path: Path, clock: Clock, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """An outdated record must not be used, so a sidecar that restarts with a full disk loses its lease."""
@@ -370,7 +372,7 @@ def test_h18_reboot_detection_outside_kubernetes_requires_same_machine_id(
     assert place.find("") == found
 
 
-def test_h18_marking_erased_record_for_release_does_not_recreate_it(state: StateDir) -> None:
+def test_h18_marking_lease_for_release_does_not_recreate_deleted_nonce_file(state: StateDir) -> None:
     """A restarted sidecar must not find an erased nonce (R6). Erasing a record twice is harmless."""
     state.erase(LEASE)
     state.erase(LEASE)
@@ -415,7 +417,9 @@ def test_time_of_first_startup_is_persisted(
     assert state.since() == 200
 
 
-def test_partial_write_corrupts_neither_file_nor_next_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_partial_write_leaves_file_intact_and_next_write_succeeds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The disk becomes full in the middle of a write."""
     file, write = tmp_path / "file", os.write
     file.write_bytes(b"old")
@@ -428,7 +432,7 @@ def test_partial_write_corrupts_neither_file_nor_next_write(tmp_path: Path, monk
     assert file.read_bytes() == b"new"
 
 
-def test_oversized_record_is_ignored(state: StateDir, tmp_path: Path) -> None:
+def test_oversized_nonce_file_is_ignored(state: StateDir, tmp_path: Path) -> None:
     """Only a bounded part of the file is read."""
     path = _content(tmp_path)
     path.write_bytes(b" " * identity.RECORD_BYTES_MAX + path.read_bytes())

@@ -67,7 +67,7 @@ def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: LocalQuorum,
 def test_leader_keeps_lease_despite_preferred_candidate_until_failback_is_enabled(
     nodes: LocalQuorum, sidecars: Sidecars
 ) -> None:
-    """The changed declaration takes effect without restarting either sidecar."""
+    """The changed lease declaration takes effect without restarting either sidecar."""
     _declare(nodes.endpoints, "patience", duration="30s", preference="Ordinal", no_failback="24h")
     second = sidecars.start("db-1", "patience", *_at(nodes, 0))
     term = second.until_leader()["term"]
@@ -118,7 +118,7 @@ def its_sidecars(alone: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
 
 
 def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
-    """With a ``renewDeadline`` of 1 s, both the sidecar and the command stop well before the 60 s lease expires."""
+    """With a ``renewDeadline`` of 1 s, the sidecar and ``leaderlease run`` stop leading well before the 60 s expiry."""
     for lease in ("deadline", "command"):
         _declare(alone.endpoints, lease, duration="60s", renew_deadline="1s", retry_period="200ms")
     leader = its_sidecars.start("pod-a", "deadline")

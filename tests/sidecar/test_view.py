@@ -182,8 +182,8 @@ def test_h21_view_becomes_stale_exactly_when_own_lease_expires() -> None:
     assert (told.view.is_stale(), told.view.document().leader) == (True, "")
 
 
-def test_permanent_lock_reports_no_deadline_and_zero_age(tmp_path: Path) -> None:
-    """A permanent lock needs no renewal, so its status never becomes stale."""
+def test_leader_file_for_permanent_lock_has_no_deadline_and_does_not_become_stale(tmp_path: Path) -> None:
+    """A permanent lock needs no renewal, so ``age_ms`` stays 0."""
     told = Told()
     told.hold(duration_ms=None)
     told.now_ms += 2 * STALE_MS
@@ -204,7 +204,7 @@ def test_confirmation_time_is_reported_in_utc_with_milliseconds(monkeypatch: pyt
     assert told.view.document().as_of == "1970-01-02T00:01:04.750Z"
 
 
-def test_leader_file_reports_full_validity_at_top_level_and_per_lease(tmp_path: Path) -> None:
+def test_leader_file_reports_lease_expiry_both_at_top_level_and_per_lease(tmp_path: Path) -> None:
     """The keys under ``leases`` do not include the namespace."""
     told = Told()
     told.hold()
@@ -232,7 +232,7 @@ def _break_writes(path: Path) -> None:
     path.with_name(f".{path.name}.tmp").mkdir()
 
 
-def test_unwritable_file_is_removed_when_leadership_ends(tmp_path: Path) -> None:
+def test_unwritable_leader_file_is_removed_when_leadership_ends(tmp_path: Path) -> None:
     told, path = Told(), tmp_path / "leader.json"
     told.hold(1)
     told.view.state = "leading"
@@ -280,7 +280,7 @@ def test_only_latest_change_of_file_waits_for_slow_disk(tmp_path: Path) -> None:
 
 
 def test_leader_file_from_previous_process_is_preserved_until_its_term_ends(tmp_path: Path) -> None:
-    """The file must be updated even though the sidecar is still resuming another lease."""
+    """When the term ends, the leader file must be updated even if the sidecar is still resuming another lease."""
     before, path = Told(), tmp_path / "leader.json"
     before.hold()
     _file(before, path)

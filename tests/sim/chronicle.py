@@ -139,8 +139,8 @@ class Chronicle:
     def lost_power(self, name: str) -> None:
         """Record recently opened client connections to a node as broken when the node loses power.
 
-        A holder does not reconnect to its current node while the connection is still new. Only a simulated node can
-        restart that quickly, because a real node waits for twice its disk timeout.
+        A holder does not reconnect to its current node within ``STABLE_MS`` of connecting. Only a simulated node can
+        restart within that time, because a real node waits for twice its disk timeout.
         """
         for actor in self._world.actors.values():
             link = actor.links.current

@@ -39,6 +39,6 @@ def unknown_boots(world: "World") -> Iterator[tuple[str, str]]:
 
 
 def lost_by_majority(world: "World", lease: str, term: int) -> int | None:
-    """Return how many disks store ``term`` or a later term for the lease, or None if those disks form a majority."""
+    """Return None if a majority of disks store ``term`` or a later term, and otherwise the number of disks that do."""
     having = {disk.member for disk in world.roster.disks() if _term(world, disk, lease) >= term}
     return None if world.roster.deciding().quorum().is_met(having) else len(having)

@@ -1,4 +1,4 @@
-"""Crashes and partitions that target the steps of a membership change, which random faults rarely hit."""
+"""Crashes and partitions injected at specific steps of a membership change. Random faults rarely hit these steps."""
 
 import random
 from typing import TYPE_CHECKING, Any

@@ -186,9 +186,9 @@ class MemberJudge:
             self.counts["two proposers took each other's promises away"] += len(duel) == 4
 
     def must_promise(self, node: "Node", message: Prepare) -> bool | None:
-        """Return whether the node must promise this ballot while its timer for the current holder is running (R1).
+        """Return True if the node must promise this ballot despite an unexpired lease, or False if it must reject it.
 
-        Return None if the timer does not determine the response.
+        Return None if the lease timer does not determine the response (R1).
         """
         acceptor = node.driver.acceptor
         register = acceptor.registers.get(message.key)
@@ -243,7 +243,7 @@ class MemberJudge:
             node.released[message.key, nonce] = (term, node.ports.now_us())
 
     def _is_not_late(self, node: "Node", message: Accept) -> None:
-        """Check that a node does not knowingly propose a second term for a nonce that already held one (H18)."""
+        """Check that a node does not knowingly propose a new term with a nonce from an earlier grant (H18)."""
         running, value = node.driver.attempts.get(message.key), message.value
         op = self._acquires.get(value.nonce)
         if running is None or running.attempt.ballot != message.ballot or op is None or not 0 < op.term < value.term:
@@ -446,7 +446,7 @@ class MemberJudge:
             )
 
     def _specs_grow(self, node: "Node", name: str) -> None:
-        """Check that a node's declaration never reverts to an older ballot within one incarnation and epoch."""
+        """Check that a node never reverts to an older lease declaration within one incarnation and epoch."""
         known = node.sessions.declarations._known.get(name, (ZERO, 0))[0]
         life = (node.member, node.storage.identity.boot.incarnation, node.driver.epoch, name)
         if known < self._specs.get(life, ZERO):
@@ -527,7 +527,10 @@ class MemberJudge:
                 del key.accepts[old]
 
     def _has_rival(self, name: str, copied: Ballot) -> bool:
-        """Return whether a disk has a higher, conflicting ballot, which proves that ``copied`` was never chosen."""
+        """Return whether a disk stores a conflicting value under a higher ballot than ``copied``.
+
+        Such a value proves that the value of ``copied`` was never chosen.
+        """
         key = self._key(name)
         value = key.accepts[copied]
         records = (disk.records.get(name) for disk in self.world.disks.values())

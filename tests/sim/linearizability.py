@@ -1,17 +1,18 @@
 """A linearizability checker for one lease: Wing and Gong's search with Lowe's optimization.
 
-The model state is ``(term, nonce)``, with an empty nonce for a vacant lease. Unknown outcomes fork the search.
+The model state is ``(term, nonce)``. The nonce identifies the holder, and is empty if the lease is vacant. If the
+outcome of an operation is unknown, the search tries each possibility.
 
-- acquire(nonce) -> term: the term increases to this one and the nonce holds the lease, or it already held this term.
-- acquire(nonce) -> unknown: has no effect, or takes effect under terms that no other nonce gets.
-- denied(nonce): the nonce does not hold the lease after the reply. It may have held it unobserved until it expired.
-- release(nonce): the lease becomes vacant if this nonce held it. This applies only to permanent locks.
+- acquire(nonce) -> term: the client becomes the holder under this higher term, or already held this term.
+- acquire(nonce) -> unknown: has no effect, or takes effect under terms that no other client gets.
+- denied(nonce): the client does not hold the lease after the reply. It may have had an unobserved grant that expired.
+- release(nonce): the lease becomes vacant if this client held it. This applies only to permanent locks.
 - revoke(term): the lease becomes vacant if this was its term.
 - read -> (term, nonce): the state is exactly this pair.
 
-A lease may expire at any time, so a vacancy needs no explanation; the belief checker detects early expiry. Releasing a
-timed lease stops timers without a quorum and is not modeled, because a read may report "held" for one more duration. An
-unanswered operation may take effect at any later time, or never.
+In this model, a lease may expire at any time. Early expiry is detected by ``support.checkers.belief`` instead.
+Releasing a timed lease stops timers without a quorum and is not modeled, because a read may report "held" for one more
+lease duration. An unanswered operation may take effect at any later time, or never.
 """
 
 import math
@@ -81,12 +82,15 @@ def is_past(state: State, op: Op) -> bool:
 
 
 def relevant(operations: Iterable[Op]) -> list[Op]:
-    """Return the operations that can affect the result, with an unknown acquire repeated for each observed term.
+    """Return the operations that can affect whether the history is linearizable.
 
-    A client retries at other nodes until it gets a reply, so its nonce may be chosen for several terms, of which it
-    uses at most one. Unobserved grants could only rule out valid orders and are omitted. So are unanswered releases and
-    revocations, which expiry can explain. A denial applies when it returns; before that, the nonce may have been chosen
-    too late for the client to be notified.
+    A client retries at other nodes until it gets a reply, so it may be chosen for several terms, of which it uses at
+    most one. An acquire operation is therefore repeated, with an unknown outcome, for each additional term in which a
+    read reported the client as the holder.
+
+    Grants that were never observed are omitted, because they could only rule out valid orders. Unanswered releases and
+    revocations are also omitted, because expiry has the same effect. A denial takes effect when its reply arrives.
+    Before that, the client may have been chosen without being notified in time.
     """
     operations = list(operations)
     seen: dict[str, set[int]] = {}

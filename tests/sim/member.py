@@ -244,7 +244,7 @@ class Node:
         self.referee.installed(self, record, is_whole=record.promised == record.accepted)
 
     def _judge_copies(self) -> None:
-        """Add hooks that check the node's lease timers during an epoch change, and the values stored after a read."""
+        """Add hooks that check the node's lease timers at epoch changes, and the values that it learns from reads."""
         driver = self.driver
         on_sealed, on_open, learn = driver.hooks.on_sealed, driver.hooks.on_open, driver.learn
 

@@ -110,7 +110,7 @@ class Cut:
     leases: tuple[str, ...] | None = None
 
     def variables(self) -> str:
-        """Format these plan reductions as variables for ``make sim``."""
+        """Return the ``make sim`` variables that remove the same parts of the plan as this ``Cut``."""
         parts = [
             f"WITHOUT={','.join(self.without)}" if self.without else "",
             f"ONLY={','.join(map(str, self.only)) or 0}" if self.only is not None else "",
@@ -325,7 +325,7 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
 
 
 def plan_of_changes(seed: int, changes: tuple[str, ...], interruptions: float) -> Plan:
-    """Return a small plan with these membership changes, whose only faults are interruptions of the changes."""
+    """Return a small plan that performs the given membership changes and has no faults except interrupting them."""
     cut = Cut(without=FAULTS + DEEDS, active_ms=6_000.0, clients=3, leases=("sim/l0", "sim/l1"))
     plan = make_plan(seed, cut, may_have_storms=False)
     _add_changes(plan, cut)

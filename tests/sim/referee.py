@@ -54,7 +54,7 @@ class Referee(MemberJudge):
                 counts["a token was verified" if message.is_current else "a stale token was recognised"] += 1
 
     def _is_not_robbed(self, actor: "Actor", message: wire.Failed) -> None:
-        """Check that the current holder is not rejected, regardless of the node and the declaration (S4)."""
+        """Check that no node rejects an acquire request from the holder, whatever the lease declaration (S4)."""
         campaign = actor.core._asks.get(message.request)
         if campaign is None or message.code != "refused" or not self.believes(actor, campaign):
             return
@@ -82,9 +82,10 @@ class Referee(MemberJudge):
         return min(now + left_boot / clock.rates[1], ends_raw)
 
     def suspended(self, process: "Process") -> None:
-        """Record new expiry times for a suspended holder, based on the clock that keeps running (section 4).
+        """Record new expiry times for a suspended holder, based on the clock that keeps running (protocol, section 4).
 
-        After resuming, the holder uses both clocks again and may expire earlier, which it then reports itself.
+        After resuming, the holder uses both clocks again. If its lease then expires earlier, the holder reports the
+        loss.
         """
         for name, believing in self._believing.items():
             for nonce, (actor, campaign) in believing.items():
@@ -212,7 +213,7 @@ class Referee(MemberJudge):
         return answered
 
     def reading(self, actor: "Actor", message: Any) -> Callable[[Any, Any], None] | None:
-        """Record a request and return the callback that checks its reply, if there is one."""
+        """Record a client request, and return a callback for its reply, or None if the reply is not tracked."""
         match message:
             case wire.GetRequest(_, name):
                 began = self.world.engine.now

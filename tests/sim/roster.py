@@ -71,7 +71,10 @@ class Roster:
         return latest if latest.epoch == 1 or latest.quorum().is_met(self.opened(latest)) else self.configurations[-2]
 
     def ask_peers(self, name: str) -> Configuration | None:
-        """Return the latest configuration known to an empty node's reachable peers, as ``lifecycle.decision`` does."""
+        """Return the latest configuration known to the members that node ``name`` can reach.
+
+        This simulates what ``lifecycle.decision`` does for a node with an empty disk.
+        """
         blocked = self._world.network.blocked
         found = [
             node.configuration

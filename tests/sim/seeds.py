@@ -56,13 +56,13 @@ FOUND = {
     340352091428: "false alarm: a revocation was sent before its term was granted, and arrived after it",
     340352091758: "false alarm: a holder tried the endpoints of removed members, and the checker allowed no time",
     1595: "a holder stayed with a node that had resumed only some of its leases "
-    "(client/transport/test_members_behind.py::test_holder_keeps_lease_that_is_missing_on_its_new_node)",
+    "(client/transport/test_members_behind.py::test_holder_keeps_lease_after_failover_to_node_that_has_no_record_of_it)",
     2465: "a holder that needed a new ballot had moved to a node whose disk stalled "
     "(client/transport/test_members_behind.py::test_node_with_stalled_disk_completes_new_ballot_through_other_members)",
     788685174326: "a request of an abandoned connection reached the queue late, and took the lease from its holder "
     "(rules/test_holding_on.py::test_s4_late_request_on_abandoned_connection_does_not_take_over_lease)",
     567999918983: "false alarm: the checker counted a copy that a crash had interrupted as a vote of the old epoch",
     439326465808: "false alarm: a late renewal reached an expired lease during a compaction "
-    "(rules/test_k9.py::test_k9_compaction_keeps_lease_renewed_late_unless_promised_to_another_candidate)",
+    "(rules/test_k9.py::test_k9_late_renewal_during_compaction_keeps_lease_unless_another_candidate_got_promise)",
     439326465876: "false alarm: a node was back 5 ms after a power loss, and did not reset a holder's new connection",
 }

@@ -79,7 +79,7 @@ class Shrinker:
         self._kind = failed.violation.partition(":")[0]
 
     def run(self) -> Cut:
-        """Return the plan reductions (a ``Cut``) that give the smallest failing run within ``SHRINKS_MAX`` attempts."""
+        """Return the ``Cut`` that gives the smallest failing run found within ``SHRINKS_MAX`` attempts."""
         self._end_sooner()
         leases = make_plan(self.seed).leases
         named = tuple(lease.name for lease in leases if re.search(rf"{lease.name}\b", self.result.violation))
@@ -105,7 +105,11 @@ class Shrinker:
         return True
 
     def _end_sooner(self) -> None:
-        """Stop the faults just after the failure or, if the failure came later, repeatedly halve the fault period."""
+        """Shorten the period in which faults are injected.
+
+        If the run failed during that period, end the period just after the failure. Otherwise, keep halving the period
+        while the run still fails.
+        """
         active_ms = make_plan(self.seed, self.cut).active_ms
         if self.result.simulated_ms < active_ms:
             self._try(replace(self.cut, active_ms=self.result.simulated_ms + 1))

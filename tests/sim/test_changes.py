@@ -77,13 +77,13 @@ def test_checker_detects_new_epoch_whose_state_was_copied_from_minority(monkeypa
     assert any("can still decide" in result.violation for result in _runs("compact", interruptions=0.2))
 
 
-def test_checker_detects_timer_restarted_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_lease_timer_restarted_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restarting the timer would revive an expired lease."""
     monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: expiry(value, now_ms))
     assert any("than any member had left" in result.violation for result in _runs("compact"))
 
 
-def test_checker_detects_timer_shortened_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_lease_timer_shortened_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     """The violation is reported when the member opens the epoch, before it can produce a second holder."""
     carried = table.carried_expiry
     monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: carried(value, ends_ms - 100, now_ms))

@@ -26,10 +26,10 @@ class _Sink:
 
 
 def test_stream_preserves_order_despite_floating_point_rounding() -> None:
-    """Most writes wait for the previous one and arrive at exactly the same time (seed 10815233378).
+    """Most writes queue behind the previous write and arrive at exactly the same time as it (seed 10815233378).
 
-    The times provoke rounding: a delay above 1024 ms, from a start between 512 and 1024 ms to an arrival before 2048
-    ms, has one bit too few for the sum to be exact.
+    The times are chosen to cause rounding errors. Writes start between 512 and 1024 ms and arrive before 2048 ms. A
+    delay above 1024 ms has one bit less precision than the start time, so their sum can be inexact.
     """
     engine = Engine("a stream")
     network = Network(engine, Weather(latency_ms=1.0, spike_ms=1_200.0), Counter())

@@ -48,7 +48,7 @@ def _explained(tally: Tally) -> str:
 
 @pytest.fixture(scope="module")
 def few() -> list[Result]:
-    """The results of the first seeds. ``make thorough`` runs many more."""
+    """The simulation results for the first ``FEW`` seeds. ``make thorough`` runs many more seeds."""
     return [run_seed(seed) for seed in range(FEW)]
 
 

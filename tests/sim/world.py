@@ -325,7 +325,7 @@ class World:
         self.engine.later(pause_ms, lambda: self.start_node(node.name))
 
     def honest_disks(self) -> list[Rows]:
-        """Return all disks, using the earlier contents of any disk that was rolled back."""
+        """Return all disks, with each rolled-back disk replaced by its state just before the rollback."""
         return [self.images.get(name, disk) for name, disk in self.disks.items()]
 
     def would_be_recognised(self, name: str, disk: Rows) -> bool:
@@ -423,7 +423,7 @@ class World:
                 self._want_in(actor, self.leases[name], self.engine.random.random() * 200)
 
     def wants_again(self, actor: Actor, campaign: Campaign) -> None:
-        """Schedule the next campaign after one has finished."""
+        """Make the client request the lease again after a random delay."""
         self._want_in(actor, campaign.owner, 1 + self.engine.random.expovariate(1 / (1 + self.plan.hold_ms / 2)))
 
     def plans_for(self, actor: Actor, campaign: Campaign) -> None:

@@ -97,7 +97,7 @@ def test_bit_flip_in_wal_is_detected_or_loses_only_the_latest_writes(
 def test_bit_flip_in_header_of_second_to_last_commit_is_detected(
     storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
 ) -> None:
-    """H25: if the flip hid the commit, the last two transactions would look like one torn write."""
+    """If a bit flip cleared the commit field, the last two transactions would look like one torn write (H25)."""
     owner.store(storage, *(record("l/0", number) for number in range(1, 4)))
     log = wal_of(_crashed_copy(directory, tmp_path / "crashed") / DATABASE)
     written = log.read_bytes()[: _written(log)]

@@ -60,7 +60,9 @@ def test_empty_wal_after_crash_is_not_treated_as_corruption(
     assert owner.open(crashed).identity.member == storage.identity.member
 
 
-def test_stale_marker_file_left_by_older_version_is_not_treated_as_corruption(owner: Owner, directory: Path) -> None:
+def test_missing_wal_is_not_treated_as_corruption_after_older_version_shuts_down_cleanly(
+    owner: Owner, directory: Path
+) -> None:
     """An older version ignores the marker file left by a crash, and removes its own WAL at shutdown.
 
     The database then has a higher restart counter than the marker file, so the missing WAL is not an error.
@@ -138,7 +140,7 @@ def test_directory_is_synced_after_wal_and_marker_file_are_created(
 def test_startup_waits_only_if_volume_moved_to_another_machine_after_crash(
     owner: Owner, storage: SqliteStorage, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """R9: a clean shutdown or an unchanged kernel proves that no other process is acting as this member."""
+    """After a clean shutdown or a restart on the same running kernel, the previous process cannot be active (R9)."""
     here, moved = _crashed(directory, "here"), _crashed(directory, "moved")
     assert owner.open(here).wait_s == 0
     monkeypatch.setattr(opening, "kernel", lambda: "of another machine")

@@ -71,7 +71,7 @@ def volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Volume]:
 
 @pytest.mark.parametrize("idle_s", [0.0, HEARTBEAT_S])
 @pytest.mark.parametrize("written_s", [0.0, 0.5, 2.0])
-def test_default_timeout_tolerates_20_s_stall_at_any_point_in_write(idle_s: float, written_s: float) -> None:
+def test_default_disk_timeout_tolerates_20_s_stall_at_any_point_in_write(idle_s: float, written_s: float) -> None:
     at = [0.0]
     proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)
     at[0] += idle_s
@@ -90,7 +90,7 @@ def test_startup_delay_allows_for_clock_drift_at_maximum_disk_timeout() -> None:
 
 
 @pytest.mark.parametrize(("old_s", "new_s"), [(60, 20), (20, 60)])
-def test_new_disk_owner_waits_based_on_stored_timeout_then_stores_its_own(
+def test_node_on_new_machine_bases_startup_delay_on_stored_disk_timeout_then_replaces_it(
     volume: Volume, old_s: int, new_s: int
 ) -> None:
     volume.open("a", old_s)
@@ -104,7 +104,7 @@ def test_new_disk_owner_waits_based_on_stored_timeout_then_stores_its_own(
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-def test_stored_timeout_is_preserved_if_process_exits_during_startup_delay(volume: Volume, is_clean: bool) -> None:
+def test_stored_disk_timeout_is_preserved_if_process_exits_during_startup_delay(volume: Volume, is_clean: bool) -> None:
     volume.open("a", 60)
     volume.detach()
     heir = volume.open("b", 20)
@@ -114,7 +114,7 @@ def test_stored_timeout_is_preserved_if_process_exits_during_startup_delay(volum
 
 
 @pytest.mark.parametrize("new_s", [20, 90])
-def test_restart_on_same_kernel_replaces_stored_timeout_without_waiting(volume: Volume, new_s: int) -> None:
+def test_restart_without_reboot_replaces_stored_disk_timeout_with_no_startup_delay(volume: Volume, new_s: int) -> None:
     volume.open("a", 60)
     volume.detach()
     assert volume.open("a", new_s).wait_s == 0
@@ -122,7 +122,7 @@ def test_restart_on_same_kernel_replaces_stored_timeout_without_waiting(volume: 
     assert volume.stored() == (3, new_s)
 
 
-def test_new_disk_owner_uses_fallback_wait_if_no_timeout_is_stored(volume: Volume) -> None:
+def test_node_on_new_machine_uses_fallback_startup_delay_if_no_disk_timeout_is_stored(volume: Volume) -> None:
     storage = volume.open("a", 60)
     mark = (volume.path / opening.NAME).read_bytes()
     storage.close()
@@ -135,7 +135,9 @@ def test_new_disk_owner_uses_fallback_wait_if_no_timeout_is_stored(volume: Volum
 
 
 @pytest.mark.parametrize("is_missing", [True, False])
-def test_stored_timeout_applies_even_if_marker_file_is_missing_or_corrupt(volume: Volume, is_missing: bool) -> None:
+def test_stored_disk_timeout_applies_even_if_marker_file_is_missing_or_corrupt(
+    volume: Volume, is_missing: bool
+) -> None:
     volume.open("a", 60)
     volume.detach()
     mark = volume.path / opening.NAME

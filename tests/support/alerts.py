@@ -58,7 +58,10 @@ def nodes(name: str, *values: str, labels: Mapping[str, str] = QUORUM) -> Series
 
 
 def leaderless(has_leader: str, waiting: str, available: str = "1x300", elsewhere: str = "0x300") -> Series:
-    """Return the series of a lease on two nodes. ``elsewhere`` is the second node's ``has_leader``."""
+    """Return the leader, candidate and quorum metrics for a lease on two nodes.
+
+    ``has_leader`` and ``elsewhere`` are the samples of the ``has_leader`` metric on the first and second node.
+    """
     return {
         **nodes("has_leader", has_leader, elsewhere, labels={**QUORUM, **LEASE}),
         **nodes("candidates_waiting", waiting, "0x300", labels={**QUORUM, **LEASE}),

@@ -27,7 +27,7 @@ class Application:
         self.port = self._reserved.getsockname()[1]
 
     def start(self, lock_file: Path | None = None) -> "Application":
-        """Start the process as the manual describes, and wait until it listens."""
+        """Start the application, under ``flock`` if ``lock_file`` is given, and wait until it is listening."""
         command = [sys.executable, "-S", "-c", SCRIPT, self._host, str(self.port)]
         if lock_file is not None:
             command = ["flock", "-s", "-F", str(lock_file), *command]

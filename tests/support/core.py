@@ -223,7 +223,7 @@ class World:
         return attempt
 
     def announce(self, member: int | str, attempt: Attempt) -> None:
-        """Send the chosen value to all members as a hint."""
+        """Send all members a ``Chosen`` message with the value that was chosen in ``attempt``."""
         assert attempt.decision is not None
         chosen = Chosen(self.epoch, attempt.key, attempt.ballot, attempt.decision.value, "acquired")
         for target in self.nodes:

@@ -55,7 +55,7 @@ class Owner:
             self.closures.get()()
 
     def settle(self, storage: SqliteStorage) -> None:
-        """Skip the wait for the disk's previous owner."""
+        """Take ownership of the disk immediately, skipping the startup delay."""
         done: list[bool] = []
         storage.settle(lambda: done.append(True))
         self.until(lambda: done)

@@ -1,4 +1,4 @@
-"""Recovers a ``support.nodes`` cluster by starting a new era from the data on the surviving disks."""
+"""Performs disaster recovery on a ``support.nodes`` cluster, using the data on the surviving disks."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from support.nodes import CLUSTER, Client, Cluster, Node
 
 
 def recover(cluster: Cluster, survivors: str = "1", *, without_records: str = "") -> None:
-    """Stop all nodes, and bootstrap the next era on new disks.
+    """Stop all nodes, and bootstrap the recovered cluster on new disks with the next era number.
 
     Args:
         survivors: The members whose disks have survived.

@@ -23,21 +23,27 @@ HELLO = wire.Hello(
 
 
 class Tenures:
-    """The leases that a fake node renews for one session, with a change counter. Tests may modify ``nonces``."""
+    """The leases that a fake node renews for one session.
+
+    ``ordinal`` counts how many times a lease was added or removed. Tests may modify ``nonces`` directly.
+    """
 
     def __init__(self) -> None:
         self.ordinal = 0
         self.nonces: list[str] = []
 
     def add(self, nonce: str) -> int:
-        """Start renewing a lease, and return the current value of the change counter."""
+        """Start renewing a lease, and return the number of lease additions and removals so far."""
         if nonce not in self.nonces:
             self.nonces.append(nonce)
             self.ordinal += 1
         return self.ordinal
 
     def remove(self, nonce: str) -> int:
-        """Stop renewing a lease. Return the updated change counter, or 0 if the lease was not being renewed."""
+        """Stop renewing a lease, and return the number of lease additions and removals so far.
+
+        Return 0 if the lease was not being renewed.
+        """
         if nonce not in self.nonces:
             return 0
         self.nonces.remove(nonce)

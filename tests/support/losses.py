@@ -66,7 +66,10 @@ def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
 
 
 class Cover:
-    """Determines whether the availability guarantee applies to a holder, considering only the relevant delays."""
+    """Determines whether the availability guarantee applies to a holder at a given time.
+
+    Pauses and disk stalls are indexed by process and time, so that each query skips the unrelated ones.
+    """
 
     def __init__(self, around: Surroundings) -> None:
         self._around = around

@@ -64,7 +64,7 @@ class Cable:
 
 
 class Mover:
-    """A simulated client that can switch nodes. If ``turns`` is given, it keeps a spare connection, as with TLS.
+    """A simulated client that can switch nodes. If ``turns`` is given, it keeps a spare connection like a TLS client.
 
     Attributes:
         hung: Nodes that accept connections but neither read nor respond.

@@ -100,7 +100,7 @@ class Network:
         self._change(self._cuts)
 
     def _change(self, shares: dict[tuple[int, int], float]) -> None:
-        """Replace the rules of the given targets, after counting the packets that their old rules dropped."""
+        """Set the packet loss rate for each (source, target) pair, after saving the targets' iptables drop counters."""
         for target in {target for _, target in shares}:
             listed = _run("ip", "netns", "exec", self._names[target], "iptables-save", "-c", "-t", "filter")
             for packets, source in re.findall(r"^\[(\d+):\d+\] -A INPUT -s (\S+?)(?:/32)? .*-j DROP", listed, re.M):

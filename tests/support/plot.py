@@ -57,7 +57,7 @@ class Span:
 
 @dataclass
 class Track:
-    """A candidate's row in the timeline, with its lease, label, nonces, and the name by which faults refer to it."""
+    """A candidate's row in the timeline. ``touched`` is the candidate's name in the fault records."""
 
     lease: str
     label: str

@@ -29,7 +29,10 @@ class Recipes:
         return path
 
     def start(self, line: list[str], command: str, *before: str, identity: str = "alice") -> Program:
-        """Start a documented command line, prefixed with ``before``. A script replaces everything after ``--``."""
+        """Start a documented command line, prefixed with ``before``.
+
+        The arguments after ``--`` are replaced with a script that runs ``command``.
+        """
         job = self._script(f"job-{len(self._started)}", command)
         words = [*line[: line.index("--")], "--", str(job)]
         words[words.index("--lease") + 1] = self._lease

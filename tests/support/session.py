@@ -38,7 +38,7 @@ class World:
         return messages
 
     def kept(self, keepalive: wire.KeepAlive) -> wire.KeptAlive:
-        """Return the reply that an older node sends to the first keepalive. It does not list the renewed leases."""
+        """Return a keepalive reply as an older node version would send it, without the list of renewed leases."""
         return wire.KeptAlive(keepalive.seq, 0)
 
     def cut(self) -> None:

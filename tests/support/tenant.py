@@ -60,7 +60,7 @@ class Tenant(World):
         self.leader = ""
 
     def path(self, copy: str) -> str:
-        """Return the API path of one of the objects that mirror the leader."""
+        """Return the API path of the Service, EndpointSlice, Lease, pod or LeaderLease status that ``copy`` selects."""
         return {
             "service": f"/api/v1/namespaces/{self.namespace}/services/billing-leader",
             "slice": f"{SLICES.format(self.namespace)}/billing-leader-leader",
@@ -96,7 +96,7 @@ class Tenant(World):
         return write_failure(self.lease())
 
     def behind(self, without: Collection[str] = ()) -> list[str]:
-        """Return the names of the mirrored objects that do not reflect the current leader."""
+        """Return the names of the operator-managed Kubernetes objects that do not reflect the current leader."""
         checks: dict[str, Callable[[], bool]] = {
             "service": self._has_service,
             "slice": lambda: self.addresses() == ([ADDRESSES[self.leader]] if self.leader else []),
@@ -111,7 +111,7 @@ class Tenant(World):
         return [copy for copy, check in checks.items() if copy not in without and not check()]
 
     def until_followed(self, without: Collection[str] = (), timeout_s: float = FOLLOW_S) -> None:
-        """Wait until all mirrored objects, except those in ``without``, reflect the current leader."""
+        """Wait until all operator-managed objects, except those in ``without``, reflect the current leader."""
         try:
             until("everything follows", lambda: not self.behind(without), timeout_s, POLL_S)
         except AssertionError as error:
@@ -146,7 +146,7 @@ class Tenant(World):
         return [one["uid"] for one in owners if one.get("controller")] == [self.lease()["metadata"]["uid"]]
 
     def delete_copy(self, copy: str) -> None:
-        """Delete one of the mirrored objects, if it exists."""
+        """Delete the operator-managed Kubernetes object that ``copy`` selects, if it exists."""
         if self.api.get(self.path(copy)) is not None:
             self.api.request("DELETE", self.path(copy))
 

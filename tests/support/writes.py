@@ -57,10 +57,10 @@ INSTALLATION = {
 
 
 def cells(rows: dict[str, Row], *obstacles: str) -> list[tuple[str, str]]:
-    """Return the (row name, obstacle) pairs for the given obstacles."""
+    """Return a (write name, obstacle) test case for each write in ``rows`` and each given obstacle that affects it."""
     return [(name, one) for name, row in rows.items() for one in row.obstacles if one in obstacles]
 
 
 def meeting(rows: dict[str, Row], obstacle: str) -> list[str]:
-    """Return the names of the rows to which an obstacle applies."""
+    """Return the names of the API writes in ``rows`` that ``obstacle`` can affect."""
     return [name for name, _ in cells(rows, obstacle)]

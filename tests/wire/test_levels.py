@@ -84,7 +84,7 @@ async def test_node_and_client_learn_each_others_protocol_level() -> None:
         server.close()
 
 
-def test_recorded_peer_level_is_updated_on_upgrade_and_rollback(caplog: pytest.LogCaptureFixture) -> None:
+def test_recorded_protocol_level_of_peer_is_updated_on_upgrade_and_rollback(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster()
     directory = Directory(cluster.configuration, cluster[1].storage, lambda: own_hello("peer"))
     assert directory.level("2") == 0

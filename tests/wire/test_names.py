@@ -80,7 +80,7 @@ async def test_cached_address_is_still_used_after_failed_lookup(resolver: Resolv
 
 
 @pytest.mark.parametrize("old", ["refuses", "is silent"])
-async def test_single_connect_attempt_uses_new_address_when_cached_address_fails(
+async def test_connection_attempt_switches_to_newly_resolved_address_when_cached_address_fails(
     resolver: Resolver, port: int, old: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     known, real = Names(), names.start_connection
@@ -144,7 +144,7 @@ async def test_registered_hostnames_are_refreshed_periodically_until_cache_is_cl
     assert known._names[NAME, port].refresh is None
 
 
-async def test_new_client_prefers_fresh_lookup_and_falls_back_only_to_recent_result(
+async def test_new_client_uses_cached_address_only_if_it_is_recent_and_dns_lookup_is_slow(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await resolve_any([(NAME, port)])

@@ -251,7 +251,7 @@ async def test_hung_mount_is_reported_without_blocking_event_loop(
 
 
 @pytest.mark.parametrize("is_linux", [True, False])
-def test_keys_load_without_memfd_create_and_need_no_temp_dir_on_linux(
+def test_tls_keys_load_without_memfd_create_and_need_no_temp_directory_on_linux(
     tmp_path: Path, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch, is_linux: bool
 ) -> None:
     monkeypatch.delattr(os, "memfd_create", raising=False)

@@ -78,7 +78,7 @@ def test_crd_enum_values_and_defaults_match_field_definitions(field: ChoiceField
 
 
 @pytest.mark.parametrize("field", TIMES + CHOICES)
-def test_operator_copies_each_field_into_the_declaration(field: Field) -> None:
+def test_operator_copies_each_crd_field_into_lease_declaration(field: Field) -> None:
     value = field.least_ms if isinstance(field, TimeField) else field.allowed[-1]
     body = field.format(value)
     for key in reversed(["spec", *crd_path(field)]):
@@ -87,7 +87,7 @@ def test_operator_copies_each_field_into_the_declaration(field: Field) -> None:
 
 
 @pytest.mark.parametrize("client", [leaderlease.Client, blocking.Client], ids=["async", "blocking"])
-def test_declare_has_an_argument_for_each_field_of_spec(client: type) -> None:
+def test_declare_method_has_parameter_for_each_field_of_lease_spec(client: type) -> None:
     arguments = inspect.signature(client.declare).parameters.keys() - {"self", "name", "after"}
     assert arguments == {name.removesuffix("_ms") for name in Spec.__struct_fields__}
 
@@ -102,13 +102,13 @@ def test_time_field_accepts_boundary_values_and_rejects_out_of_range_values(fiel
         refused(caught.value, "invalid", (field.name, str(value_ms), field.format(field.most_ms)))
 
 
-def test_short_lock_delay_is_accepted_by_nodes_but_rejected_by_clients() -> None:
+def test_lock_delay_below_minimum_is_accepted_by_nodes_but_rejected_by_clients() -> None:
     spec = Spec(3_000, lock_delay_ms=LOCK_DELAY.least_ms - 1)
     check_spec(spec)
     with pytest.raises(ConfigError, match="lock_delay"):
         normalize_spec(spec)
 
 
-def test_client_strips_trailing_newlines_from_names_in_spec() -> None:
+def test_client_strips_trailing_newlines_from_candidate_names_in_lease_spec() -> None:
     spec = Spec(3_000, identities=("alice\n",), service_accounts=("billing\n",), pods=("uid\n",))
     assert normalize_spec(spec) == Spec(3_000, identities=("alice",), service_accounts=("billing",), pods=("uid",))

@@ -214,7 +214,7 @@ async def test_client_certificate_from_another_ca_is_rejected(
 async def test_client_without_certificate_is_accepted_only_if_client_auth_is_optional(
     authority: Authority, server: Pair
 ) -> None:
-    """When the server accepts such a client, it can see that no certificate was verified."""
+    """When the server accepts a client without a certificate, it can detect that the client is unauthenticated."""
     anonymous = tls.client_context(None, None, authority.ca)
     async with listening(tls.server_context(*server, authority.ca, require_client=True)) as (port, shown):
         assert await is_refused(port, anonymous)
@@ -337,7 +337,7 @@ def test_error_for_corrupt_pem_file_includes_flag_and_path(authority: Authority,
 
 
 def test_client_certificate_and_key_must_be_given_together(authority: Authority, client: Pair) -> None:
-    """Giving only one of them is a configuration error. The client must not fall back to connecting anonymously."""
+    """A certificate without a key, or the reverse, is an error. The client must not connect anonymously instead."""
     with pytest.raises(ConfigError, match="--tls-key"):
         tls.client_context(client.cert, None, authority.ca)
     with pytest.raises(ConfigError, match="--tls-cert"):

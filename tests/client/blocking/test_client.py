@@ -77,7 +77,7 @@ async def test_lease_loss_calls_on_lost_and_raises_on_block_exit(quorum: FakeQuo
         await asyncio.to_thread(program)
 
 
-async def test_on_lost_is_called_later_if_no_thread_can_start(node: FakeNode) -> None:
+async def test_on_lost_callback_still_runs_if_its_thread_fails_to_start_at_first(node: FakeNode) -> None:
     lost = threading.Event()
 
     def program() -> None:

@@ -52,7 +52,7 @@ def test_r6_keepalive_omits_lease_that_node_reported_lost(world: World) -> None:
 
 
 def test_r6_h23_lease_lost_during_failover_is_cancelled_and_left_to_expire(world: World) -> None:
-    """If the new node grants the lease anyway, the client again asks it to stop renewing.
+    """If the new node grants the lease anyway, the client again asks the node to stop renewing the lease.
 
     The client must not release the lease, because the application's work may still be running.
     """

@@ -34,7 +34,10 @@ def test_grant_is_used_immediately_if_renewal_is_not_yet_due() -> None:
 
 @pytest.mark.parametrize("age_ms", [170, 660, 900])
 def test_delayed_grant_is_confirmed_with_same_term_before_work_starts(age_ms: float) -> None:
-    """A candidate that does not know the declared duration sends a keepalive only once a second."""
+    """A grant can be old on arrival, because its validity is measured from an earlier message of the client.
+
+    A candidate that does not know the declared lease duration sends a keepalive only once a second.
+    """
     world = World()
     campaign = _granted_after(world, age_ms)
     assert not world.told(Won)

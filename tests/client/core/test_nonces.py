@@ -24,7 +24,7 @@ def world() -> World:
 # --- nonces ------------------------------------------------------------------------------------------------------
 
 
-def test_h18_nonce_in_use_cannot_start_another_campaign(world: World) -> None:
+def test_h18_campaign_is_rejected_if_its_nonce_is_already_in_use(world: World) -> None:
     """A nonce is in use while the lease is requested or held, and after a loss until the work has stopped (R6)."""
     campaign, asked = world.ask(is_waiting=False)
     for _ in ("asking", "held", "lost"):
@@ -212,7 +212,7 @@ def test_h35_campaign_abandoned_during_backoff_is_not_retried(world: World) -> N
 
 
 def test_keepalive_period_follows_granted_duration(world: World) -> None:
-    """The client requests no duration and is granted 300 ms, so the default period would be too slow (R6)."""
+    """The client does not specify a duration and gets 300 ms, too short for the default keepalive period (R6)."""
     campaign, asked = world.ask(0, is_waiting=False)
     assert world.core.pace.period_ms > 900
     world.hear(granted(asked, duration_ms=300))
@@ -354,7 +354,10 @@ def test_h23_lease_inherited_from_previous_process_is_not_released_before_expiry
 
 
 def test_h23_lease_inherited_from_previous_process_is_not_released_when_request_is_rejected(world: World) -> None:
-    """With a newly generated nonce, the client would release the lease in case an earlier node had granted it (S7)."""
+    """The client skips the release request only because it inherited the nonce (S7).
+
+    If it had generated the nonce itself, it would release the lease in case the previous node had granted it.
+    """
     campaign, _ = world.ask()
     campaign.is_inherited = True
     world.cut()

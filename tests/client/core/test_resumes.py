@@ -16,7 +16,7 @@ PERIOD_MS = 1_000
 
 @pytest.fixture
 def world(monkeypatch: pytest.MonkeyPatch) -> World:
-    """Return a client that moves one lease at a time."""
+    """Return a simulated client that moves its leases to a new connection one at a time."""
     monkeypatch.setattr("leaderlease.client.core.session.MOVING_MAX", 1)
     return World()
 
@@ -30,7 +30,7 @@ def held(world: World) -> list[Campaign]:
     return campaigns
 
 
-def test_r6_refused_resume_request_extends_no_lease_and_client_requests_the_rest(
+def test_r6_client_requests_leases_individually_without_extending_them_if_resume_is_refused(
     world: World, held: list[Campaign]
 ) -> None:
     (resume,) = of(world.connect(), wire.ResumeRequest)
@@ -40,7 +40,7 @@ def test_r6_refused_resume_request_extends_no_lease_and_client_requests_the_rest
 
 
 @pytest.mark.usefixtures("held")
-def test_unanswered_resume_request_is_repeated_and_times_out_despite_answered_keepalives(world: World) -> None:
+def test_unanswered_resume_request_times_out_and_is_resent_even_if_keepalives_are_answered(world: World) -> None:
     world.connect()
     assert world.after(PERIOD_MS - 0.5) == []
     (keepalive,) = world.hear(wire.KeptAlive(0, 0, asks=True))
@@ -51,7 +51,9 @@ def test_unanswered_resume_request_is_repeated_and_times_out_despite_answered_ke
 
 
 @pytest.mark.parametrize("is_released", [False, True], ids=["denied", "released"])
-def test_next_lease_moves_when_moving_lease_ends(world: World, held: list[Campaign], is_released: bool) -> None:
+def test_next_lease_is_requested_on_new_connection_once_previous_lease_is_released_or_denied(
+    world: World, held: list[Campaign], is_released: bool
+) -> None:
     (asked,) = of(world.connect(), wire.AcquireRequest)
     if is_released:
         answer = wire.Done(world.core.release(held[0], "", world.now).id)
@@ -60,7 +62,7 @@ def test_next_lease_moves_when_moving_lease_ends(world: World, held: list[Campai
     assert [one.name for one in of(world.hear(answer), wire.AcquireRequest)] == [held[1].name]
 
 
-def test_resume_requests_fill_size_limit_and_their_results_add_up(
+def test_resume_requests_are_split_at_size_limit_and_their_results_are_summed(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.client.core.resumes.REQUEST_BYTES_MAX", 2 * (len("shop/a") + LEASE_BYTES))

@@ -63,7 +63,10 @@ def test_reply_with_unknown_sequence_number_does_not_extend_lease(world: World) 
 
 
 def test_stale_grant_is_ignored_and_requested_again(world: World) -> None:
-    """Validity is measured from when the request was sent, so the client repeats it with the same nonce (H17)."""
+    """Validity is measured from when the request was sent, so a late grant leaves too little time (H17).
+
+    The client repeats the request with the same nonce.
+    """
     campaign, asked = world.ask(0)
     world.pause(VALIDITY_MS - 600)
     world.hear(granted(asked, duration_ms=3_000))
@@ -149,7 +152,7 @@ def test_release_request_is_retried_until_a_majority_confirms_it(world: World) -
 
 
 def test_stale_grant_is_released_when_campaign_is_abandoned(world: World) -> None:
-    """Unless the client releases the unused lease, its keepalives keep renewing it at the node (simulator seed 404)."""
+    """Unless the unused lease is released, the client's keepalives keep renewing it (simulator seed 404)."""
     campaign, asked = world.ask(is_waiting=True)
     world.pause(3_000)
     world.hear(granted(asked))
@@ -244,8 +247,8 @@ def test_after_connection_loss_reads_are_retried_and_commands_fail_with_unknown_
     assert command.message not in again
 
 
-def test_recorded_send_times_are_bounded_and_never_later_than_actual() -> None:
-    """Old send times are discarded. When several messages share one recorded time, it is the earliest of them."""
+def test_send_time_history_is_bounded_and_never_overestimates_a_send_time() -> None:
+    """Old send times are discarded. Messages that share one entry get the earliest of their send times."""
     readings = Readings()
     for seq in range(1, 3 * READINGS_MAX):
         readings.note(seq, Instant(seq * 0.7, seq * 0.7))
@@ -319,7 +322,7 @@ def test_lease_is_given_up_at_the_declared_deadline(world: World, deadline_ms: i
 
 
 def test_grant_arriving_after_renew_deadline_is_requested_again(world: World) -> None:
-    """The application is not notified until a new round confirms the grant (H17)."""
+    """The application is not notified until a second acquire request confirms the grant (H17)."""
     campaign, asked = world.ask()
     world.pause(800)
     late = msgspec.structs.replace(granted(asked), renew_deadline_ms=700)

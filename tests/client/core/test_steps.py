@@ -143,7 +143,7 @@ def test_denial_after_grant_for_same_request_is_ignored() -> None:
     assert (campaign.phase, campaign.request) == (Phase.HELD, 0)
 
 
-def test_s5_reply_to_earlier_keepalive_does_not_confirm_cancellation() -> None:
+def test_s5_cancellation_is_not_confirmed_by_reply_to_keepalive_sent_before_it() -> None:
     world = World()
     campaign, _ = world.ask()
     (keepalive,) = world.after(PERIOD_MS)
@@ -156,7 +156,9 @@ def test_s5_reply_to_earlier_keepalive_does_not_confirm_cancellation() -> None:
     assert world.told(Failure) == []
 
 
-def test_background_release_is_skipped_when_request_limit_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_background_release_of_lease_is_skipped_when_too_many_requests_are_pending(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world = World()
     world.core.ask(GET, is_repeatable=True)
@@ -175,7 +177,7 @@ def test_only_the_latest_cancelled_nonces_are_remembered(monkeypatch: pytest.Mon
         world.ask(holder=BOB)
 
 
-def test_s9_release_without_majority_reports_one_failure_and_retries_with_backoff() -> None:
+def test_s9_release_request_is_retried_with_backoff_and_missing_majority_is_reported_once() -> None:
     world = World()
     request = world.core.release(world.hold(), "", world.now)
     for pause_ms in (2 * RETRY_FIRST_MS, 4 * RETRY_FIRST_MS):
@@ -239,7 +241,7 @@ def test_next_wakeup_is_next_keepalive_or_reply_timeout() -> None:
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS - 10
 
 
-def test_s11_holder_that_is_sent_away_disconnects_when_it_releases_its_last_lease() -> None:
+def test_s11_after_goaway_holder_disconnects_once_it_releases_its_last_lease() -> None:
     world = World()
     campaign = world.hold()
     world.hear(wire.GoAway("shutting down"))
@@ -250,14 +252,14 @@ def test_s11_holder_that_is_sent_away_disconnects_when_it_releases_its_last_leas
     assert not world.core.is_open
 
 
-def test_idle_client_that_is_sent_away_does_not_wait_for_keepalive_reply() -> None:
+def test_idle_client_disconnects_on_goaway_without_waiting_for_keepalive_reply() -> None:
     world = World()
     assert of(world.after(IDLE.period_ms), wire.KeepAlive)
     world.hear(wire.GoAway("shutting down"))
     assert not world.core.is_open
 
 
-def test_new_connection_sends_token_and_awaits_its_own_hello() -> None:
+def test_client_sends_token_and_waits_for_new_handshake_reply_after_reconnect() -> None:
     world = World()
     world.cut()
     world.core.use_token("secret")
@@ -266,7 +268,7 @@ def test_new_connection_sends_token_and_awaits_its_own_hello() -> None:
     assert not world.core.is_greeted
 
 
-def test_endpoints_from_node_are_announced() -> None:
+def test_session_emits_event_when_node_announces_endpoints() -> None:
     world = World()
     world.hear(endpoints := Endpoints(()))
     assert world.told(Announced) == [Announced(endpoints)]
@@ -280,7 +282,7 @@ def test_h18_lost_lease_is_not_requested_after_reconnect() -> None:
     assert of(world.connect(), wire.AcquireRequest) == []
 
 
-def test_h23_release_for_another_holder_fails_if_node_would_free_lease_immediately() -> None:
+def test_h23_releasing_another_clients_lease_fails_if_older_node_would_free_it_immediately() -> None:
     world = World()
     world.cut()
     request = world.core.ask(wire.ReleaseRequest(0, NAME, BOB.nonce, is_holder=False), is_repeatable=True)
@@ -301,7 +303,7 @@ def test_s1_pending_release_does_not_disrupt_renewal_of_other_leases() -> None:
     assert world.left(kept) == full
 
 
-def test_s1_released_lease_missing_from_node_lease_list_is_not_requested_again() -> None:
+def test_s1_released_lease_is_not_requested_again_when_node_no_longer_lists_it() -> None:
     world = vouching.World()
     released = world.win("a")
     keepalive = world.keepalive(PERIOD_MS)

@@ -8,7 +8,7 @@ from leaderlease.wire import session as wire
 from support.session import World, granted
 
 
-def test_reason_for_delayed_lock_is_reported_once_and_request_stays_pending() -> None:
+def test_blocked_lock_request_stays_pending_and_reason_is_reported_once() -> None:
     world = World()
     campaign, asked = world.ask(None)
     for _ in range(2):
@@ -19,7 +19,7 @@ def test_reason_for_delayed_lock_is_reported_once_and_request_stays_pending() ->
 
 
 @pytest.mark.parametrize("is_cut", [False, True], ids=["confirmed", "disconnected"])
-def test_reason_for_delayed_lock_is_cleared_on_admin_confirmation_or_disconnect(is_cut: bool) -> None:
+def test_lock_request_is_no_longer_marked_blocked_after_admin_confirmation_or_disconnect(is_cut: bool) -> None:
     world = World()
     campaign, asked = world.ask(None)
     world.hear(wire.Waits(asked.request, "confirm the era"))

@@ -46,7 +46,7 @@ def test_r6_lease_unknown_to_node_is_requested_again_instead_of_extended(world: 
     assert world.left(kept, forgotten) == [VALIDITY_MS] * 2
 
 
-def test_r6_lease_unknown_to_node_is_lost_at_first_denial(world: World) -> None:
+def test_r6_lease_unknown_to_node_is_lost_when_request_to_reacquire_it_is_denied(world: World) -> None:
     campaign = world.win("a")
     world.node.nonces.clear()
     (again,) = world.hear(world.node.kept(world.keepalive(1_000)))
@@ -104,7 +104,7 @@ def test_r6_keepalive_reply_without_renewals_extends_no_lease(world: World) -> N
     [(0, 7, True), (0, 0, False), (1, 7, False)],
     ids=["too many failures to list", "nothing to renew", "lease sets differ"],
 )
-def test_s11_reply_that_extends_no_lease_makes_node_suspect_only_if_renewals_failed(
+def test_s11_keepalive_reply_without_renewals_counts_against_node_only_if_renewals_failed(
     world: World, ordinal: int, mark: int, is_suspect: bool
 ) -> None:
     world.win("a")

@@ -109,7 +109,7 @@ async def test_refresh_loads_renewed_certificates_without_blocking_on_hung_mount
     assert len(given.tls.renewed.get_ca_certs()) == 2
 
 
-async def test_hung_token_calls_are_limited_and_their_late_results_ignored(
+async def test_number_of_hung_token_function_calls_is_limited_and_late_results_are_ignored(
     mounted: threading.Event, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = iter([lambda: mounted.wait(60) and "old", lambda: "new", *[lambda: mounted.wait(60) and ""] * 99])

@@ -140,7 +140,7 @@ def test_load_balancer_is_redialed_while_earlier_connections_hang() -> None:
 
 
 def test_node_startup_delay_after_power_loss_exceeds_client_reconnect_delay() -> None:
-    """The simulator's checks depend on this relationship when they tolerate the loss of a new connection."""
+    """The simulator's checks assume that the startup delay is longer when they tolerate a lost new connection."""
     assert heir_wait_s(PROOF_MIN_S) * 1_000 > STABLE_MS
 
 
@@ -203,7 +203,7 @@ def test_leases_move_to_new_node_in_batches_while_the_rest_stay_renewed(
     assert (mover.lost, len(mover.sent(wire.ResumeRequest, "2"))) == (0, resumed)
 
 
-def test_leases_that_need_new_ballot_bypass_the_batch_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failover_batch_limit_does_not_apply_to_leases_that_need_a_new_ballot(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(core, "MOVING_MAX", 0)
     cluster = Cluster()
     mover = Mover(cluster).hold(3)

@@ -32,7 +32,7 @@ def _is_renewed_within(mover: Mover, elapsed_ms: float) -> bool:
 
 
 @DURATIONS
-def test_new_ballots_do_not_wait_for_a_hung_member(duration_ms: int) -> None:
+def test_renewal_by_new_ballot_does_not_wait_for_a_hung_member(duration_ms: int) -> None:
     mover = _one_of_three_has_restarted(duration_ms)
     _hang(mover, "2")
     assert _is_renewed_within(mover, duration_ms / 15)
@@ -65,7 +65,7 @@ def test_slightly_slow_member_does_not_trigger_new_ballots() -> None:
     assert mover.cluster[1].driver.stats.ballots_started == started
 
 
-def test_holder_keeps_lease_that_is_missing_on_its_new_node() -> None:
+def test_holder_keeps_lease_after_failover_to_node_that_has_no_record_of_it() -> None:
     cluster = Cluster(5)
     mover = Mover(cluster, "12345").hold(2)
     del cluster[2].driver.acceptor.registers["l/shop/l1"]

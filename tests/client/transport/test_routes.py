@@ -77,7 +77,7 @@ async def test_learned_endpoint_of_another_cluster_is_rejected(quorum: FakeQuoru
         assert list(client._session.unreachable().reasons) == [own.endpoint]
 
 
-async def test_single_node_client_ignores_announced_endpoints(quorum: FakeQuorum) -> None:
+async def test_client_pinned_to_one_node_ignores_announced_endpoints(quorum: FakeQuorum) -> None:
     own, other = await quorum.node(), await quorum.node()
     async with NodeClient(own.endpoint) as client:
         await announce_and_stop(client, own, members(other=other.endpoint))

@@ -1,4 +1,4 @@
-"""Exercises a quorum with SDK 0.1.0 or later. Prints the SDK's path, the term and the number of declarations."""
+"""Exercises a quorum with SDK 0.1.0 or later. Prints the SDK's path, the term and the number of declared leases."""
 
 import asyncio
 import json

@@ -15,7 +15,7 @@ def test_port_not_declared_by_pod_produces_warning(key: str, value: str) -> None
 
 
 @pytest.mark.parametrize("port", ["4040", "4041"])
-def test_draining_on_sidecar_port_produces_warning(port: str) -> None:
+def test_drain_annotation_that_names_a_sidecar_port_produces_warning(port: str) -> None:
     [warning] = read_parameters(make(drain=f"tcp:{port}")).warnings
     assert f"leaderlease.dev/drain: {port} is a port of the sidecar" in warning
 

@@ -123,7 +123,7 @@ def test_api_response_does_not_restore_pod_that_is_no_longer_watched(seen: Seen,
 
 
 def test_pod_that_stops_matching_selector_triggers_urgent_reconcile(seen: Seen) -> None:
-    """The pod must be removed from the declaration's list of admitted pods."""
+    """The pod must be removed from the list of admitted pods in the lease declaration."""
     seen.put(POD, "billing-0", spec={}, labels={"app": "billing"})
     seen.take()
     seen.put(POD, "billing-0", spec={}, labels={"app": "other"})

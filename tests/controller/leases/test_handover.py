@@ -145,7 +145,10 @@ ORDINAL = {"preference": {"policy": "Ordinal"}}
     ids=["no majority", "it says so", "preference with unknown readiness", "paused"],
 )
 def test_unready_holder_keeps_lease_when_handover_is_disabled_or_impossible(changes: Any) -> None:
-    """One case is a lease with a preference: nodes that do not track pod readiness would move the lease back."""
+    """In one case, the lease has a leader preference and the quorum nodes do not track pod readiness.
+
+    After a handover, those nodes would move the lease back to the preferred pod.
+    """
     world = World(UNREADY, STANDBY, **changes)
     assert [world.after(0), world.after(ASK_AGAIN_S), world.pause_s] == [None, None, None]
 
@@ -166,7 +169,7 @@ def test_pod_readiness_takes_precedence_over_leader_preference() -> None:
     ids=["labels", "regardless of readiness", "ServiceAccount"],
 )
 def test_holder_that_is_no_longer_admitted_is_asked_to_step_down_immediately(holder: Pod, spec: Any) -> None:
-    """No successor is required, but the declaration must already prevent the holder's re-election."""
+    """No successor is required, but the lease declaration must already prevent the holder's re-election."""
     assert World(holder, candidate(1, account="new"), spec=spec).after(0) == "billing-1"
     assert World(holder, spec=spec).after(0) == ""
     assert World(holder, spec=spec, declared=None).after(0) is None
@@ -282,7 +285,7 @@ def test_drain_setting_is_read_from_sidecar_container(sidecar: Any, drains: bool
 
 
 def test_probe_period_is_taken_from_slowest_container_including_sidecar() -> None:
-    """The periods add up, because a readiness probe starts only after the startup probe has passed."""
+    """A container's startup and readiness probe periods are added, because the probes run one after the other."""
     sidecar = {"startupProbe": {"periodSeconds": 1}, "readinessProbe": {"periodSeconds": 5}}
     assert read(sidecar).probe_period_s == 6
     assert read(sidecar, {"readinessProbe": {"tcpSocket": {"port": 80}, "successThreshold": 2}}).probe_period_s == 20

@@ -103,7 +103,7 @@ async def test_oldest_lease_gets_unclaimed_service_name(store: Store) -> None:
     assert (await store.observe("billing")).service == Foreign("orders")
 
 
-def test_waiting_lease_is_reconciled_when_service_or_its_owner_is_deleted(store: Store) -> None:
+def test_lease_waiting_for_service_name_is_reconciled_when_service_or_its_owner_is_deleted(store: Store) -> None:
     store.child(SERVICE, "billing-leader", "orders")
     for kind, name in ((SERVICE, "billing-leader"), (LEADER_LEASE, "orders")):
         store.asked.clear()

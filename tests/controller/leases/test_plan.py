@@ -73,7 +73,7 @@ def test_empty_endpoint_slice_of_vacant_lease_is_not_rewritten() -> None:
 
 
 def test_new_lease_is_declared() -> None:
-    """The declaration is sent to the quorum named in the spec, with ``kubernetes`` as its source."""
+    """The lease declaration is sent to the quorum named in the spec, with ``kubernetes`` as its source."""
     times = {"leaseDuration": "750ms", "renewDeadline": "500ms", "retryPeriod": "90ms", "lockDelay": "15s"}
     spec = {"quorum": "eu", "mode": "Paused", "preference": {"policy": "Ordinal", "noFailback": "24h"}, **times}
     (action,) = of(Declare, plan(observed(spec=spec, declared=None)))
@@ -134,7 +134,7 @@ def test_lease_is_not_declared_while_quorum_or_current_declaration_is_unknown(ch
 
 
 def test_deleted_lease_is_withdrawn_and_role_labels_are_removed() -> None:
-    """The operator withdraws only declarations that it created."""
+    """The operator withdraws only the lease declarations that it created."""
     ours, theirs = Spec(3000, source="kubernetes"), Spec(3000)
     assert plan_gone("q", "shop/billing", ours, (pod(role="leader"), pod("billing-1"))) == [
         Withdraw("q", "shop/billing"),
@@ -144,7 +144,7 @@ def test_deleted_lease_is_withdrawn_and_role_labels_are_removed() -> None:
     assert plan_gone("q", "shop/billing", None, ()) == []
 
 
-def test_kubernetes_writes_wait_until_quorum_accepts_or_rejects_declaration() -> None:
+def test_kubernetes_writes_wait_until_quorum_accepts_or_rejects_lease_declaration() -> None:
     """The status is written only once, after the quorum has accepted or rejected the spec."""
     seen = observed(held(), declared=None)
     assert [type(action) for action in plan(seen)] == [Declare]

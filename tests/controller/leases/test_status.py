@@ -109,7 +109,7 @@ def test_reconciling_and_stalled_conditions_are_present_only_while_true() -> Non
         assert condition(WORLDS["held"], kind) == ("", "")
 
 
-def test_observed_generation_does_not_advance_when_declaration_fails() -> None:
+def test_observed_generation_does_not_advance_when_declaring_the_lease_fails() -> None:
     assert status(WORLDS["declaration failed"])["observedGeneration"] == 0
 
 
@@ -176,7 +176,7 @@ def test_status_does_not_expose_holder_nonce() -> None:
 
 
 def test_retracted_expiry_is_removed_from_history() -> None:
-    """Other nodes renewed the lease, so the holder continues in the same term."""
+    """One node reported an expiry, but the other nodes renewed the lease, so the holder keeps its term."""
     seen = done(observed(ended("Expired"), pods=(pod(),)))
     found = status(msgspec.structs.replace(seen, history=held(), holder_pod=pod()))
     assert found["holder"]["identity"] == "billing-0"
@@ -229,7 +229,7 @@ def test_lost_disks_are_reported_whether_or_not_a_surviving_node_answers(world: 
 
 
 def test_status_term_does_not_decrease_after_quorum_recovery() -> None:
-    """A recovery starts a new era, which has no record of a lease until it is granted again."""
+    """A recovered quorum has no record of a lease until the lease is granted again."""
     seen = done(observed(held(term=5)))
     found = status(msgspec.structs.replace(seen, history=EMPTY, quorum=msgspec.structs.replace(HEALTHY, era=1)))
     assert found["term"] == 5
@@ -246,7 +246,7 @@ def test_status_term_does_not_decrease_after_quorum_recovery() -> None:
         ("name taken", ("False", "NameTaken")),
     ],
 )
-def test_lease_without_leader_is_ready_if_ready_when_is_set_to_declared(name: str, ready: Any) -> None:
+def test_lease_without_leader_is_ready_if_spec_only_requires_it_to_be_declared(name: str, ready: Any) -> None:
     """Any problem other than a missing leader still sets Ready to false."""
     spec = msgspec.structs.replace(WORLDS[name].spec, ready_when="Declared")
     assert condition(msgspec.structs.replace(WORLDS[name], spec=spec), "Ready") == ready

@@ -63,7 +63,10 @@ async def until_vacant(nodes: LocalQuorum) -> None:
 
 
 async def test_expiry_is_recorded_once_when_watched_node_expires_lease_first(nodes: LocalQuorum) -> None:
-    """Restarting the other nodes delays their timers. When those timers expire, the watched node sends no event."""
+    """The test restarts the nodes that the operator does not watch, which delays their lease timers.
+
+    When those timers expire, the watched node sends no event.
+    """
     first, *others = nodes.nodes
     async with following([first.endpoint]) as (link, named):
         async with doomed(nodes, "4s"):

@@ -47,7 +47,7 @@ def test_expired_term_is_restored_if_lease_stays_held_beyond_its_duration() -> N
     assert resolve(EXPIRED, doubt, SAYS_HELD, 6.0) == (HELD, None)
 
 
-def test_held_permanent_lock_is_restored_in_history_immediately() -> None:
+def test_permanent_lock_recorded_as_expired_is_restored_at_once_if_majority_reports_it_held() -> None:
     assert resolve(EXPIRED, Doubt(), replace(SAYS_HELD, duration_ms=None, remaining_ms=None), 0.0) == (HELD, None)
 
 
@@ -56,7 +56,7 @@ def test_lease_unknown_to_majority_has_no_holder() -> None:
     assert resolve(EMPTY, Doubt(), None, 0.0) == (EMPTY, None)
 
 
-def test_lease_in_transition_is_read_again() -> None:
+def test_majority_read_is_repeated_if_lease_is_in_transition() -> None:
     assert resolve(HELD, Doubt(), replace(SAYS_HELD, state="in transition"), 0.0) == (HELD, Doubt())
 
 

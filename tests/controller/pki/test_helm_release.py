@@ -25,7 +25,7 @@ def test_stale_secret_update_keeps_existing_data_and_certificate_annotations(cha
     assert annotations["value"] == {"team": "b", END: "new", ANNOTATION_CHANGED: "5"}
 
 
-def test_newer_data_and_metadata_only_updates_are_allowed() -> None:
+def test_secret_update_is_allowed_if_it_has_newer_data_or_changes_only_metadata() -> None:
     assert plan_keep(secret("old", "5"), secret("new", "6")) == []
     assert plan_keep(secret("old", "5"), secret("old", "5", team="b")) == []
 

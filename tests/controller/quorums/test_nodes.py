@@ -322,7 +322,7 @@ def test_update_is_complete_only_when_its_last_pod_is_ready() -> None:
         ("", "kubectl -n ops patch statefulset node --patch-file manifests/fix-owner.yaml"),
     ],
 )
-def test_unwritable_volume_is_reported_without_a_quorum(release: str, command: str) -> None:
+def test_unwritable_volume_is_reported_even_if_quorum_is_unavailable(release: str, command: str) -> None:
     trouble = "exits with code 74: leaderlease: /data: cannot be used: Permission denied. Mount it read-write"
     seen = nodes(*(node(i, "new", trouble=trouble, **DOWN) for i in range(3)))
     quorum = Quorum()

@@ -32,7 +32,7 @@ def voters(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "old") -> t
 
 
 def blanks(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "new") -> tuple[Pod, ...]:
-    """Return pods with blank disks that are ready to bootstrap an era."""
+    """Return pods that have blank disks and are ready to bootstrap a quorum in the given recovery era."""
     return tuple(
         pod(name, Standing(name, name, f"{disk} {name}", WAITING, UID, era=era, founders=names, is_ready=True), disk)
         for name in names
@@ -74,7 +74,7 @@ SILENT = tuple(map(pod, NAMES))
 # --- the first start -----------------------------------------------------------------------------------------
 
 
-def test_first_bootstrap_is_permitted_when_all_blank_disks_are_ready() -> None:
+def test_first_bootstrap_is_permitted_when_all_nodes_are_ready_with_blank_disks() -> None:
     plan = settle(None, blanks())
     assert plan.permit == Permit(0, ("new node-0", "new node-1", "new node-2"))
     assert (plan.restart, plan.reason) == ((), "")
@@ -89,14 +89,14 @@ def test_bootstrap_is_not_permitted_unless_every_node_is_blank_and_ready(answer:
     assert settle(None, (pod("node-0"), *others)).permit is None
 
 
-def test_only_one_bootstrap_permit_is_issued_per_era() -> None:
-    """The first set of disks may have bootstrapped the era without the operator noticing."""
+def test_only_one_bootstrap_permit_is_issued_per_recovery_era() -> None:
+    """The nodes may already have used the first permit with their previous disks, without the operator noticing."""
     first = settle(None, blanks())
     second = settle(first.record, blanks(disk="other"))
     assert (second.permit, second.reason) == (first.permit, "DisksLost")
 
 
-def test_no_era_is_started_when_bootstrap_is_disabled() -> None:
+def test_quorum_is_neither_created_nor_recovered_when_bootstrap_is_disabled() -> None:
     assert settle(None, blanks(), may_found=False).permit is None
     assert settle(running(), blanks(), may_found=False, installation="second").era == 0
     plan = settle(running(), two_lost(), may_found=False, give_up=UID)
@@ -133,7 +133,7 @@ def test_unreachable_pods_are_not_reported_as_lost_disks() -> None:
     assert settle(running(), (*SILENT[:2], blanks()[2])).reason == ""
 
 
-def test_disks_barred_from_voting_count_as_lost() -> None:
+def test_disk_counts_as_lost_if_its_node_is_barred_from_voting() -> None:
     pods = (SILENT[0], saying(voters()[1], state=STOPPED), pod("node-2", is_disk_lost=True))
     assert settle(running(), pods).reason == "DisksLost"
 
@@ -189,7 +189,7 @@ def test_accepted_recovery_continues_even_if_old_quorum_returns() -> None:
     assert (plan.era, plan.restart) == (1, voters())
 
 
-def test_new_era_is_higher_than_any_era_recorded_by_a_node() -> None:
+def test_new_recovery_era_is_higher_than_any_era_recorded_by_a_node() -> None:
     pods = (saying(voters()[0], state=STOPPED, mark=4), *SILENT[1:])
     value = settle(running(), pods).command.rpartition("=")[2]
     assert settle(running(), pods, give_up=value).era == 5
@@ -238,7 +238,7 @@ def test_node_is_restarted_once_if_a_pod_of_the_old_quorum_blocked_its_bootstrap
 
 
 @pytest.mark.parametrize("era", [0, 3])
-def test_reinstall_with_blank_disks_starts_next_era(era: int) -> None:
+def test_reinstall_with_blank_disks_increments_recovery_era(era: int) -> None:
     begun = settle(running(era), blanks(), installation="second")
     assert (begun.era, begun.permit, begun.restart) == (era + 1, None, blanks())
     assert begun.data is not None
@@ -246,7 +246,7 @@ def test_reinstall_with_blank_disks_starts_next_era(era: int) -> None:
     assert settle(begun.record, blanks(), installation="third").era == era + 1
 
 
-def test_reinstall_with_existing_disks_keeps_current_era() -> None:
+def test_reinstall_with_existing_disks_keeps_current_recovery_era() -> None:
     plan = settle(running(2), voters(2), installation="second")
     assert (plan.era, plan.restart, plan.permit) == (2, (), None)
     assert plan.data is not None
@@ -294,7 +294,7 @@ def test_unused_bootstrap_permit_is_reused_after_reinstall_with_same_disks() -> 
     assert settle(first.record, blanks(disk="other"), installation="second").era == 1
 
 
-def test_renamed_helm_release_starts_higher_era_than_its_predecessor() -> None:
+def test_reinstall_under_new_helm_release_name_increments_recovery_era() -> None:
     waiting = settle(None, blanks(), predecessor=running(2), ready_hosts=frozenset())
     assert (waiting.permit, waiting.reason) == (None, "DisksLost")
     plan = settle(waiting.record, blanks(), predecessor=running(2))
@@ -344,7 +344,7 @@ def test_recorded_maximum_lease_duration_never_decreases() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "two", "-1", "1e99", "nan", "²", "9" * 400, "7"])
-def test_edited_settings_of_a_working_quorum_are_corrected(text: str) -> None:
+def test_manual_edits_to_recovery_settings_of_healthy_quorum_are_reverted(text: str) -> None:
     plan = settle(running(3), voters(3), data={"era": text, "longest-grant": text})
     assert plan.data is not None
     assert (plan.data["era"], plan.data["longest-grant"], plan.restart) == ("3", "60", ())
@@ -353,14 +353,14 @@ def test_edited_settings_of_a_working_quorum_are_corrected(text: str) -> None:
 # --- permanent locks -----------------------------------------------------------------------------------------
 
 
-def test_confirmation_that_locks_have_ended_applies_only_to_current_era_and_restarts_no_pod() -> None:
+def test_confirming_end_of_permanent_locks_applies_only_to_latest_recovery_and_restarts_no_pod() -> None:
     for value, confirms in (("", None), ("1", None), ("2", 2), ("3", None), ("true", 2), ("false", None)):
         plan = settle(running(2), voters(2), locks_ended=value)
         assert (plan.confirms, plan.restart) == (confirms, ())
 
 
 @pytest.mark.parametrize("value", ["1", "true"])
-def test_old_confirmation_that_locks_have_ended_does_not_apply_to_later_era(value: str) -> None:
+def test_old_confirmation_that_permanent_locks_have_ended_does_not_apply_to_later_recovery(value: str) -> None:
     confirmed = settle(running(1), voters(1), locks_ended=value)
     plan = settle(confirmed.record, two_lost(1), locks_ended=value, give_up=cluster_of(UID, 1))
     assert plan.data is not None
@@ -368,7 +368,10 @@ def test_old_confirmation_that_locks_have_ended_does_not_apply_to_later_era(valu
 
 
 def test_end_of_permanent_locks_can_be_confirmed_before_or_after_recovery_request() -> None:
-    """The annotation is ``true`` instead of an era number. Older nodes read this confirmation from the ConfigMap."""
+    """The confirming annotation is set to ``true`` instead of the number of a recovery era.
+
+    Nodes of older versions read the confirmation from the ConfigMap.
+    """
     before = settle(running(), two_lost(), locks_ended="true").record
     after = settle(running(), two_lost(), give_up=UID).record
     for record in (before, running(), after):
@@ -377,7 +380,7 @@ def test_end_of_permanent_locks_can_be_confirmed_before_or_after_recovery_reques
         assert (plan.confirms, plan.data["locks-ended"]) == (1, "true")
 
 
-def test_confirmation_that_locks_have_ended_does_not_carry_over_to_next_outage() -> None:
+def test_confirmation_that_permanent_locks_have_ended_does_not_carry_over_to_next_outage() -> None:
     in_outage = settle(running(), SILENT, locks_ended="true")
     recovered = settle(in_outage.record, voters(), locks_ended="true")
     assert settle(recovered.record, two_lost(), locks_ended="true", give_up=UID).confirms is None

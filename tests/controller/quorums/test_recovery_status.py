@@ -69,13 +69,13 @@ def test_status_shows_command_to_confirm_that_permanent_locks_have_ended() -> No
     assert not find(report(replace(WORKS, era=2), old=waiting)[0], "LocksWaiting")
 
 
-def test_new_era_emits_no_member_replacement_events() -> None:
+def test_no_member_replacement_events_are_emitted_after_quorum_recovery() -> None:
     members = tuple(Member(name, "new", "Healthy") for name in NAMES[:1])
     assert report(replace(WORKS, cluster="next", era=1, total=1, members=members), old=report(WORKS)[0])[1] == []
 
 
 def stored(record: Record, quorum: str = "default", nodes: str = "system/node") -> Json:
-    """Return the Kubernetes object that stores ``record``, as it is after being created and then annotated."""
+    """Return the LeaderQuorum that stores the recovery record ``record`` in an annotation."""
     names: dict[str, Any] = {"origin": UID, "quorum": quorum, "nodes": nodes}
     empty = plan_store(None, record, **names)
     assert isinstance(empty, Apply)
@@ -101,7 +101,7 @@ def test_corrupt_recovery_record_raises_error(text: str) -> None:
         read_record(body)
 
 
-def test_predecessor_record_comes_from_latest_other_helm_release_of_same_quorum() -> None:
+def test_recovery_record_is_inherited_from_most_recent_previous_helm_release_of_same_quorum() -> None:
     others = [stored(Record(highest=9), quorum="second", nodes="a/b"), stored(Record(), nodes="never/ran")]
     bodies = [*others, stored(Record(highest=8)), *(stored(Record(highest=n), nodes=f"old/{n}") for n in (2, 1))]
     assert predecessor_among(bodies, "default", "system/node") == Record(highest=2)

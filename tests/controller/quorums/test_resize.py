@@ -68,7 +68,7 @@ def test_resize_plan_chooses_replica_count_and_members_to_add_or_remove(case: st
 
 
 @pytest.mark.parametrize("open_epoch", [1, 3])
-def test_pods_are_not_removed_unless_reported_epoch_is_active(open_epoch: int) -> None:
+def test_pods_are_not_removed_unless_reported_membership_is_in_effect(open_epoch: int) -> None:
     """The new members may still be copying state from the removed members, or the membership report may be stale."""
     assert plan_resize(3, pods(5), report("012"), open_epoch).pods is None
 

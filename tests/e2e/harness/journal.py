@@ -100,7 +100,7 @@ class Journal:
         return new
 
     def leader(self) -> Line | None:
-        """Return the latest line of the pod that currently considers itself the leader, or None."""
+        """Return the latest journal line of the pod that currently considers itself the leader, or None."""
         self.read()
         now = boottime_ms()
         return next((line for line in self.latest.values() if line.believes and line.until > now), None)
@@ -122,7 +122,7 @@ class Journal:
             time.sleep(POLL_S)
 
     def next_reign(self, term: int, timeout_s: float) -> Line:
-        """Wait for the first line from a leader whose term is higher than ``term``."""
+        """Wait for the first journal line from a leader whose term is higher than ``term``."""
         return self.wait(f"a leader of a term after {term}", lambda line: line.believes and line.term > term, timeout_s)
 
     # --- judgement -------------------------------------------------------------------------------------------
@@ -142,7 +142,10 @@ class Journal:
         return sorted(found, key=lambda reign: reign.since_ms)
 
     def tenures(self) -> Iterator[tuple[Line, Line, Line | None]]:
-        """For each pod and term, yield the first and last line as leader, and the next line if the lease was lost."""
+        """Yield the first and last journal line that each pod wrote as the leader of each term.
+
+        The third item of each tuple is the pod's next line if it lost the lease, and None otherwise.
+        """
         self.read()
         by_pod: dict[str, list[Line]] = {}
         for line in self.lines:

@@ -369,7 +369,7 @@ class App:
         """Pairs of start time and timing. Each timing applies to the grants from its start time on."""
 
     def holdings(self) -> list[Holding]:
-        """Return the terms that the app's sidecars held, for the ``support.promise`` checker."""
+        """Return the periods in which the app's sidecars held the lease, for the ``support.promise`` checker."""
         found = []
         for first, last, lost in self.journal.tenures():
             timing = next(timing for since_ms, timing in reversed(self.timings) if since_ms <= first.at)

@@ -104,7 +104,7 @@ class Crowd:
         """Check the journals for safety violations, and return the number of grants.
 
         Raises:
-            Violation: Two nonces held a lease at the same time, or terms did not increase.
+            Violation: Two clients held a lease at the same time, or terms did not increase.
         """
         self.read()
         # The holder can change between the reads of two files. A second read completes the history up to this time.
@@ -116,7 +116,7 @@ class Crowd:
         return sum(event.kind == "believe" for event in history)
 
     def holdings(self) -> list[Holding]:
-        """Return the terms that were released or lost, for the ``support.promise`` checker."""
+        """Return the completed periods in which a client held a lease, for the ``support.promise`` checker."""
         self.read()
         return [
             Holding(

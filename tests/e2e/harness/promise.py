@@ -69,7 +69,7 @@ class Watch:
                 yield from (Cut(a, b, partition.since_ms, partition.until_ms) for a in inside for b in outside)
 
     def _members(self) -> list[Members]:
-        """Return the membership of each epoch. An epoch is assumed to last until the next epoch is observed."""
+        """Return the quorum members of each membership epoch. An epoch is assumed to last until the next is seen."""
         epochs = sorted(self._epochs.values(), key=lambda epoch: epoch.since_ms)
         ends_ms = [*(epoch.since_ms for epoch in epochs[1:]), math.inf]
         return [

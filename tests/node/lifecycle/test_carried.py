@@ -40,7 +40,7 @@ def first_values(*disks: list[Record]) -> dict[str, Value | None]:
     return {one.key: one.value for one in first_records(merge(carry(disk, 0) for disk in disks), era(1))}
 
 
-def test_recovery_keeps_only_declarations_withdrawals_held_locks_and_token_keys() -> None:
+def test_recovery_keeps_only_lease_declarations_withdrawals_held_locks_and_token_keys() -> None:
     kept = {KEYS_KEY: Value(1, None, None, body=b"{}"), "l/held": LOCK, "s/a": declaration(1_000), "s/b": WITHDRAWAL}
     dropped = {
         "l/timed": Value(1, ALICE),
@@ -55,7 +55,7 @@ def test_recovery_keeps_only_declarations_withdrawals_held_locks_and_token_keys(
     assert first_values(disk)[KEYS_KEY] == kept[KEYS_KEY]
 
 
-def test_merging_registers_prefers_later_era_then_higher_ballot() -> None:
+def test_merging_registers_prefers_value_from_later_recovery_then_higher_ballot() -> None:
     old, new = carry([record("s/a", declaration(1_000), 9)], 0), carry([record("s/a", declaration(2_000), 2)], 1)
     newest = carry([record("s/a", declaration(500), 3)], 1)
     assert merge([new, old]) == new
@@ -88,7 +88,7 @@ def test_merge_of_conflicting_values_with_same_ballot_is_order_independent() -> 
     assert merge([a, b]) == merge([b, a])
 
 
-def test_permanent_locks_need_confirmation_after_recovery_but_not_first_bootstrap() -> None:
+def test_permanent_locks_need_admin_confirmation_after_recovery_but_not_after_first_bootstrap() -> None:
     assert first_records((), era(0)) == []
     assert first_values() == {LOCKS_KEY: UNCONFIRMED}
 
@@ -122,7 +122,7 @@ def test_lock_survives_recovery_even_if_another_disk_shows_its_release() -> None
     assert is_carried_lock(first_values([record("l/a", LOCK)], [record("l/a", Value(4, None, None), 6)])["l/a"])
 
 
-def test_recovery_creates_lock_only_if_newest_declaration_is_permanent() -> None:
+def test_recovery_creates_lock_only_if_lease_was_last_declared_as_permanent() -> None:
     old = [record(f"s/{name}", declaration(None)) for name in "abcd"]
     unreadable = Value(2, None, None, body=b"\xc1")
     new = [record("s/b", declaration(1_000), 6), record("s/c", WITHDRAWAL, 6), record("s/d", unreadable, 6)]

@@ -107,7 +107,7 @@ def test_bootstrap_waits_until_operator_grants_permission_for_same_era_and_membe
     assert isinstance(decide(replace(facts, permit=Permit(0, ("a2", "b2", "c2")))), Found)
 
 
-def test_restarted_member_resumes_after_dialing_each_peer_once_unless_later_era_is_requested() -> None:
+def test_restarted_member_resumes_after_dialing_each_peer_once_unless_recovery_is_requested() -> None:
     waits(decide(node(OLD)), "tries each member once")
     assert decision(node(OLD, bootstrap=True), waited_s=0) == Resume()
     assert waits(decision(node(OLD, era=1)), "without --era").needs_person
@@ -180,7 +180,7 @@ def test_bootstrap_waits_for_peer_with_mismatched_settings(fields: dict[str, Any
     waits(decision(node(bootstrap=True, era=1), founder("b2", 1), replace(founder("c2", 1), **fields)), words)
 
 
-def test_wiped_node_does_not_bootstrap_an_era_in_which_it_was_already_a_member() -> None:
+def test_wiped_former_member_is_not_ready_to_bootstrap_unless_recovery_is_requested() -> None:
     assert not standing_of(after(node(mark=0))).is_ready
     assert standing_of(after(node(mark=0, era=1))).is_ready
 
@@ -233,7 +233,7 @@ def test_corrupt_disk_is_kept_until_other_nodes_form_majority() -> None:
     assert isinstance(decision(node(DAMAGED, join=True), voter("b1"), voter("c1")), SetAside)
 
 
-def test_bootstrap_sets_corrupt_disk_aside_only_with_evidence_of_earlier_era() -> None:
+def test_bootstrap_sets_corrupt_disk_aside_only_in_recovery_with_evidence_of_previous_cluster() -> None:
     alone = {"bootstrap": True, "peers": PEERS[:1]}
     assert isinstance(decision(node(DAMAGED, era=1, **alone)), Exit)
     assert isinstance(decision(node(DAMAGED, known_clusters=Path("known"), **alone)), Exit)
@@ -261,7 +261,7 @@ def test_disk_is_stale_if_peer_knows_of_restart_that_disk_has_not_recorded(
     assert bool(proof_against(hear(node(OLD), voter("b1", starts=(Start("a1", *start),))))) is is_proof
 
 
-def test_only_up_to_date_voter_can_prove_that_disk_was_replaced() -> None:
+def test_node_considers_itself_replaced_only_if_an_up_to_date_voter_reports_the_replacement() -> None:
     replaced = ERA_0.next(members("a2", "b1", "c1").members)
     later = replaced.next(replaced.members)
     assert proof_against(hear(node(OLD), voter("b1", later)))

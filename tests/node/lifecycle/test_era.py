@@ -50,10 +50,10 @@ def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path
 
 
 @pytest.mark.parametrize(("cluster", "software"), [(CLUSTER, "0.2.0"), ("", "0.1.0")])
-def test_bootstrap_requires_same_era_on_all_nodes(cluster: str, software: str) -> None:
-    """Nodes with different eras would compute different configurations.
+def test_bootstrap_requires_same_era_option_on_all_nodes(cluster: str, software: str) -> None:
+    """Nodes with different ``--era`` values would compute different cluster configurations.
 
-    A version that does not support eras would also restart terms at 1.
+    A version that does not support ``--era`` would also restart terms at 1.
     """
     peers = parse_peers("a=h:1,b=h:2")
     names = tuple(name for name, _ in peers)

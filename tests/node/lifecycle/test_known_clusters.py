@@ -44,7 +44,7 @@ def test_adding_cluster_preserves_entries_of_manually_edited_file(tmp_path: Path
 
 @pytest.mark.parametrize("era", [1, 3, 5_000])
 def test_recorded_era_prevents_bootstrap_of_all_earlier_eras(tmp_path: Path, era: int) -> None:
-    """After its disk is wiped, a node that joined in a later era must not bootstrap an earlier one."""
+    """A node that joined after a recovery must not bootstrap the pre-recovery cluster when its disk is wiped."""
     known = tmp_path / "known"
     record_eras(known, CLUSTER, _founded(era))
     for asked in (0, era - 1, era):

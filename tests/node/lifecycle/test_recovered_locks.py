@@ -1,4 +1,4 @@
-"""Tests for what happens to permanent locks and declarations when real nodes are recovered (F8, F9)."""
+"""Tests for what happens to permanent locks and lease declarations when real nodes are recovered (F8, F9)."""
 
 import contextlib
 import json
@@ -23,7 +23,7 @@ FLOOR = 1 << 40
 
 @contextlib.contextmanager
 def recovered(old: LocalQuorum, *options: str, lost: int = 2, era: int = 1) -> Iterator[LocalQuorum]:
-    """Stop all nodes, delete some disks, and start a new era on the same ports."""
+    """Stop all nodes, delete the disks of the first ``lost`` nodes, and recover the cluster on the same ports."""
     for node in old.nodes:
         old.kill(node)
     for node in old.nodes[:lost]:
@@ -38,7 +38,7 @@ def cli(quorum: LocalQuorum, *arguments: str | Path) -> subprocess.CompletedProc
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
 
-def test_recovery_keeps_declarations_and_blocks_permanent_locks_until_confirmed(
+def test_recovery_keeps_lease_declarations_and_blocks_permanent_locks_until_admin_confirms(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as former:
@@ -82,7 +82,7 @@ def test_recovery_keeps_declarations_and_blocks_permanent_locks_until_confirmed(
 
 
 @pytest.mark.nightly
-def test_permanent_lock_is_blocked_until_confirmed_even_if_all_disks_were_lost(tmp_path: Path) -> None:
+def test_permanent_lock_is_blocked_until_admin_confirms_even_if_all_disks_were_lost(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints, timeout=PATIENCE_S) as client:
         alice = client.acquire(LOCK, "alice", duration="never")
         with recovered(old, lost=3):

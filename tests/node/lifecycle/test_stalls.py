@@ -110,7 +110,7 @@ async def test_metadata_write_fails_if_no_thread_can_start(tmp_path: Path) -> No
 
 
 @running
-async def test_probe_reads_known_clusters_even_if_no_thread_can_start(three: Three, tmp_path: Path) -> None:
+async def test_known_clusters_file_is_read_even_if_no_thread_can_be_started(three: Three, tmp_path: Path) -> None:
     await three.stop(*three.tasks)
     known = tmp_path / "known"
     known.write_text(f"{cluster_of(CLUSTER, 1)}\n")
@@ -137,7 +137,7 @@ async def test_node_waiting_for_previous_disk_owner_reports_reason_and_accepts_n
     assert three.nodes[1].listeners.peers is None
 
 
-def test_wait_message_includes_duration_and_end_time() -> None:
+def test_message_about_waiting_for_previous_disk_owner_includes_duration_and_end_time() -> None:
     assert "50.5 s, until 01:00:50 UTC" in reason_to_wait(Path("data"), 50.5, 3_600.0)
 
 

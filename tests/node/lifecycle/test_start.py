@@ -45,7 +45,7 @@ async def test_wiped_node_joins_instead_of_bootstrapping_when_members_connect_to
 
 
 @running
-async def test_data_moved_aside_by_older_release_prevents_second_bootstrap(three: Three) -> None:
+async def test_data_moved_aside_by_older_version_prevents_second_bootstrap(three: Three) -> None:
     await three.stop(0, 1)
     set_aside(three.data[2], SET_ASIDE)
     (three.data[2] / files.MARKS).unlink()
@@ -54,7 +54,7 @@ async def test_data_moved_aside_by_older_release_prevents_second_bootstrap(three
 
 
 @running
-async def test_learner_data_from_older_release_prevents_second_bootstrap(three: Three) -> None:
+async def test_learner_data_from_older_version_prevents_second_bootstrap(three: Three) -> None:
     _wipe(three, 2)
     await three.start(2)
     assert await three.is_learner(2)
@@ -93,7 +93,7 @@ async def test_learner_reports_that_members_cannot_reach_its_address(three: Thre
 
 
 @running
-async def test_increasing_era_on_only_one_node_does_not_start_recovery(three: Three) -> None:
+async def test_increasing_era_option_on_only_one_node_does_not_start_recovery(three: Three) -> None:
     """The other nodes keep voting. Restarted without --era, the node resumes as the same member."""
     member = inspect(three.data[2]).identity.member
     three.launch(2, era=1)
@@ -133,7 +133,7 @@ async def test_recovery_waits_for_longest_lease_recorded_on_surviving_disk(three
 
 
 @running
-async def test_recovery_copies_declarations_to_every_node_in_multiple_chunks(
+async def test_recovery_copies_lease_declarations_to_every_node_in_multiple_chunks(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(probe, "PART_BYTES", 100)

@@ -56,7 +56,10 @@ def _after(state: State, *happened: events.Event, **context: Any) -> tuple[State
 
 
 def _in_phase(phase: str, term: Term = TIMED, seen: tuple[events.Event, ...] = (PORT_OPENS, LOCK_TAKEN)) -> State:
-    """Return a state in which the application may work until 10,000 ms. ``seen`` happens before the term begins."""
+    """Return a state in the given phase, in which the application's deadline is at 10,000 ms.
+
+    The events in ``seen`` are applied before the term starts.
+    """
     found = events.TermInherited(
         term=term, work_ms=None, horizon_ms=9_000, identity="me", is_listening=True, is_locked=True
     )
@@ -82,7 +85,7 @@ def _cells() -> list[tuple[str, str, str]]:
 
 
 def _outcome(before: State, event: events.Event, **context: Any) -> str:
-    """Describe a step in the words of the table."""
+    """Apply ``event`` and return the outcome in the notation of the state table in ``machine.py``."""
     state, effects = _after(before, event, **{"now_ms": 2_000, **context})
     if any(isinstance(effect, ReleaseTerm) for effect in effects):
         assert (state.phase.name, effects[-1].term) == ("IDLE", before.term)

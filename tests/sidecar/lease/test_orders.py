@@ -291,7 +291,9 @@ def test_h23_published_deadline_is_honored_when_deadline_limit_changes(
     assert explore(rules, uses_lock=True) > 0
 
 
-def test_search_detects_faulty_sidecar_that_waits_only_for_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_search_detects_faulty_sidecar_that_releases_lease_after_grace_period_despite_deadline(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(machine, "_last_deadline_ms", lambda state, context: context.now_ms + context.grace_ms)
     with pytest.raises(Violated, match="TermGranted, StepDownRequested, time passes, TimePassed: released before"):
         explore(Rules(), uses_lock=False)

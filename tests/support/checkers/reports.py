@@ -35,15 +35,16 @@ def late_grants(history: Iterable[Event]) -> list[Event]:
 
 
 def check_honesty(history: Iterable[Event], *, may_be_late: bool = False) -> None:
-    """Check that grants match the chosen values, and that the outcomes for each nonce are consistent.
+    """Check that grants match the chosen values, and that each client receives consistent outcomes.
 
-    A nonce holds at most one term, and is not chosen for a later one. It may have been chosen for an earlier one, if
-    that grant did not arrive in time. "Denied" is wrong if the nonce holds the lease, or was reported as chosen both
-    before and after the denial. "Unknown" rules out nothing except holding a second term.
+    A client, identified by its nonce, holds at most one term and is not chosen for a later term. It may have been
+    chosen for an earlier term if that grant did not arrive in time. A denial is wrong if the client holds the lease, or
+    was reported as chosen both before and after the denial. After an unknown outcome, the only requirement is that the
+    client does not hold a second term.
 
     Args:
-        may_be_late: Allow a nonce to be chosen for a later term. A node that was disconnected from a candidate does not
-            know that another node has since served it. No client uses such a grant, and it expires.
+        may_be_late: Allow a client to be chosen for a later term. A node that was disconnected from a candidate does
+            not know that another node has since served it. No client uses such a grant, and it expires.
 
     Raises:
         Violation: One of these rules is broken.

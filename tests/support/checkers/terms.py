@@ -6,7 +6,7 @@ from support.checkers.history import Event, Kind, Violation, by_lease
 
 
 def check_tokens(history: Iterable[Event]) -> None:
-    """Check that terms strictly increase in grant order, and that each is granted to only one nonce.
+    """Check that terms strictly increase in grant order, and that each term is granted to only one client.
 
     Raises:
         Violation: A term is out of order or was granted twice.
@@ -24,10 +24,10 @@ def check_tokens(history: Iterable[Event]) -> None:
 
 
 def check_fence(history: Iterable[Event]) -> None:
-    """Check that the resource accepted writes in term order, and from only one nonce per term.
+    """Check that the fenced resource accepted writes in term order, and from only one client per term.
 
     Raises:
-        Violation: A write is out of order, or two nonces wrote under one term.
+        Violation: A write is out of order, or two clients wrote under one term.
     """
     for lease, events in by_lease(history, Kind.WRITE).items():
         writers: dict[int, str] = {}

@@ -163,7 +163,7 @@ def test_waiting_client_gets_one_liveness_check_when_several_leases_become_free(
     assert len(waiter.got(wire.Granted)) == 5
 
 
-def test_new_declaration_reaches_each_candidate_of_long_queue_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_lease_declaration_is_applied_to_long_candidate_queue_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("requests.admission", "grants.leases"):
         monkeypatch.setattr(f"leaderlease.node.engine.{module}.STEP_ITEMS", 2)
     cluster = Cluster(1)

@@ -92,7 +92,7 @@ def test_each_ballot_times_out_at_its_own_deadline() -> None:
     assert [started.ends for started in ballots] == [[(ATTEMPT_TIMEOUT_MS, None)]] * 3
 
 
-def test_ballot_abandoned_by_another_timeout_callback_reports_no_outcome() -> None:
+def test_ballot_reports_no_outcome_if_timeout_callback_of_another_ballot_abandons_it() -> None:
     """Both ballots have the same deadline."""
     cluster = Cluster()
     cluster.loses = of_kind(Prepare)

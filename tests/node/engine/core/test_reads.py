@@ -188,7 +188,7 @@ def test_k7_restarted_reads_get_unique_request_ids() -> None:
     ("guarding", "is_third_up", "reads", "is_vacant"),
     [("", True, 1, True), ("12", True, 1, False), ("2", True, 2, True), ("23", True, 2, False), ("2", False, 1, False)],
 )
-def test_vacancy_is_read_from_all_members_only_if_first_majority_disagrees(
+def test_check_for_vacant_lease_reads_all_members_only_if_first_majority_disagrees(
     guarding: str, is_third_up: bool, reads: int, is_vacant: bool
 ) -> None:
     cluster, readings = Cluster(), []

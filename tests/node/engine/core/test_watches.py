@@ -160,7 +160,7 @@ def test_failover_time_is_measured_from_last_renewal() -> None:
 def test_holder_counts_as_having_released_lease_only_after_release_or_transfer(
     term: int, holder: Holder | None, reason: str, has_released: bool
 ) -> None:
-    """If Alice's term ends without a release or a transfer, she may still request the lease (H18)."""
+    """A holder whose term ends without a release or a transfer may still request the lease again (H18)."""
     known = Known()
     known.choose(4, ALICE)
     known.choose(term, holder, reason)

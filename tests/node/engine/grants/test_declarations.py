@@ -17,7 +17,7 @@ BEFORE = bytes.fromhex("97cd03e81991a5616c696365a650617573656491a762696c6c696e67
 """A declaration in the old format, which has no deadline, period or preference."""
 
 
-def test_old_declaration_format_decodes_with_default_values() -> None:
+def test_lease_declaration_in_old_format_is_decoded_with_default_values() -> None:
     """The defaults of the missing fields match the behavior of the version that wrote the declaration."""
     found = msgspec.msgpack.decode(BEFORE, type=wire.Spec)
     assert found == wire.Spec(1_000, 25, ("alice",), "Paused", ("billing",), ("uid-1",), "kubernetes")
@@ -84,7 +84,7 @@ def test_messages_from_older_versions_decode_without_newer_fields() -> None:
         (wire.Spec(3_000, preference="Ordinal", no_failback_ms=-1), ("no_failback", "-1", "from 0 to 87600h")),
     ],
 )
-def test_invalid_declaration_is_rejected_with_field_name(spec: wire.Spec, what: str | tuple[str, ...]) -> None:
+def test_invalid_lease_declaration_is_rejected_with_field_name(spec: wire.Spec, what: str | tuple[str, ...]) -> None:
     """The error also states the invalid value and the allowed values."""
     with pytest.raises(ConfigError) as caught:
         check_spec(spec)
@@ -104,7 +104,7 @@ def test_invalid_declaration_is_rejected_with_field_name(spec: wire.Spec, what: 
         wire.Spec(3_000, preference="Priority", no_failback_ms=NO_FAILBACK.most_ms),
     ],
 )
-def test_valid_declaration_is_accepted(spec: wire.Spec) -> None:
+def test_valid_lease_declaration_is_accepted(spec: wire.Spec) -> None:
     """Nodes must accept every value that the LeaderLease schema allows."""
     check_spec(spec)
 

@@ -1,4 +1,4 @@
-"""How nodes write, look up and list declarations, including with lost messages and concurrent writers."""
+"""How nodes write, look up and list lease declarations, including with lost messages and concurrent writers."""
 
 import msgspec
 import pytest
@@ -150,7 +150,7 @@ def test_node_finds_missed_declaration_after_negative_cache_expires(undeclared: 
     assert _look_up(cluster) + _look_up(cluster, is_sure=True) == [(OLD, ""), (NEW, "")]
 
 
-def test_declaration_invalidates_negative_cache_entry() -> None:
+def test_declaring_a_lease_invalidates_its_negative_cache_entry() -> None:
     """After the declaration is withdrawn, the next lookup reads from a majority again."""
     cluster = Cluster()
     _look_up(cluster)
@@ -171,7 +171,7 @@ def test_cache_of_undeclared_names_is_cleared_when_full(monkeypatch: pytest.Monk
 
 
 def test_failed_read_is_not_treated_as_undeclared_lease() -> None:
-    """Falling back to the automatic declaration would admit candidates that the real declaration excludes."""
+    """Falling back to auto-declare would admit candidates that the stored lease declaration excludes."""
     cluster = Cluster()
     cluster.loses = of_kind(Peek)
     found = _look_up(cluster)
@@ -180,7 +180,7 @@ def test_failed_read_is_not_treated_as_undeclared_lease() -> None:
     names(found[0][1], "1 of 3")
 
 
-def test_slow_read_does_not_restore_outdated_declaration() -> None:
+def test_slow_read_does_not_restore_outdated_lease_declaration() -> None:
     """The newer declaration arrives while the replies to the read are in transit (H21)."""
     cluster = Cluster()
     _declare(cluster, OLD)
@@ -191,7 +191,7 @@ def test_slow_read_does_not_restore_outdated_declaration() -> None:
     assert found == [(NEW, "")]
 
 
-def test_change_callback_fires_only_when_declaration_differs() -> None:
+def test_change_callback_fires_only_when_lease_declaration_has_changed() -> None:
     """Each callback makes the node recheck all candidates of the lease."""
     cluster = Cluster()
     known = cluster[2].sessions.declarations

@@ -65,7 +65,7 @@ def test_request_without_majority_reports_how_many_nodes_replied(lost: type) -> 
 @pytest.mark.parametrize(
     ("duration_ms", "late", "count"), [(1_000, Accepted, 2), (1_000, Promise, 1), (None, Accepted, 0)]
 )
-def test_lease_release_also_covers_in_flight_ballot_that_may_have_been_accepted(
+def test_releasing_lease_also_releases_in_flight_ballot_that_may_have_been_accepted(
     duration_ms: int | None, late: type, count: int
 ) -> None:
     """A permanent lock is released by a write, so it needs no Release messages (S7)."""
@@ -127,7 +127,7 @@ def test_nodes_start_elections_at_staggered_times_after_lease_expires(member: in
 
 
 @pytest.mark.parametrize("size", [3, 5])
-def test_node_waits_for_every_member_after_consecutive_grants_from_its_own_queue(size: int) -> None:
+def test_node_lets_other_members_propose_first_after_reaching_limit_on_consecutive_grants(size: int) -> None:
     cluster = Cluster(size)
     client = cluster[1].client()
     holders = [Holder("app", "", f"{number + 1:032x}") for number in range(CONSECUTIVE_GRANTS_MAX + 1)]

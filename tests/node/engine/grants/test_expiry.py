@@ -36,7 +36,7 @@ def _accepted(cluster: Cluster, member: int) -> tuple:  # type: ignore[type-arg]
 
 
 def test_isolated_node_reports_no_expiry_until_it_reaches_a_majority() -> None:
-    """While node 3 is isolated, Alice keeps renewing her lease through the other two nodes (H21)."""
+    """While node 3 is isolated, the holder keeps renewing its lease through the other two nodes (H21)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     seen = _watching(cluster, 3)

@@ -68,7 +68,7 @@ def test_no_ballot_starts_for_declared_lease_without_majority() -> None:
 
 
 def test_h35_restarted_node_recognizes_holder_from_disk() -> None:
-    """Alice reconnects after Bob has joined the queue. She must not have to wait for her own lease to expire (R1)."""
+    """The holder reconnects after a rival has joined the queue, and must not wait for its own lease to expire (R1)."""
     cluster = Cluster()
     holding(cluster).cut()
     cluster.restart(2)
@@ -82,7 +82,7 @@ def test_h35_restarted_node_recognizes_holder_from_disk() -> None:
 
 
 def test_r1_candidate_skips_queue_when_quorum_read_shows_it_is_the_holder() -> None:
-    """With a preference declared, the node first reads from a majority and finds that Alice holds the lease."""
+    """The lease has a candidate preference, so the node starts with a quorum read, which reveals the holder."""
     cluster = Cluster()
     _prefer(cluster)
     cluster.loses = of_kind(Accept, Chosen, target="2")
@@ -130,7 +130,7 @@ def test_candidate_that_cancels_during_another_candidates_ballot_is_skipped() ->
 
 
 def test_r6_node_stops_reacquiring_lease_after_holder_moves_to_another_node() -> None:
-    """After Alice moves to node 2, node 1 may start another ballot for her only if she sends node 1 a keepalive."""
+    """After the holder moves to node 2, node 1 may start another ballot only if the holder sends it a keepalive."""
     cluster = Cluster()
     alice = holding(cluster)
     register = cluster[1].register()
@@ -172,7 +172,7 @@ def _held_ballot(cluster: Cluster) -> Ballot:
 
 
 def test_releasing_permanent_lock_wakes_candidates_on_other_nodes() -> None:
-    """The release writes a value without a holder, and Bob's node is notified that this value was chosen."""
+    """Releasing the lock writes a value without a holder, which is then announced to the waiting candidate's node."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = cluster[3].client("bob")
@@ -184,7 +184,7 @@ def test_releasing_permanent_lock_wakes_candidates_on_other_nodes() -> None:
 
 
 def test_node_polls_permanent_lock_to_detect_missed_release() -> None:
-    """A permanent lock has no expiry timer, so Bob's node must query a majority periodically (H21)."""
+    """A permanent lock has no expiry timer, so the candidate's node must query a majority periodically (H21)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = cluster[3].client("bob")
@@ -309,7 +309,7 @@ def test_retry_is_delayed_until_lease_has_expired_on_majority_of_acceptors() -> 
 def test_reconnecting_holder_is_rejected_only_if_its_own_term_has_ended(
     reason: str, term: int, is_refused: bool
 ) -> None:
-    """Alice holds term 5 and reconnects to node 2, which then learns that term 3, 5 or 7 has ended (S4)."""
+    """The holder of term 5 reconnects to node 2, which then learns that term 3, 5 or 7 has ended (S4)."""
     cluster = Cluster()
     declare(cluster, Spec(60_000))
     driver, alice = cluster[2].driver, cluster[2].client()
@@ -323,8 +323,8 @@ def test_reconnecting_holder_is_rejected_only_if_its_own_term_has_ended(
 
 
 @pytest.mark.parametrize("spec", [Spec(60_000, mode="Paused"), Spec(60_000, identities=("charlie",))])
-def test_new_declaration_does_not_reject_holder_that_is_switching_nodes(spec: Spec) -> None:
-    """Node 2 missed the grant, so it needs a majority to confirm that Alice is the holder. Bob is rejected (S4)."""
+def test_holder_that_is_switching_nodes_is_not_rejected_after_lease_is_redeclared(spec: Spec) -> None:
+    """Node 2 missed the grant, so it needs a majority to confirm the holder. The other candidate is rejected (S4)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="2")
     holding(cluster).cut()

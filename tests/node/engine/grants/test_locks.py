@@ -23,7 +23,7 @@ LONG_MS = 30_000
 
 
 def recovered(*, is_held: bool = False) -> Cluster:
-    """Return a recovered cluster (era 1). If ``is_held``, Alice held a permanent lock before the recovery."""
+    """Return a cluster after its first recovery. If ``is_held``, a permanent lock was held before the recovery."""
     cluster = Cluster()
     if is_held:
         holding(cluster, duration_ms=None)
@@ -54,7 +54,7 @@ def test_cluster_that_was_never_recovered_grants_locks_without_admin_confirmatio
     assert LOCKS_KEY not in cluster[1].disk.records
 
 
-def test_candidate_receives_wait_reason_and_acquires_lock_once_old_locks_are_confirmed_ended() -> None:
+def test_candidate_receives_reason_for_waiting_and_acquires_lock_after_admin_confirmation() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -162,7 +162,7 @@ def test_nonblocking_acquire_is_rejected_when_lease_is_redeclared_as_permanent()
     assert COMMAND in bob.inbox[0].text
 
 
-def test_long_queue_is_barred_in_one_step_when_lease_is_redeclared_as_permanent(
+def test_all_queued_candidates_are_blocked_at_once_when_lease_is_redeclared_as_permanent(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for module in ("requests.admission", "grants.leases"):
@@ -199,7 +199,7 @@ def test_holder_is_not_asked_to_step_down_for_candidate_that_awaits_admin_confir
 
 @pytest.mark.parametrize("without_records", ["2", "23"])
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_recovered_node_does_not_grant_permanent_lock_if_its_confirmation_record_is_missing(
+def test_recovered_node_does_not_grant_permanent_lock_without_record_of_admin_confirmation(
     without_records: str, is_waiting: bool
 ) -> None:
     cluster = Cluster()
@@ -211,7 +211,7 @@ def test_recovered_node_does_not_grant_permanent_lock_if_its_confirmation_record
     assert [COMMAND in one.text for one in bob.inbox] == [True]
 
 
-def test_recovered_node_waits_for_quorum_read_if_its_confirmation_record_is_missing() -> None:
+def test_recovered_node_waits_for_quorum_read_if_it_has_no_record_of_admin_confirmation() -> None:
     cluster = Cluster()
     cluster.loses = lambda at, to, message: isinstance(message, SyncPage) or about(LOCKS_KEY, Peek)(at, to, message)
     recover(cluster, without_records="2")
@@ -243,7 +243,7 @@ def test_waiting_candidate_acquires_lock_on_node_that_missed_admin_confirmation(
 
 
 @pytest.mark.parametrize("era", [0, 2, -1])
-def test_confirm_locks_command_with_wrong_era_is_rejected_and_changes_nothing(era: int) -> None:
+def test_confirm_locks_command_for_wrong_recovery_is_rejected_and_changes_nothing(era: int) -> None:
     cluster = recovered(is_held=True)
     before = dict(cluster[1].disk.records)
     (failed,) = confirm(cluster, era=era, run_ms=LONG_MS)
@@ -274,7 +274,7 @@ def test_number_of_pending_confirm_locks_requests_is_limited() -> None:
     )
 
 
-def test_confirmation_given_at_startup_takes_effect_once_majority_is_reachable() -> None:
+def test_admin_confirmation_given_at_startup_unblocks_locks_once_majority_is_reachable() -> None:
     cluster = recovered(is_held=True)
     cluster.crash(2)
     cluster.crash(3)
@@ -448,7 +448,7 @@ def test_second_recovery_requires_running_the_confirm_locks_command_again() -> N
     assert "confirm-locks 2" in failed.text
 
 
-def test_declaration_is_marked_as_carried_over_from_recovery_until_redeclared() -> None:
+def test_lease_declaration_is_marked_as_carried_over_from_recovery_until_redeclared() -> None:
     cluster, spec = Cluster(), wire.Spec(2_000, identities=(ALICE.name,))
     declare(cluster, spec)
     recover(cluster)
@@ -467,7 +467,7 @@ def test_declaration_is_marked_as_carried_over_from_recovery_until_redeclared() 
     assert [node.sessions.status().carried for node in cluster.nodes.values()] == [0] * 3
 
 
-def test_recovery_preserves_generation_of_withdrawn_declaration_without_restoring_it() -> None:
+def test_recovery_preserves_generation_of_withdrawn_lease_declaration_without_restoring_it() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(2_000))
     declare(cluster, None)

@@ -143,7 +143,9 @@ def test_s13_step_down_request_for_disconnected_holder_is_not_sent_to_next_holde
 @pytest.mark.parametrize(
     ("meanwhile", "code"), [("nothing", "refused"), ("partition", "quorum"), ("new term", "not_holder")]
 )
-def test_s13_transfer_to_frozen_successor_reports_what_happened_during_probe(meanwhile: str, code: str) -> None:
+def test_s13_transfer_to_frozen_successor_fails_with_error_code_that_matches_the_cause(
+    meanwhile: str, code: str
+) -> None:
     cluster, ends = Cluster(), []
     alice, carol = holding(cluster), Waiter(cluster[1], CAROL)
     Waiter(cluster[3], BOB, delay_ms=None)

@@ -1,4 +1,4 @@
-"""Tests for read repair of declarations and token verification keys (R5, H21).
+"""Tests for read repair of lease declarations and token verification keys (R5, H21).
 
 A restarted node rejects Accept messages below its ballot ceiling, so it has to read these values from a majority.
 """
@@ -26,7 +26,7 @@ JWKS = json.dumps({"keys": [{**PUBLIC, "kid": "k1"}]}).encode()
 OLD, NEW = Spec(60_000), Spec(60_000, identities=("alice",))
 
 
-def test_restarted_node_enforces_declaration_made_while_it_was_down() -> None:
+def test_restarted_node_enforces_lease_declaration_made_while_it_was_down() -> None:
     """A restarted node may have promised a higher ballot, so it rejects a peer's value and reads from a majority."""
     cluster = Cluster()
     declare(cluster, OLD)
@@ -53,8 +53,8 @@ def _bring(cluster: Cluster, issuer: str) -> None:
     assert ends == [""]
 
 
-def test_restarted_node_loads_keys_published_while_it_was_down() -> None:
-    """Keys are repaired by a quorum read, in the same way as declarations (R5)."""
+def test_restarted_node_loads_token_verification_keys_published_while_it_was_down() -> None:
+    """Token verification keys are repaired by a quorum read, in the same way as lease declarations (R5)."""
     cluster = Cluster()
     _bring(cluster, "the old issuer")
     cluster.crash(3)
@@ -84,7 +84,7 @@ def test_repaired_value_takes_effect_before_it_is_stored() -> None:
     assert cluster[3].authenticator._keys.issuer == "the new issuer"
 
 
-def test_stale_read_does_not_restore_replaced_keys() -> None:
+def test_stale_read_does_not_restore_replaced_token_verification_keys() -> None:
     """A removed key must never authenticate a client again, even if a read was in flight during its removal (H21)."""
     cluster = Cluster()
     _bring(cluster, "the old issuer")
@@ -99,10 +99,10 @@ def test_stale_read_does_not_restore_replaced_keys() -> None:
     assert authenticator._keys.issuer == "the new issuer"
 
 
-def test_restarted_node_learns_declaration_even_after_rejecting_its_accept_message() -> None:
-    """The restarted node rejects the Accept because the ballot is below its ballot ceiling.
+def test_restarted_node_learns_lease_declaration_even_after_rejecting_its_accept_message() -> None:
+    """The restarted node rejects the Accept because it may have promised a higher ballot before the restart.
 
-    Once read repair has fetched the new declaration, the node rejects Bob, who is no longer an allowed candidate.
+    Once read repair has fetched the new lease declaration, the node rejects a candidate that is no longer allowed.
     """
     cluster = Cluster()
     declare(cluster, OLD)
@@ -142,7 +142,7 @@ def test_read_repair_retries_are_limited_for_value_that_was_never_chosen() -> No
 
 
 def test_read_without_majority_is_retried_even_if_it_returned_the_value() -> None:
-    """At first, only one of four peers responds. The node must not keep enforcing the old declaration."""
+    """At first, only one of four peers responds. The node must not keep enforcing the old lease declaration."""
     cluster = Cluster(5)
     declare(cluster, OLD)
     cluster.crash(5)

@@ -121,7 +121,7 @@ def test_holder_is_asked_to_step_down_only_after_preferred_candidate_becomes_rea
 
 
 def test_node_does_not_ask_holder_to_step_down_for_being_unready(cluster: Cluster) -> None:
-    """The operator tracks an unready holder's grace period. Nodes request step-downs only for preferences."""
+    """The operator handles unready holders. Nodes ask a holder to step down only for a preferred candidate."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     holding = ask(cluster, 1, at=1)
     report(cluster, 1)
@@ -150,8 +150,8 @@ def test_invalid_readiness_report_is_rejected(cluster: Cluster, pods: tuple[str,
     assert not cluster[1].sessions.readiness.unready
 
 
-def test_candidate_stays_unready_after_new_declaration(cluster: Cluster) -> None:
-    """A new declaration rebuilds each candidate's ``CandidateInfo``."""
+def test_candidate_stays_unready_after_lease_is_redeclared(cluster: Cluster) -> None:
+    """Redeclaring a lease rebuilds each candidate's ``CandidateInfo``."""
     report(cluster, 1)
     ask(cluster, 0, at=1)
     ask(cluster, 1, at=1)

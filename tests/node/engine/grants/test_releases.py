@@ -31,7 +31,7 @@ def _codes(client: Client) -> list[str]:
 @DURATIONS
 @pytest.mark.parametrize("member", [1, 2], ids=["its own node", "another node"])
 def test_h19_release_with_wrong_nonce_is_rejected(member: int, duration_ms: int | None) -> None:
-    """Only the nonce identifies a holder, so Bob cannot release Alice's lease on any node (R7)."""
+    """Only the nonce identifies a holder, so a client with another nonce cannot release the lease on any node (R7)."""
     cluster = Cluster()
     holding(cluster, duration_ms=duration_ms)
     bob = cluster[member].client("bob")
@@ -125,7 +125,7 @@ def test_holder_is_notified_when_its_lock_is_revoked_on_its_own_node() -> None:
 
 @DURATIONS
 def test_h13_successor_is_not_granted_lease_until_majority_accepts(duration_ms: int | None) -> None:
-    """The Accept messages for the handover are lost. Bob gets the lease later through a normal election (R6, R7)."""
+    """The Accept messages for the handover are lost. The successor later wins a normal election (R6, R7)."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=duration_ms), cluster[1].client("bob")
     bob.acquire(BOB, duration_ms=duration_ms)
@@ -200,7 +200,7 @@ def test_release_reports_unknown_outcome_when_queue_is_full(monkeypatch: pytest.
 
 
 def test_h23_release_frees_lease_when_holders_new_ballot_was_not_acknowledged() -> None:
-    """The members accepted a new ballot for Alice, but their replies were lost.
+    """The members accepted a new ballot for the holder, but their replies were lost.
 
     Releasing the lease must also stop the timers of that ballot (R2).
     """
@@ -219,7 +219,7 @@ def test_h23_release_frees_lease_when_holders_new_ballot_was_not_acknowledged() 
 
 
 def test_named_successor_on_another_node_takes_precedence_over_local_candidate() -> None:
-    """Charlie waits on the holder's node, which gives Bob a grace period to acquire the lease (rule 3)."""
+    """The holder's node has its own candidate, but first gives the successor time to acquire the lease (rule 3)."""
     cluster = Cluster()
     alice = holding(cluster)
     bob, charlie = cluster[2].client("bob"), cluster[1].client("charlie")
@@ -262,7 +262,7 @@ def test_release_notifies_watchers_and_wakes_candidates() -> None:
 
 
 def test_delayed_duplicate_release_is_ignored() -> None:
-    """The network redelivers Alice's release after Bob has acquired the lease (H23)."""
+    """The network redelivers the former holder's release message after another client has acquired the lease (H23)."""
     cluster = Cluster()
     copies = Traffic(cluster, of_kind(Release)).messages
     alice = holding(cluster)
@@ -278,7 +278,7 @@ def test_delayed_duplicate_release_is_ignored() -> None:
 
 
 def test_h23_release_by_third_party_does_not_stop_lease_timers_when_members_disagree() -> None:
-    """One member missed Bob's grant and another does not reply, so the read finds no chosen value (R2)."""
+    """One member missed the latest grant and another does not reply, so the read finds no chosen value (R2)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, target="1")
     bob = cluster[3].client("bob")

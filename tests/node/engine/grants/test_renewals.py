@@ -111,7 +111,7 @@ def test_r2_member_with_missing_values_is_repaired_in_batches(monkeypatch: pytes
 
 
 def test_r6_late_renewal_reply_for_previous_holder_does_not_extend_lease() -> None:
-    """The rejection of Alice's renewal arrives when Bob is the holder. Bob has not sent a keepalive."""
+    """The rejection of the previous holder's renewal arrives before the new holder has sent any keepalive."""
     cluster = Cluster()
     alice, bob = _holding(cluster), cluster[1].client("bob")
     bob.acquire(BOB)

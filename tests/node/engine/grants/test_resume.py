@@ -42,7 +42,7 @@ def test_resume_request_with_wrong_name_nonce_or_term_does_not_renew_lease(lease
     assert cluster[2].register().remaining_ms(cluster.now_ms) == 1_001
 
 
-def test_resume_request_renews_leases_listed_after_one_that_node_has_only_promised() -> None:
+def test_resume_request_renews_remaining_leases_when_node_missed_the_grant_of_one_lease() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.loses = of_kind(Accept, Chosen, target="2")

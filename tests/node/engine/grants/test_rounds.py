@@ -21,7 +21,7 @@ OTHER = "shop/other"
 
 
 def _renewing(size: int = 3) -> tuple[Cluster, Client]:
-    """Return a cluster and Alice's client, which has sent a keepalive for two leases."""
+    """Return a cluster and a client that has sent a keepalive for its two leases."""
     cluster = Cluster(size)
     alice = holding(cluster, duration_ms=1_000)
     alice.acquire(BOB, name=OTHER)
@@ -280,7 +280,7 @@ def test_rejections_of_different_leases_do_not_add_up_to_a_majority() -> None:
     assert _failed(alice) == [()]
 
 
-def test_s1_session_checksum_tracks_repeated_replaced_and_dropped_grants() -> None:
+def test_s1_session_checksum_stays_correct_when_a_grant_is_repeated_replaced_or_dropped() -> None:
     cluster = Cluster()
     session = holding(cluster).session
     tenure = session.tenures[KEY]

@@ -15,7 +15,7 @@ from support.nodes import NAME, Client, Cluster, declare, holding, of_kind
 
 
 def next_holder(cluster: Cluster, before: Client) -> Client:
-    """Release Alice's lease, acquire it for Bob on the same node, and return Bob's client."""
+    """Release the lease, acquire it for a second holder on the same node, and return the new holder's client."""
     before.release(ALICE)
     cluster.run(100)
     return holding(cluster, who=BOB)
@@ -35,7 +35,7 @@ def test_step_down_request_is_forwarded_to_holder_from_any_node() -> None:
 
 
 def test_holder_is_not_asked_to_step_down_in_favor_of_itself() -> None:
-    """The request was meant for Alice, but Bob has already acquired the lease."""
+    """The request was meant for the previous holder, but the named successor has already acquired the lease."""
     cluster = Cluster()
     bob = next_holder(cluster, holding(cluster))
     for member in (1, 2):
@@ -61,7 +61,7 @@ def test_delayed_step_down_request_does_not_reach_next_holder() -> None:
 
 
 def test_delayed_third_party_release_does_not_affect_next_holder() -> None:
-    """The release uses Alice's nonce, but Bob is the holder by the time it reaches her node."""
+    """The release request names the previous holder's nonce, but arrives after the lease has been granted again."""
     cluster = Cluster()
     alice = holding(cluster)
     cluster.holds = of_kind(StepDown)

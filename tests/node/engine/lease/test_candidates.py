@@ -89,7 +89,7 @@ def test_queues_with_same_candidates_in_same_order_are_interchangeable() -> None
 
 
 @pytest.mark.parametrize(("queued", "has_other"), [([], False), ([1], False), ([0, 1], True), ([1, 2], True)])
-def test_queue_reports_whether_another_nonce_is_waiting(queued: list[int], has_other: bool) -> None:
+def test_queue_reports_whether_another_candidate_is_waiting(queued: list[int], has_other: bool) -> None:
     assert queue_of(*map(candidate, queued)).has_other_than(READY[1].nonce) is has_other
 
 
@@ -128,7 +128,7 @@ def test_unpinned_candidate_returns_to_its_ranked_position() -> None:
     assert list(EMPTY_QUEUE.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
 
 
-def test_tie_between_unpinned_and_newly_unready_candidate_goes_to_the_one_moved_last() -> None:
+def test_most_recently_moved_candidate_ranks_first_among_equally_ranked_unready_candidates() -> None:
     queue = queue_of(READY[0], UNREADY[1])
     assert numbers_in(queue.updated([UNREADY[0]]).led_by(UNREADY[1]).ranked("", "")) == [1, 0]
     assert numbers_in(queue.led_by(UNREADY[1]).updated([UNREADY[0]]).ranked("", "")) == [0, 1]
@@ -154,7 +154,7 @@ def test_candidates_of_unknown_age_stay_in_order_of_arrival() -> None:
 
 
 @pytest.mark.parametrize(("replicas", "place"), [(REPLICAS_MAX - 1, 0), (REPLICAS_MAX, -1)])
-def test_replicaset_age_is_computed_from_a_limited_number_of_its_first_candidates(replicas: int, place: int) -> None:
+def test_replicaset_age_is_computed_from_a_limited_number_of_candidates(replicas: int, place: int) -> None:
     queue = EMPTY_QUEUE.ranked("NewestReplicaSet", "").joined(candidate(100, "app-b-0", since_ms=20))
     for number in range(replicas):
         queue = queue.joined(candidate(number, f"app-a-{number}", since_ms=30))
@@ -162,7 +162,7 @@ def test_replicaset_age_is_computed_from_a_limited_number_of_its_first_candidate
     assert list(queue)[place].holder.name == "app-b-0"
 
 
-def test_cost_of_joining_does_not_grow_with_size_of_replicaset() -> None:
+def test_cost_of_enqueuing_a_candidate_does_not_grow_with_size_of_its_replicaset() -> None:
     def steps_with(replicas: int) -> int:
         *queued, last = (candidate(number, f"app-a-{number}") for number in range(replicas))
         queue = reduce(Candidates.joined, queued, EMPTY_QUEUE.ranked("NewestReplicaSet", ""))
@@ -266,7 +266,7 @@ def test_cancel_cost_does_not_grow_with_number_of_leases_in_session() -> None:
     assert steps_with(300) < 1.1 * steps_with(2)
 
 
-def test_duration_change_updates_long_queue_in_batches_but_pausing_empties_it_at_once() -> None:
+def test_long_queue_is_updated_in_batches_for_new_duration_but_emptied_at_once_if_lease_is_paused() -> None:
     crowd = Crowd(3 * STEP_ITEMS, "None", is_shared=True)
     crowd.ask()
     sessions = crowd.cluster[1].sessions

@@ -20,7 +20,7 @@ from support.nodes import (
 
 
 def test_h18_loss_is_reported_immediately_when_reacquisition_finds_another_holder() -> None:
-    """Once Bob holds the lease, Alice's term cannot continue, so she is notified before her deadline (R6)."""
+    """Once another client holds the lease, the former holder is notified without waiting for its deadline (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
@@ -38,7 +38,7 @@ def test_h18_loss_is_reported_immediately_when_reacquisition_finds_another_holde
 
 
 def test_holder_loses_lease_when_peer_announces_another_holder() -> None:
-    """Another node granted the lease to Bob. Alice's node notifies her immediately and stops renewing (R6)."""
+    """The former holder's node notifies it immediately and stops renewing the lease (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
@@ -47,7 +47,7 @@ def test_holder_loses_lease_when_peer_announces_another_holder() -> None:
 
 
 def test_holder_keeps_lease_when_peer_announces_value_with_older_ballot() -> None:
-    """The delayed message predates Alice's grant (R6)."""
+    """The delayed announcement predates the current holder's grant (R6)."""
     cluster = Cluster()
     cluster[1].driver.proposer.observe(Ballot(7, "1", 1))
     alice = holding(cluster, duration_ms=1_000)
@@ -65,7 +65,7 @@ def test_h18_holder_loses_lease_when_peer_announces_newer_term_with_same_nonce()
 
 
 def test_value_chosen_for_non_lease_register_does_not_affect_leases() -> None:
-    """Configurations and declarations are also chosen values, but they are not leases (H21)."""
+    """Cluster configurations and lease declarations are also chosen by Paxos, but they are not leases (H21)."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, "s/shop/lock", Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
     assert list(cluster[1].driver.chosen.views) == []
@@ -79,7 +79,7 @@ def test_r3_next_ballot_exceeds_ballot_that_peer_announced_as_chosen() -> None:
 
 
 def test_previous_holder_is_notified_of_loss_when_its_node_grants_lease_again() -> None:
-    """Alice's lease has expired, but her node still tracks her as the holder when it elects Bob (R6)."""
+    """The lease has expired, but the node is still tracking the previous holder when it elects the next one (R6)."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=1_000), cluster[1].client("bob")
     bob.acquire(BOB)

@@ -43,7 +43,7 @@ def test_h13_lease_is_not_granted_unless_majority_accepts(is_waiting: bool) -> N
 
 
 def test_h16_grant_uses_last_sequence_number_received_before_its_ballot_started() -> None:
-    """Alice's keepalive arrives while the Accepted replies are in flight, so the grant must not acknowledge it (R6)."""
+    """A keepalive arrives while the Accepted replies are in flight, so the grant must not acknowledge it (R6)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.holds = of_kind(Accepted, target="1")
@@ -68,7 +68,7 @@ def test_h16_immediate_reacquisition_acknowledges_keepalive_that_triggered_it() 
 
 
 def test_h18_resuming_expired_term_does_not_grant_new_term() -> None:
-    """Alice tries to resume term 1 after it has expired and Bob has held the lease (R6, R7)."""
+    """The former holder tries to resume term 1 after it has expired and another client has held the lease (R6, R7)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     alice.cut()
@@ -86,7 +86,7 @@ def test_h18_resuming_expired_term_does_not_grant_new_term() -> None:
 
 
 def test_h18_reacquiring_lost_lease_does_not_grant_new_term() -> None:
-    """Alice's node is partitioned while her term expires and Bob acquires and releases the lease (R6, R7)."""
+    """While the holder's node is isolated, the lease expires and another client acquires and releases it (R6, R7)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
@@ -105,7 +105,7 @@ def test_h18_reacquiring_lost_lease_does_not_grant_new_term() -> None:
 
 
 def test_h35_holder_reconnecting_to_same_node_regains_lease_without_waiting() -> None:
-    """The lease is still reserved for Alice, so she must not have to wait for it to expire (R1)."""
+    """The lease is still reserved for the holder, which must not have to wait for its own lease to expire (R1)."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     cluster[1].client("bob").acquire(BOB)
@@ -135,7 +135,7 @@ def test_h35_holder_regains_lease_without_waiting_on_node_that_missed_accept() -
 
 
 def test_r1_candidate_skips_queue_when_majority_reports_it_as_holder() -> None:
-    """Node 2 missed the grant. It learns that Alice is the holder when the other nodes reject its ballot for Bob."""
+    """Node 2 missed the grant, and learns who holds the lease when its ballot for another candidate is rejected."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="2")
     holding(cluster, duration_ms=60_000).cut()
@@ -203,7 +203,7 @@ def test_no_ballot_starts_while_local_acceptor_considers_lease_held() -> None:
 
 
 def test_ballot_rejected_for_held_lease_is_not_retried_before_expiry() -> None:
-    """Node 2 missed Alice's grant and learns of it from the first rejection (H8)."""
+    """Node 2 missed the grant, and learns that the lease is held when its first ballot is rejected (H8)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "2"
     holding(cluster, duration_ms=5_000)
@@ -367,7 +367,7 @@ def test_h16_replies_to_timed_out_read_are_ignored() -> None:
 
 
 def test_stale_read_does_not_deny_candidate_whose_ballot_is_in_progress() -> None:
-    """The read starts before Alice's release and finishes after she has named Bob as her successor."""
+    """The read starts while the lease is held, and finishes after the holder has named the candidate as successor."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     bob = cluster[1].client("bob")

@@ -263,7 +263,7 @@ def test_standby_ballot_restarts_after_delay_when_holder_gets_new_ballot() -> No
 
 
 def test_no_standby_ballot_is_prepared_for_permanent_lock() -> None:
-    """A permanent lock can be released only by running a separate ballot."""
+    """Releasing a permanent lock requires a Paxos ballot of its own."""
     net = Network()
     net.ask(ALICE, 1, None)
     net.ask(BOB, 2)

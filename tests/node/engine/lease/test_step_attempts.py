@@ -109,7 +109,7 @@ def test_slow_grant_is_renewed_before_client_is_notified() -> None:
     assert on(before, replace(WON, took_ms=slow_ms)) == expected
 
 
-def test_node_starts_new_ballot_after_confirming_grant_only_if_a_member_rejected_confirmation() -> None:
+def test_confirmed_grant_is_proposed_again_only_if_a_member_rejected_the_confirmation() -> None:
     before = lease(ALICE, attempt=CONFIRMING)
     assert on(before, ConfirmationFinished(True, Rejections.NONE, SEQ))[0] == [HOLD]
     after, effects = stepped(before, ConfirmationFinished(True, Rejections.SOME, SEQ))
@@ -193,7 +193,7 @@ def test_departing_candidate_does_not_affect_another_candidates_attempt(event: E
     assert on(lease(BOB, ALICE, attempt=Acquiring(BOB)), event) == gives(queue=(BOB,))
 
 
-def test_cancellation_releases_lease_only_if_it_is_final_and_request_id_matches() -> None:
+def test_cancellation_releases_lease_only_if_marked_final_and_request_id_matches() -> None:
     before, cancel = lease(tenure=tenure()), AcquireCancelled(ALICE.session, ALICE.request, True)
     assert on(before, cancel, value=HELD) == gives(EndTenure(tenure(), TEXT), *RELEASED, tenure=None)
     assert on(before, replace(cancel, is_final=False)) == NOTHING

@@ -182,7 +182,7 @@ def test_grant_on_another_node_resets_count_of_consecutive_grants_and_discards_p
 
 
 @pytest.mark.parametrize("event", [ValueChosen(NEWER, VACANT, ALICE.nonce), TimersStopped(BALLOT, HELD, False)])
-def test_candidate_is_rejected_when_its_nonce_is_released_on_another_node(event: Event) -> None:
+def test_candidate_is_rejected_when_it_has_released_the_lease_through_another_node(event: Event) -> None:
     expected = waits(Pause.YIELDING, SETTLE_MS + YIELD_MS, FailRequest(ALICE, "refused", TEXT), queue=(BOB,))
     assert on(lease(BOB, ALICE), event) == expected
 
@@ -313,7 +313,7 @@ def test_committed_release_drops_holder_only_if_nonce_matches() -> None:
         (ReleaseKind.REVOKED, Outcome.CHOSEN, False),
     ],
 )
-def test_candidate_is_rejected_only_after_committed_release_of_its_nonce(
+def test_candidate_is_rejected_only_after_release_request_with_its_nonce_is_committed(
     kind: ReleaseKind, outcome: Outcome, is_rejected: bool
 ) -> None:
     before = reading(ALICE, attempt=Vacating(replace(PENDING, kind=kind)))
@@ -368,7 +368,7 @@ def test_release_through_another_node_drops_holder_only_if_value_matches() -> No
     assert on(lease(tenure=tenure(BOBS)), TimersStopped(OLDER, HELD, False)) == NOTHING
 
 
-def test_release_through_another_node_ends_both_tenure_and_queued_request_of_holder() -> None:
+def test_releasing_lease_through_another_node_drops_holder_and_fails_its_queued_request() -> None:
     effects, _ = on(lease(ALICE, tenure=TENURE), TimersStopped(NEWER, HELD, False))
     assert effects == [EndTenure(TENURE, TEXT), FailRequest(ALICE, "refused", TEXT)]
 

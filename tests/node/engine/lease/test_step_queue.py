@@ -88,13 +88,13 @@ PROMISES = Prepared(NEWER, frozenset("12"), BALLOT, HELD)
 READY = Standby(BALLOT, TERM, 0, PROMISES, is_released=True)
 
 
-def test_acquire_is_rejected_if_queue_is_full_or_nonce_was_released() -> None:
+def test_acquire_is_rejected_if_queue_is_full_or_nonce_belongs_to_released_lease() -> None:
     refused = gives(FailRequest(ALICE, "refused", TEXT))
     assert on(reading(*[BOB] * WAITERS_MAX), AcquireRequested(ALICE)) == refused
     assert on(lease(), AcquireRequested(ALICE, has_released=True)) == refused
 
 
-def test_holders_request_is_stale_only_if_both_its_session_and_its_number_are_older() -> None:
+def test_request_from_holder_is_stale_only_if_both_session_id_and_request_id_are_older() -> None:
     before = lease(tenure=tenure(), attempt=Acquiring(BOB))
     stale = replace(ALICE, session=ALICE.session - 1, request=ALICE.request - 1)
     assert on(before, AcquireRequested(stale)) == gives(FailRequest(stale, "unknown", TEXT))
@@ -209,7 +209,7 @@ def test_node_defers_to_better_remote_candidate_once_per_term(
     assert on(reading(who), equal, preference=preference) == goes
 
 
-def test_waiting_candidates_are_updated_reordered_or_rejected_when_declaration_changes() -> None:
+def test_waiting_candidates_are_updated_reordered_or_rejected_when_lease_is_redeclared() -> None:
     event, failed = CandidatesChanged((PREFERRED,), ((ALICE, "no more"),)), FailRequest(ALICE, "refused", "no more")
     own, other = (lease(ALICE, BOB, CAROL, attempt=Acquiring(who)) for who in (ALICE, BOB))
     assert on(own, event) == gives(failed, queue=(BOB, PREFERRED), attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
@@ -217,7 +217,7 @@ def test_waiting_candidates_are_updated_reordered_or_rejected_when_declaration_c
     assert on(replace(other, pinned=BOB.nonce), event, preference="Priority") == gives(failed, queue=(BOB, PREFERRED))
 
 
-def test_change_of_candidates_defers_ballot_to_next_step_only_if_one_was_barred() -> None:
+def test_updating_candidates_defers_ballot_only_if_a_candidate_was_blocked_after_recovery() -> None:
     event = CandidatesChanged((BOB,))
     assert on(lease(replace(BOB, is_barred=True)), event) == waits(Pause.YIELDING, 0, queue=(BOB,))
     assert on(lease(BOB), event) == tries(BOB)
@@ -330,7 +330,7 @@ def test_promises_collected_in_advance_are_used_once_and_only_for_new_term() -> 
     assert on(lease(MOVED, prepared=NEWER), LOOK) == tries(MOVED, prepared=None)
 
 
-def test_opening_of_epoch_discards_only_promises_of_earlier_epochs() -> None:
+def test_starting_an_epoch_discards_only_promises_from_earlier_epochs() -> None:
     before = lease(prepared=NEWER, standby=READY)
     assert on(before, EpochOpened(NEWER.epoch)) == NOTHING
     assert on(before, EpochOpened(NEWER.epoch + 1)) == gives(prepared=None, standby=None)
@@ -352,7 +352,7 @@ def test_handover_order_starts_with_next_node_after_holders_node() -> None:
     assert [places(ranks, member, removed, removed)[0] for member in "2319"] == [1, 2, 3, 3]
 
 
-def test_state_machine_step_returns_all_its_effects_when_majority_is_unreachable() -> None:
+def test_abandoning_lease_without_majority_drops_holder_and_fails_nonblocking_candidate() -> None:
     effects, _ = on(lease(POLLER, tenure=tenure()), LeaseAbandoned(ALICE.session, ALICE.nonce), is_connected=False)
     assert effects == [EndTenure(tenure(), TEXT), FailRequest(POLLER, "quorum", "")]
 

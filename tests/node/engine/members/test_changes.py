@@ -238,7 +238,7 @@ def _with_lost_member(learner_name: str, replacing: str) -> Cluster:
 @pytest.mark.parametrize(
     ("name", "replacing", "members"), [("5", "1", "12346"), ("5", "234", "12345"), ("6", "1", "12345")]
 )
-def test_automatic_replacement_runs_only_on_first_member_and_requires_matching_name(
+def test_only_first_member_starts_automatic_replacement_and_only_if_learner_name_matches(
     name: str, replacing: str, members: str
 ) -> None:
     """Automatic replacement is off by default. Member 4 failed too recently to be replaced."""

@@ -132,7 +132,7 @@ def server_of(cluster: Cluster) -> Server:
 
 
 @pytest.mark.usefixtures("virtual_time")
-async def test_removed_node_keeps_requesting_client_connected_until_result_is_sent() -> None:
+async def test_removed_node_stays_connected_to_client_that_requested_removal_until_result_is_sent() -> None:
     """A client that holds a lease is redirected immediately, because the removed node can no longer renew it."""
     cluster, request = Cluster(), MembersRequest(1, remove=("1",))
     server = server_of(cluster)

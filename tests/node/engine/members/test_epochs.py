@@ -156,7 +156,7 @@ def test_node_notifies_peers_in_older_epoch_and_copies_registers_from_peers_in_n
 ) -> None:
     """A peer whose version does not support membership changes reports epoch 0.
 
-    The node sends such a peer neither message, because the peer could not decode them.
+    The node sends such a peer neither ``Moved`` nor ``CopyRequest``, because the peer could not decode them.
     """
     cluster = Cluster()
     _propose(cluster)

@@ -1,6 +1,7 @@
 """Tests for increasing the minimum term of all leases through a compaction.
 
-The new minimum term must stay within the current era (K9).
+Each recovery starts a new era with its own range of terms. The new minimum term must stay within the range of the
+current era (K9).
 """
 
 from typing import Any
@@ -38,12 +39,12 @@ def test_minimum_term_is_set_to_higher_of_requested_term_and_highest_granted_ter
     assert next_compaction(in_era(0), Wanted(compact=1, above=above), 50).floor == floor
 
 
-def test_requesting_term_from_earlier_era_does_not_change_minimum_term() -> None:
+def test_requesting_term_from_before_last_recovery_does_not_change_minimum_term() -> None:
     assert next_compaction(in_era(2), Wanted(compact=1, above=(1 << ERA_BITS) + 5), 0).floor == 2 << ERA_BITS
 
 
 @pytest.mark.parametrize("era", [0, 1, ERA_MAX])
-def test_largest_allowed_term_increase_does_not_change_era(era: int) -> None:
+def test_largest_allowed_term_increase_stays_within_term_range_of_current_era(era: int) -> None:
     assert next_compaction(in_era(era), Wanted(compact=1, above=(era << ERA_BITS) + RAISE_MAX), 0).era == era
 
 

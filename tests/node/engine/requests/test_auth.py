@@ -80,7 +80,7 @@ def token(key: Any = KEY, kid: str = "k1", algorithm: str = "RS256", now_s: floa
 
 
 class NoRegisters:
-    """A minimal driver stub for an authenticator without keys."""
+    """A minimal driver stub for an authenticator that has no token verification keys."""
 
     def __init__(self) -> None:
         self.acceptor = self
@@ -125,7 +125,7 @@ def test_projected_token_identifies_its_pod(key: Any, algorithm: str) -> None:
     assert authenticator(k1=key).identify(hello(token(key, algorithm=algorithm)), False) == POD
 
 
-def test_missing_token_and_missing_keys_produce_different_errors() -> None:
+def test_missing_token_and_missing_verification_keys_produce_different_errors() -> None:
     """The client must supply a missing token, whereas the operator must publish missing verification keys."""
     assert said.WANTS_TOKEN in str(authenticator(k1=KEY).identify(hello(), False))
     assert said.NO_KEYS in str(authenticator().identify(hello(token()), False))
@@ -198,7 +198,7 @@ def test_invalid_key_set_is_rejected(body: bytes, why: str) -> None:
         encode_keys("", "leaderlease", jwks(k1=KEY))
 
 
-def test_key_encoding_round_trips_issuer_audience_and_keys() -> None:
+def test_issuer_audience_and_verification_keys_survive_encoding_round_trip() -> None:
     keys = msgspec.json.decode(encode_keys(ISSUER, "leaderlease", jwks(k1=KEY)), type=Keys)
     assert (keys.issuer, keys.audience, [key["kid"] for key in keys.jwks["keys"]]) == (ISSUER, "leaderlease", ["k1"])
 
@@ -242,7 +242,7 @@ def test_list_of_previous_issuers_is_bounded_and_has_no_duplicates() -> None:
     assert len(issuers(*"abcdefgh")) == 1 + ISSUERS_MAX
 
 
-def test_stored_keys_omit_previous_issuers_when_issuer_is_unchanged() -> None:
+def test_stored_key_set_omits_previous_issuers_when_issuer_is_unchanged() -> None:
     assert json.loads(after_changes(ISSUER)).keys() == {"issuer", "audience", "jwks"}
 
 
@@ -322,8 +322,8 @@ async def test_watchdog_releases_lease_with_pod_token_when_wrapper_is_killed(sec
             assert (await admin.acquire(runs.lease, "bob", timeout=PATIENCE_S)).term == 2
 
 
-async def test_token_keys_survive_restart_of_all_nodes(secured: Secured) -> None:
-    """The keys are stored in a replicated register, like all other state."""
+async def test_token_verification_keys_survive_restart_of_all_nodes(secured: Secured) -> None:
+    """The token verification keys are stored in a replicated register, like all other state."""
     async with secured.admin() as admin:
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
         await admin.declare("shop/again", duration="1s")

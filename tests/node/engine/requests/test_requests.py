@@ -137,7 +137,7 @@ def test_s4_holder_of_paused_lease_reconnects_with_declared_settings() -> None:
 
 
 @pytest.mark.parametrize(("spec", "expected"), [(None, (60_000, 0)), (replace(PAUSED, mode="Active"), (1_000, 200))])
-def test_s4_node_with_stale_declaration_grants_lease_according_to_current_declaration(
+def test_s4_grant_uses_current_lease_declaration_even_if_node_has_a_stale_one(
     spec: wire.Spec | None, expected: tuple[int, int]
 ) -> None:
     cluster = Cluster()
@@ -192,7 +192,7 @@ def test_s6_node_with_stalled_disk_redirects_only_sessions_without_leases(
     ("level", "is_holder", "is_redirected"),
     [(wire.RESUME_LEVEL, True, True), (wire.RESUME_LEVEL, False, False), (wire.RESUME_LEVEL - 1, True, False)],
 )
-def test_node_without_majority_redirects_new_session_only_if_it_can_resume_a_lease(
+def test_node_without_majority_redirects_new_client_only_if_client_can_resume_a_lease(
     level: int, is_holder: bool, is_redirected: bool
 ) -> None:
     cluster = Cluster()
@@ -220,7 +220,7 @@ def test_session_forgets_request_ids_of_released_leases_even_if_client_reuses_th
     assert (len(client.got(wire.Granted)), len(client.got(wire.Done)), client.session.granted) == (4, 2, {})
 
 
-def test_session_only_awaits_membership_change_if_it_asked_and_is_neither_holder_nor_candidate() -> None:
+def test_session_counts_as_only_awaiting_its_membership_change_unless_it_is_holder_or_candidate() -> None:
     cluster = Cluster()
     holder = holding(cluster)
     caller, candidate, bystander = (cluster[1].client() for _ in range(3))

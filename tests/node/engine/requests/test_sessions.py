@@ -61,7 +61,7 @@ def _verify(cluster: Cluster, member: int, term: int) -> list[Any]:
 
 
 def test_h21_term_accepted_only_by_minority_fails_verification() -> None:
-    """Bob's term reached only one node. With node 3 down, no majority confirms Alice's term either (R7)."""
+    """The new term reached only one node. With node 3 down, no majority confirms the previous term either (R7)."""
     cluster = Cluster()
     holding(cluster)
     cluster[2].driver.on_message("2", Accept(1, KEY, Ballot(9, "2", 1), Value(2, BOB, 60_000)))
@@ -221,7 +221,7 @@ def test_r3_concurrent_declaration_of_same_lease_is_rejected() -> None:
     assert _declare(cluster, Spec(2_000)) == [(0, "quorum")]
 
 
-def test_withdrawal_of_declaration_reaches_all_nodes_and_survives_restart() -> None:
+def test_withdrawal_of_lease_declaration_reaches_all_nodes_and_survives_restart() -> None:
     """A withdrawal writes a tombstone, so the generation keeps increasing and the old value cannot return (R7)."""
     cluster = Cluster()
     _strict(cluster)
@@ -289,8 +289,8 @@ def test_h19_only_current_holder_can_reacquire_paused_lease() -> None:
     assert _codes(twin) == ["refused"]
 
 
-def test_new_declaration_applies_to_waiting_candidates_but_not_to_holder() -> None:
-    """Charlie is rejected, Bob's grant uses the new duration, and Alice keeps her lease."""
+def test_new_lease_declaration_applies_to_waiting_candidates_but_not_to_holder() -> None:
+    """One candidate is rejected, the other is granted the new duration, and the holder keeps its lease."""
     cluster = Cluster()
     _declare(cluster, Spec(60_000))
     alice = holding(cluster)
@@ -315,8 +315,11 @@ def test_new_declaration_applies_to_waiting_candidates_but_not_to_holder() -> No
     assert register.value.lock_delay_ms == 500
 
 
-def test_node_checks_declaration_with_majority_before_rejecting_candidate() -> None:
-    """Node 3 missed the declaration that admits Bob. Rejections are final, so they must not use stale data (H21)."""
+def test_node_reads_lease_declaration_from_majority_before_rejecting_candidate() -> None:
+    """Node 3 missed the lease declaration that admits the candidate.
+
+    Rejections are final, so they must not be based on stale data (H21).
+    """
     cluster = Cluster()
     _declare(cluster, Spec(1_000, identities=("alice",)))
     cluster.loses = lambda source, target, message: target == "3"
@@ -366,7 +369,7 @@ def test_invalid_acquire_request_is_rejected_without_a_ballot(change: dict[str, 
         Spec(1_000, identities=("",)),
     ],
 )
-def test_invalid_declaration_is_rejected(spec: Spec) -> None:
+def test_invalid_lease_declaration_is_rejected(spec: Spec) -> None:
     """Settings are validated when they are declared, not when a candidate first needs them (H20)."""
     cluster = Cluster()
     client = cluster[1].client()

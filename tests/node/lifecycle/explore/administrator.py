@@ -196,7 +196,7 @@ def lock(world: World, quorum: Quorum) -> World:
 
 
 def confirm(world: World, quorum: Quorum, how: str = "") -> World:
-    """Stop the lock holder from an earlier era, and confirm that permanent locks may be granted in the current era.
+    """Stop the lock holder from before the recovery, and confirm that permanent locks may be granted again.
 
     The action ``confirm bare`` confirms by setting ``--locks-ended`` on every node.
     """

@@ -90,7 +90,7 @@ def note_holders(world: World) -> World:
 def check_setting_aside(world: World, me: Host, *, carries: bool) -> None:
     """Check that a node may move its data aside.
 
-    This is allowed only if a quorum is available without the data, or if all founding members request the next era.
+    This is allowed only if a quorum is available without the data, or if all founding members request a recovery.
     """
     if not carries:
         require(me.settings.join, "a node without --join sets its data aside")
@@ -148,7 +148,7 @@ def _is_healthy(world: World, quorum: Quorum) -> bool:
 
 
 def check_record(world: World, record: Record) -> None:
-    """Check that the operator starts a new era only when it is justified.
+    """Check that the operator starts a recovery (a new era) only for a valid reason.
 
     The valid reasons are a new ``give-up`` annotation during an outage, and a reinstall after the disks were lost.
     """
@@ -200,7 +200,7 @@ def harms(world: World) -> Iterator[str]:
 
 
 def _harms_to_lock(world: World, quorum: Quorum) -> Iterator[str]:
-    """Yield the violations that arise while a permanent lock's holder from an earlier era is still running."""
+    """Yield the violations that arise while a client that held a permanent lock before a recovery is still running."""
     if is_confirmed(quorum):
         flag_era = min(one.truth.flag_era for one in quorum.voters)
         # An operator binds its annotation to one era, so only a bare flag can be left over unnoticed.

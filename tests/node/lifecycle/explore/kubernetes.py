@@ -150,7 +150,7 @@ def install(world: World, names: str) -> World:
 
 
 def uninstall(world: World) -> World:
-    """Delete the namespace. Only the quorum record and the pods on partitioned hosts remain."""
+    """Delete the namespace. Only the operator's record of the cluster and the pods on partitioned hosts remain."""
     before = world.kubernetes or Kubernetes()
     world = world._replace(kubernetes=Kubernetes(record=before.record, is_forgotten=before.is_forgotten))
     return without_deleted_pods(world)

@@ -110,7 +110,10 @@ def entered(me: Host, configuration: Configuration, sources: list[Host]) -> Host
 
 
 def _listing(me: Host, configuration: Configuration) -> Host:
-    """Return the node after it has added an era to ``--known-clusters``. In Kubernetes, that file is read-only."""
+    """Return the node after it has recorded the configuration's era in the ``--known-clusters`` file.
+
+    In Kubernetes, the file is read-only, so the node is returned unchanged.
+    """
     is_writable = me.settings.known_clusters and not me.settings.await_permit
     return me.with_facts(listed=max(me.facts.listed, configuration.era)) if is_writable else me
 

@@ -1,4 +1,7 @@
-"""The registers modeled for a recovery: a declaration, a permanent lock and the ``confirm-locks`` record (F8, F9)."""
+"""The registers modeled for a recovery: a lease declaration, a permanent lock and the ``confirm-locks`` record.
+
+See rules F8 and F9.
+"""
 
 from typing import Final
 

@@ -184,7 +184,7 @@ def _one(host: Host) -> Host:
 
 
 class Kubernetes(Struct, frozen=True, kw_only=True, cache_hash=True):
-    """The Kubernetes objects of an installation, and the quorum record, which survives an uninstall.
+    """The Kubernetes objects of an installation, and the operator's record of the cluster, which outlives them.
 
     Attributes:
         pods: The hosts that run the installation's pods. Empty after an uninstall.
