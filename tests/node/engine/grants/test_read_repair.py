@@ -182,7 +182,7 @@ def test_repairs_run_in_turn_with_locks_first_and_skip_those_of_earlier_epoch(mo
     repair = ReadRepair(cluster[3].driver, cluster[3].sessions.reads)
 
     def reject(key: str, duration_ms: int | None) -> None:
-        repair.on_accept_rejected(Accept(1, key, Ballot(7, "1", 1), Value(1, ALICE, duration_ms)))
+        repair.on_missed(Accept(1, key, Ballot(7, "1", 1), Value(1, ALICE, duration_ms)))
 
     reject("l/earlier", None)
     # Its second read becomes due just after the first reads of the others.
