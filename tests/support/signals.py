@@ -1,14 +1,14 @@
 """Restores default signal handling for the processes that a test starts.
 
-A shell makes background jobs ignore SIGINT and SIGQUIT, and ``nohup`` makes them ignore SIGHUP. Child processes inherit
-this, so a test that sends one of these signals would hang.
+A shell makes background jobs ignore SIGINT and SIGQUIT, and ``nohup`` makes them ignore SIGHUP. ``perf`` does so with
+SIGUSR2. Child processes inherit this, so a test that sends one of these signals would hang.
 """
 
 import contextlib
 import signal
 from collections.abc import Iterator
 
-BACKGROUND = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT)
+BACKGROUND = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 
 
 @contextlib.contextmanager
