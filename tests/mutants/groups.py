@@ -46,10 +46,18 @@ GROUPS = {
 """Each entry is ``folder/``, ``file`` or ``file.function``, below ``leaderlease``."""
 TESTS_OF = {
     "paxos": ["rules", "paxos", "node"],
-    "node": ["rules", "node", "client/test_declarations.py"],
+    "node": ["rules", "node", "client/test_declarations.py", "client/transport/test_members_behind.py"],
     "wire": ["wire/test_spec.py", "node/engine/grants/test_declarations.py", "node/engine/requests"],
-    "client": ["rules/test_r6.py", "client/core", "client/test_lease.py"],
-    "sidecar": _each("sidecar/test_", "candidate.py candidate_times.py identity.py successor.py view.py"),
+    "client": [
+        "rules/test_r6.py",
+        "client/core",
+        "client/test_lease.py",
+        *_each("client/transport/test_", "links.py members_behind.py reserve.py"),
+    ],
+    "sidecar": [
+        "sidecar/lease/test_machine.py",
+        *_each("sidecar/test_", "candidate.py candidate_times.py identity.py successor.py view.py"),
+    ],
     "run": _each("run/test_", "deadlines.py wrapper_times.py"),
 }
 """The tests for each package."""

@@ -12,6 +12,7 @@ import pickle
 import resource
 import signal
 import sys
+import threading
 import time
 import traceback
 from collections import defaultdict
@@ -123,6 +124,7 @@ class Trials:
             lines.add((module, frame.f_lineno))
             return on_line
 
+        threading.settrace(on_line)
         for test in range(len(self._items)):
             began = time.process_time()
             sys.settrace(on_line)
