@@ -38,7 +38,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _is_scenario(item: pytest.Item) -> bool:
-    return item.path.is_relative_to(Path(__file__).parent)
+    return item.nodeid.startswith("tests/e2e/")
 
 
 def _is_alone(item: pytest.Item | None) -> bool:

@@ -31,7 +31,7 @@ from support.nodes import NAME, Client, Cluster
 
 ROOT = Path(__file__).parents[2]
 ROW = re.compile(r"^\| `(\w+)` \| (\w+) \| (.*?) \| (.+) \|$", re.MULTILINE)
-LEASES = 10_000
+LEASES = 3 * LEASE_SERIES_MAX
 MISNAMED = "leaderlease_acceptors_total"
 """A gauge with a counter suffix. promtool flags the name, but etcd users expect it."""
 

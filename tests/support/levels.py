@@ -54,7 +54,8 @@ def level_of(item: pytest.Item) -> str:
 
     Levels that require a tool take precedence over levels that only take extra time.
     """
-    return next((level for level in HOW_TO_ENABLE if item.get_closest_marker(level)), FAST)
+    marks = {mark.name for mark in item.iter_markers()}
+    return next((level for level in HOW_TO_ENABLE if level in marks), FAST)
 
 
 def require(level: str, condition: object, why: str) -> None:
