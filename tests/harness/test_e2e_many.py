@@ -22,7 +22,7 @@ def gaps(folder: Path, since_ms: float, until_ms: float) -> list[Gap]:
 
 
 def test_gap_after_voluntary_release_is_not_counted_as_loss(tmp_path: Path) -> None:
-    """A stop event whose ``until_ms`` is 0 marks a voluntary release."""
+    """A holder that gives up its lease voluntarily logs an ``UNBELIEVE`` event whose ``until_ms`` is 0."""
     write(tmp_path, "a", (0, "believe", "n1", 3_000), (500, "renewed", "n1", 3_500), (1_000, "unbelieve", "n1", 0))
     write(tmp_path, "b", (1_200, "believe", "n2", 4_200), (1_700, "renewed", "n2", 9_000))
     assert gaps(tmp_path, 0, 2_000) == [Gap(200, False)]

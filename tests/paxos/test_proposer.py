@@ -122,9 +122,9 @@ def test_r6_reply_that_lease_is_held_is_ignored_if_for_other_ballot_or_from_non_
 
 
 def test_r1_duplicate_reply_that_lease_is_held_is_not_treated_as_final() -> None:
-    """A ``Guarded`` reply (the lease is held) is final only after the member has received proof of a newer holder.
+    """A ``Guarded`` reply (the lease is held) is final only after the member has been told of the newer holder.
 
-    The duplicate reply in this test was sent before that proof.
+    In this test, the member sends its duplicate reply before the proposer tells it.
     """
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
@@ -138,8 +138,8 @@ def test_r1_duplicate_reply_that_lease_is_held_is_not_treated_as_final() -> None
     assert attempt.outcome is None, "member 2 may still promise"
 
 
-def test_r1_prepare_is_resent_with_proof_of_newer_holder_when_member_reports_different_holder() -> None:
-    """The member now reports a different holder, so it must be sent the proof of a newer holder again."""
+def test_r1_proposer_resends_prepare_once_for_each_outdated_lease_holder_that_a_member_names() -> None:
+    """The resent Prepare has the newest holder's ballot, which shows the member that its own holder is outdated."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
     (first,) = _live(attempt, "3", 35, CHARLIE)
@@ -161,7 +161,9 @@ def test_r1_prepare_is_resent_with_proof_of_newer_holder_when_member_reports_dif
 
 
 @pytest.mark.parametrize(("current", "outdated"), ["12", "21"])
-def test_r1_proof_of_newer_holder_is_sent_only_to_member_that_reports_older_holder(current: str, outdated: str) -> None:
+def test_r1_proposer_resends_prepare_only_to_member_that_names_outdated_lease_holder(
+    current: str, outdated: str
+) -> None:
     attempt = _attempt()
     _live(attempt, current, 24, CHARLIE)
     assert [member for member, _ in _live(attempt, outdated, 13, ALICE)] == [outdated]

@@ -126,8 +126,8 @@ def test_old_member_counts_toward_majority_for_epoch_change_only_after_reporting
     assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == (("1", "2"), False)
 
 
-def test_lease_timers_are_read_again_after_peer_stops_voting_in_its_epoch() -> None:
-    """After its timers are first read, the peer renews the lease in epoch 2 and then stops voting in that epoch."""
+def test_member_copies_remaining_lease_times_from_peer_again_at_next_membership_change() -> None:
+    """The peer renews the lease between the two membership changes, so the time that was copied first is outdated."""
     own, source, copy = _learner(), holding(KEY), Copy()
     source.open(2, {}, 0)
     _page(copy, source, own)

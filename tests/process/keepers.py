@@ -42,7 +42,7 @@ class Keeper(Process):
         return sum(not one.lost_ms and one.valid_until_ms > wanted_ms for one in self.report().terms) == self.leases
 
     def holdings(self, report: Report) -> list[Holding]:
-        """Convert a report into ``Holding`` records for the availability checker.
+        """Return a ``Holding`` record, for the availability checker, of each term in which the process held a lease.
 
         An expired lease counts as lost even if the process did not detect the expiry.
         """

@@ -185,7 +185,7 @@ def test_epoch_change_is_not_delayed_when_copying_lease_timers_takes_several_mes
 
 
 @CHANGES
-def test_epoch_change_preserves_holder_and_prepares_new_ballot_for_standby(change: Change) -> None:
+def test_epoch_change_preserves_holder_and_prepares_new_ballot_for_waiting_candidate(change: Change) -> None:
     cluster = Cluster()
     alice, bob = holding(cluster, 1, 3_000), cluster[2].client("bob")
     cluster[2].ping()

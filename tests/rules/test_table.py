@@ -85,7 +85,7 @@ def test_mutants_cover_every_clause_of_protocol_rules_and_every_protocol_hole() 
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 
 
-def test_table_of_protocol_rule_clauses_lists_current_mutants() -> None:
+def test_generated_readme_table_of_mutation_tests_for_protocol_rules_is_up_to_date() -> None:
     """Run `python tests/mutants/clauses.py` to regenerate the table."""
     assert rendered(README) == README
 

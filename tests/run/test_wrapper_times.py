@@ -161,7 +161,7 @@ async def test_every_renewal_of_short_lease_reaches_watchdog(run: Run) -> None:
     assert [order[0] for order in run.orders] == ["start", "deadline", "deadline", "deadline"]
 
 
-async def test_watchdog_may_release_on_death_only_during_term(run: Run) -> None:
+async def test_watchdog_is_told_to_release_lease_on_wrapper_death_only_while_lease_is_held(run: Run) -> None:
     await run.start(releases_on_death=True, hold_s=2)
     nonce = run.quorum.lease(NAME).holder.nonce
     assert run.orders[0] == ("will", NAME, nonce, 3, near(START_S * 1000 + 2_000))
@@ -169,10 +169,10 @@ async def test_watchdog_may_release_on_death_only_during_term(run: Run) -> None:
     assert (await run.task, run.orders[-1]) == (0, ("will",))
 
 
-async def test_h23_release_waits_for_deadline_in_status_file_on_slow_disk(
+async def test_h23_wrapper_holds_lease_until_deadline_in_status_file_if_stalled_disk_prevents_its_removal(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The removal replaces the pending write, so jobs do not accumulate."""
+    """Removing the status file cancels the queued write of that file, so disk operations do not accumulate."""
     disk = SlowDisk()
     monkeypatch.setattr(status_file, "Worker", lambda _: disk)
     await run.start(status_file=tmp_path / "status")

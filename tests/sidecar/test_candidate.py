@@ -268,10 +268,13 @@ async def test_h18_record_of_permanent_lock_survives_shutdown_when_no_node_respo
         assert records(tmp_path)[0].inherited().work_ms == (0 if has_ended else float("inf"))
 
 
-async def test_h23_lease_lost_at_renew_deadline_is_released_after_published_deadline(
+async def test_h23_sidecar_that_cannot_renew_lease_releases_it_after_deadline_given_to_application(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """The application's deadline is only 1 s away, so others need not wait for the 30 s lease to expire (R6)."""
+    """The sidecar lets the application work for at most 1 s after each status check.
+
+    It can then release the lease safely, so other candidates need not wait 30 s for the lease to expire (R6).
+    """
     node = quorum.nodes[0]
 
     def grant(connection: Any, message: wire.AcquireRequest) -> None:

@@ -152,7 +152,7 @@ async def test_h23_lease_is_released_only_after_published_deadline_if_leader_fil
 
 
 @pytest.mark.parametrize(("stall_s", "released_ms"), [(4, 4_000), (6, 29_370)])
-async def test_h23_release_waits_for_slow_leader_file_and_for_deadline_if_request_times_out(
+async def test_h23_sidecar_releases_lease_after_slow_write_of_leader_file_or_at_deadline_if_write_times_out(
     quorum: FakeQuorum, tmp_path: Path, stall_s: int, released_ms: int
 ) -> None:
     releases = _times(quorum, wire.ReleaseRequest)
@@ -540,7 +540,7 @@ async def test_h18_restarted_sidecar_resumes_lease_that_is_about_to_expire(quoru
 
 
 @pytest.mark.parametrize("is_lock_new", [False, True])
-async def test_h23_free_lock_file_proves_crash_after_restart_unless_file_is_new(
+async def test_h23_restarted_sidecar_releases_lease_if_application_lock_file_is_unlocked_unless_file_is_new(
     quorum: FakeQuorum, tmp_path: Path, is_lock_new: bool
 ) -> None:
     async with living(quorum, tmp_path) as life:
@@ -676,7 +676,7 @@ async def test_h23_restarted_sidecar_retries_pending_release_request_with_backof
         assert (await quorum.received(wire.ReleaseRequest, 7)).successor == ME
 
 
-async def test_lease_being_resumed_is_released_on_shutdown_if_application_has_exited(
+async def test_restarted_sidecar_releases_its_earlier_lease_on_shutdown_if_application_has_exited(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """No node acknowledges the release, so it is recorded on disk for the next sidecar to retry immediately."""
@@ -690,7 +690,7 @@ async def test_lease_being_resumed_is_released_on_shutdown_if_application_has_ex
 
 
 @pytest.mark.parametrize("is_granted", [True, False])
-async def test_h23_lease_being_resumed_is_not_released_on_shutdown_while_application_runs(
+async def test_h23_restarted_sidecar_exits_without_releasing_its_earlier_lease_if_application_still_runs(
     quorum: FakeQuorum, tmp_path: Path, is_granted: bool
 ) -> None:
     """The previous sidecar process published a deadline 20 s in the future (R6).

@@ -221,7 +221,9 @@ def test_h18_lease_marked_for_release_is_never_resumed(place: Place) -> None:
 
 
 @pytest.mark.parametrize(("work_s", "found"), [(0, "releases it"), (1, "nothing")])
-def test_h23_another_pod_completes_release_only_if_work_has_ended(place: Place, work_s: int, found: str) -> None:
+def test_h23_new_pod_releases_lease_of_previous_pod_only_if_previous_application_has_stopped_working(
+    place: Place, work_s: int, found: str
+) -> None:
     place.write()
     with contextlib.closing(StateDir(place.directory, place.clock, "pod-1")) as state:
         state.load(LEASE, "pod-a")
@@ -230,7 +232,9 @@ def test_h23_another_pod_completes_release_only_if_work_has_ended(place: Place, 
 
 
 @pytest.mark.parametrize("kind", ["timed", "delayed", "permanent"])
-def test_next_process_inherits_term_and_observations(state: StateDir, clock: Clock, kind: str) -> None:
+def test_restarted_sidecar_loads_term_and_last_known_state_of_application_port_and_lock_file(
+    state: StateDir, clock: Clock, kind: str
+) -> None:
     term = Term(nonce=NONCE, number=7, is_permanent=kind == "permanent", has_lock_delay=kind != "timed")
     seen = Application(is_listening=True, is_locked=True)
     state.save(LEASE, "pod-a", term=term, application=seen, remaining_ms=3_000, horizon_ms=1_000, now=clock())
@@ -243,7 +247,7 @@ def test_next_process_inherits_term_and_observations(state: StateDir, clock: Clo
     ("until_ms", "work_s", "is_permanent", "work_ms"),
     [(3_000, 0, False, None), (identity.FOREVER_MS, 0, True, None), (0, 0, False, 0), (0, 1, True, math.inf)],
 )
-def test_h23_record_of_older_version_counts_as_permanent_if_in_doubt(
+def test_h23_lease_saved_by_older_version_is_treated_as_permanent_lock_if_its_type_is_ambiguous(
     until_ms: float, work_s: int, is_permanent: bool, work_ms: float | None
 ) -> None:
     found = Record(
@@ -252,7 +256,7 @@ def test_h23_record_of_older_version_counts_as_permanent_if_in_doubt(
     assert (found.term.is_permanent, found.work_ms) == (is_permanent, work_ms)
 
 
-def test_h18_only_latest_change_of_record_waits_for_slow_disk(state: StateDir, clock: Clock) -> None:
+def test_h18_only_latest_update_of_nonce_file_stays_queued_while_disk_is_stalled(state: StateDir, clock: Clock) -> None:
     state.worker = disk = SlowDisk()
     with disk.stalled():
         state.mark(LEASE, 0)

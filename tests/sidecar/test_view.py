@@ -246,7 +246,7 @@ def test_unwritable_leader_file_is_removed_when_leadership_ends(tmp_path: Path) 
     assert (path.exists(), file.reports(told.view)) == (False, False)
 
 
-def test_h23_leadership_counts_as_published_until_file_can_be_removed(
+def test_h23_sidecar_assumes_leader_file_shows_leadership_until_it_succeeds_in_removing_the_file(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     told, path = Told(), tmp_path / "leader.json"
@@ -262,14 +262,16 @@ def test_h23_leadership_counts_as_published_until_file_can_be_removed(
     assert not file.reports(told.view)
 
 
-def test_nothing_is_inherited_from_oversized_file_or_without_file(tmp_path: Path) -> None:
+def test_restarted_sidecar_assumes_no_earlier_leadership_if_leader_file_is_oversized_or_disabled(
+    tmp_path: Path,
+) -> None:
     told, path = Told(), tmp_path / "leader.json"
     told.hold()
     path.write_text(" " * FILE_BYTES_MAX + json.dumps(_file(told, path)))
     assert not any(LeaderFile(one, [told.view], told.clock).reports(told.view) for one in (path, None))
 
 
-def test_only_latest_change_of_file_waits_for_slow_disk(tmp_path: Path) -> None:
+def test_only_latest_update_of_leader_file_stays_queued_while_disk_is_stalled(tmp_path: Path) -> None:
     told, disk = Told(), SlowDisk()
     told.view.state = "waiting"
     file = LeaderFile(tmp_path / "leader.json", [told.view], told.clock, disk)

@@ -23,7 +23,7 @@ class Clock:
     Args:
         raw: The rate of CLOCK_MONOTONIC_RAW relative to true time.
         boot: The rate of CLOCK_BOOTTIME, which keeps running while the machine is suspended.
-        mono: The rate of the event loop's timer clock, on which no decision is based.
+        mono: The rate of CLOCK_MONOTONIC, which the event loop uses only to schedule callbacks.
         since_ms: When the machine was started.
     """
 
@@ -47,7 +47,7 @@ class Clock:
         return 1_000.0 + (now - self.since_ms) * self.rates[1]
 
     def mono_ms(self, now: float) -> float:
-        """Return the event loop's timer clock."""
+        """Return CLOCK_MONOTONIC."""
         return 1_000.0 + self._awake_ms(now) * self.rates[2]
 
 
@@ -93,7 +93,7 @@ class Process:
             self._engine.plan(0.0, timer)
 
     def later(self, delay_ms: float, call: Call) -> Timer:
-        """Schedule a call after ``delay_ms`` on this machine's timer clock."""
+        """Schedule ``call`` to run in this process after ``delay_ms``, measured by its simulated CLOCK_MONOTONIC."""
         return self._engine.later(delay_ms / self.clock.rates[2] if delay_ms > 0 else 0.0, call, self)
 
     def soon(self, call: Call) -> None:
@@ -109,7 +109,7 @@ class Loop:
         self._process = process
 
     def time(self) -> float:
-        """Return the timer clock in seconds."""
+        """Return the simulated machine's CLOCK_MONOTONIC in seconds, like asyncio's ``loop.time()``."""
         return self._process.clock.mono_ms(self._engine.now) / 1000
 
     def call_soon(self, call: Callable[..., Any], *args: Any) -> None:

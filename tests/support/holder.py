@@ -3,8 +3,10 @@
     python holder.py --endpoints HOST:PORT,... --lease NS/NAME --log FILE [...]
 
 Each line is an ``Event`` of ``support.checkers.history``, written with one ``write``. A renewal is recorded when the
-SDK applies it, so no validity is missed. A stop is recorded before the release is sent. A stop with ``until_ms`` set
-means that the lease was lost.
+SDK applies it, so the log covers all the time in which the client considers its lease valid.
+
+When the client stops acting as the holder, it logs an ``UNBELIEVE`` event before it releases the lease. That event has
+``until_ms`` set if the client lost the lease instead of giving it up.
 """
 
 import argparse

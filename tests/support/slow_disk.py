@@ -8,7 +8,7 @@ from leaderlease.background.worker import Worker
 
 
 class SlowDisk(Worker):
-    """A real worker whose jobs the test can hold back."""
+    """A real background thread for file operations, which a test can block to simulate a stalled disk."""
 
     def __init__(self) -> None:
         super().__init__("disk", 0)
@@ -27,5 +27,5 @@ class SlowDisk(Worker):
             resumed.set()
 
     def join(self, timeout_s: float) -> bool:
-        """Return at once during a stall, because virtual time advances only after this call."""
+        """Wait for the queued jobs, unless the disk is stalled: virtual time cannot advance while this call blocks."""
         return self._is_stalled or super().join(timeout_s)

@@ -77,7 +77,11 @@ class _Counters:
     pending_ms: float = 0.0
 
     def take(self, now_ms: dict[str, float]) -> float:
-        """Return the length of the pause that just finished, or 0. A counter's first reading is only a baseline."""
+        """Record new readings of the CPU wait counters, and return the largest increase of any counter in milliseconds.
+
+        An increase below ``PAUSE_MIN_MS`` is carried over to the next call, and 0 is returned. A counter that is read
+        for the first time has no increase.
+        """
         self.pending_ms += max((now - self.last_ms.get(key, now) for key, now in now_ms.items()), default=0.0)
         self.last_ms = now_ms
         length_ms = self.pending_ms if self.pending_ms >= PAUSE_MIN_MS else 0.0

@@ -33,7 +33,7 @@ def test_grant_is_used_immediately_if_renewal_is_not_yet_due() -> None:
 
 
 @pytest.mark.parametrize("age_ms", [170, 660, 900])
-def test_delayed_grant_is_confirmed_with_same_term_before_work_starts(age_ms: float) -> None:
+def test_client_that_receives_grant_late_requests_same_term_again_before_it_becomes_leader(age_ms: float) -> None:
     """A grant can be old on arrival, because its validity is measured from an earlier message of the client.
 
     A candidate that does not know the declared lease duration sends a keepalive only once a second.
@@ -56,7 +56,7 @@ def test_candidate_acquires_lease_on_slow_network() -> None:
     assert campaign.phase is Phase.HELD
 
 
-def test_earlier_failures_do_not_delay_grant_confirmation() -> None:
+def test_client_rechecks_late_grant_without_backoff_even_if_earlier_requests_failed() -> None:
     world = World()
     _, asked = world.ask(0)
     for _ in range(3):
@@ -68,7 +68,7 @@ def test_earlier_failures_do_not_delay_grant_confirmation() -> None:
 
 
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_candidate_requests_new_term_when_grant_confirmation_is_denied(is_waiting: bool) -> None:
+def test_candidate_requests_new_term_if_node_denies_lease_when_late_grant_is_rechecked(is_waiting: bool) -> None:
     world = World()
     _granted_after(world, 200, is_waiting=is_waiting)
     world.hear(wire.Denied(_next_request(world).request, NAME, None, TERM + 1, None))
@@ -78,7 +78,7 @@ def test_candidate_requests_new_term_when_grant_confirmation_is_denied(is_waitin
 
 @pytest.mark.parametrize("successor", ["bob", ""])
 @pytest.mark.parametrize("moves", [False, True])
-def test_step_down_request_is_deferred_until_grant_is_confirmed(successor: str, moves: bool) -> None:
+def test_client_defers_step_down_request_until_it_has_rechecked_late_grant(successor: str, moves: bool) -> None:
     """The node has already acknowledged the step-down request to its sender and will not deliver it again."""
     world = World()
     campaign = _granted_after(world, 200)

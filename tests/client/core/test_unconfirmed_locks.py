@@ -19,7 +19,7 @@ def test_blocked_lock_request_stays_pending_and_reason_is_reported_once() -> Non
 
 
 @pytest.mark.parametrize("is_cut", [False, True], ids=["confirmed", "disconnected"])
-def test_lock_request_is_no_longer_marked_blocked_after_admin_confirmation_or_disconnect(is_cut: bool) -> None:
+def test_lock_request_is_no_longer_marked_blocked_once_locks_are_unblocked_or_client_disconnects(is_cut: bool) -> None:
     world = World()
     campaign, asked = world.ask(None)
     world.hear(wire.Waits(asked.request, "confirm the era"))

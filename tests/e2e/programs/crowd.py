@@ -1,7 +1,9 @@
 """A program for a pod: many clients, each with its own connection, that campaign for many leases.
 
-Each log line is an ``Event`` of ``support.checkers.history``. A renewal is recorded when the SDK applies it, and a stop
-is recorded before the release is sent. A stop with ``until_ms`` set means that the lease was lost.
+Each log line is an ``Event`` of ``support.checkers.history``. A renewal is recorded when the SDK applies it.
+
+When a client stops acting as the holder, it logs an ``UNBELIEVE`` event before it releases the lease. That event has
+``until_ms`` set if the client lost the lease instead of giving it up.
 """
 
 import asyncio

@@ -88,7 +88,7 @@ def test_merge_of_conflicting_values_with_same_ballot_is_order_independent() -> 
     assert merge([a, b]) == merge([b, a])
 
 
-def test_permanent_locks_need_admin_confirmation_after_recovery_but_not_after_first_bootstrap() -> None:
+def test_permanent_locks_are_blocked_after_recovery_but_not_after_first_bootstrap() -> None:
     assert first_records((), era(0)) == []
     assert first_values() == {LOCKS_KEY: UNCONFIRMED}
 

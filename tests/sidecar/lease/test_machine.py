@@ -127,7 +127,7 @@ def test_event_has_outcome_shown_in_state_table(row: str, phase: str, cell: str)
         ),
     ],
 )
-def test_events_have_exactly_these_effects(
+def test_sidecar_state_machine_returns_expected_effects_for_each_event_sequence(
     phase: str, term: Term, happened: list[events.Event], expected: list[Effect]
 ) -> None:
     assert _after(_in_phase(phase, term), *happened)[1] == expected
@@ -169,7 +169,9 @@ def test_successor_depends_on_how_term_ends(phase: str, event: events.Event, suc
         ("ABANDONED", TIMED, [], ""),
     ],
 )
-def test_state_says_why_leadership_ended(phase: str, term: Term, happened: list[events.Event], reason: str) -> None:
+def test_sidecar_state_includes_reason_why_leadership_ended(
+    phase: str, term: Term, happened: list[events.Event], reason: str
+) -> None:
     state, _ = _after(_in_phase(phase, term), *happened)
     assert state.reason.endswith(reason) if reason else not state.reason
 
@@ -183,18 +185,20 @@ def test_state_says_why_leadership_ended(phase: str, term: Term, happened: list[
         ("ABANDONED", "ABANDONED", 10_000),
     ],
 )
-def test_h23_proof_does_not_shorten_wait_while_file_reports_leadership(phase: str, after: str, due_ms: float) -> None:
+def test_h23_lease_is_not_released_early_after_application_stops_if_leader_file_still_shows_leadership(
+    phase: str, after: str, due_ms: float
+) -> None:
     state, effects = _after(_in_phase(phase), WORK_ENDED, now_ms=2_000, is_in_file=True)
     assert (state.phase.name, machine.due_ms(state)) == (after, due_ms)
     assert effects == [MarkRecord(due_ms - 2_000), PublishState()]
 
 
-def test_h18_recovery_does_not_restore_permanent_lock_that_application_has_released() -> None:
+def test_h18_sidecar_does_not_resume_released_permanent_lock_when_application_becomes_healthy_again() -> None:
     state, _ = _after(_in_phase("LEADING", PERMANENT), UNHEALTHY, WORK_ENDED, is_in_file=True)
     assert _outcome(state, HEALTHY) == ""
 
 
-def test_loss_during_step_down_does_not_move_time_of_release() -> None:
+def test_sidecar_keeps_planned_release_time_if_it_loses_lease_while_stepping_down() -> None:
     state, _ = _after(_in_phase("STOPPING"), LOST, now_ms=5_000, remaining_ms=0, remaining_max_ms=9_000)
     assert machine.due_ms(state) == 10_000
 

@@ -43,7 +43,7 @@ class Event:
         at_ms: CLOCK_BOOTTIME of the machine on which all processes ran.
         until_ms: The end of the validity, on the same clock. Set for BELIEVE, RENEWED and WOKE.
         node: The reporting node. Set for CHOSEN.
-        began_ms: When the report was requested. Set for CHOSEN.
+        began_ms: When the node was asked who holds the lease. Set for CHOSEN.
     """
 
     at_ms: float

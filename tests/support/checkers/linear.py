@@ -9,8 +9,8 @@ from support.checkers.history import Event, Kind, Violation, by_lease, show
 def operations(events: Iterable[Event]) -> list[Op]:
     """Convert the events of one lease into operations for the linearizability checker.
 
-    Only two reports of each (term, nonce) pair are kept: the last to be requested and the first to complete. A term
-    that has ended never becomes current again, so if these two reports are linearizable, the others are too.
+    Only two reads that returned the same term and nonce are kept: the last to start and the first to complete. A term
+    that has ended never becomes current again, so if these two reads are linearizable, the others are too.
     """
     asked: dict[str, float] = {}
     answered: set[str] = set()

@@ -23,7 +23,10 @@ def check_agreement(history: Iterable[Event]) -> None:
 
 
 def late_grants(history: Iterable[Event]) -> list[Event]:
-    """Return the reports in which a client was chosen for a term later than the one it held, one report per term."""
+    """Find cases in which the quorum granted a lease again to a client that had held it under an earlier term.
+
+    Return one ``CHOSEN`` event from ``history`` for each such grant.
+    """
     believed: dict[tuple[str, str], int] = {}
     late: dict[tuple[str, str, int], Event] = {}
     for event in sorted(history, key=lambda event: event.kind is Kind.CHOSEN):

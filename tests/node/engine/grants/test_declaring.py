@@ -232,7 +232,7 @@ def test_f7_status_reports_longest_duration_plus_lock_delay_ever_declared() -> N
         assert cluster[2].sessions.status().longest_grant_ms == longest_ms
 
 
-def test_listing_follows_each_declaration_and_withdrawal() -> None:
+def test_list_of_leases_is_updated_whenever_a_lease_is_declared_or_withdrawn() -> None:
     cluster = Cluster(1)
     for spec in (None, OLD, NEW, None, None):
         _declare(cluster, spec)

@@ -1,4 +1,8 @@
-"""Permanent locks after a recovery (F8, F9; ``node/engine/grants/locks.py``)."""
+"""Permanent locks after a recovery (F8, F9; ``node/engine/grants/locks.py``).
+
+A recovered cluster blocks permanent locks, because their earlier holders may still be working. An administrator
+unblocks them with the ``confirm-locks`` command.
+"""
 
 from typing import Any
 
@@ -46,7 +50,7 @@ def locks_wait(cluster: Cluster) -> list[bool]:
     return [node.sessions.status().locks_wait for node in cluster.nodes.values()]
 
 
-def test_cluster_that_was_never_recovered_grants_locks_without_admin_confirmation() -> None:
+def test_cluster_that_was_never_recovered_does_not_block_permanent_locks() -> None:
     cluster = Cluster()
     assert ask(cluster, is_waiting=False).got(wire.Granted)
     assert confirm(cluster, era=0) == DONE
@@ -54,7 +58,7 @@ def test_cluster_that_was_never_recovered_grants_locks_without_admin_confirmatio
     assert LOCKS_KEY not in cluster[1].disk.records
 
 
-def test_candidate_receives_reason_for_waiting_and_acquires_lock_after_admin_confirmation() -> None:
+def test_candidate_learns_that_recovery_blocks_permanent_locks_and_gets_lock_once_they_are_unblocked() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -68,7 +72,7 @@ def test_candidate_receives_reason_for_waiting_and_acquires_lock_after_admin_con
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_older_client_is_not_notified_while_lock_awaits_admin_confirmation() -> None:
+def test_older_client_gets_no_explanation_while_permanent_locks_are_blocked_after_disaster_recovery() -> None:
     cluster = recovered()
     bob = client_at(cluster, 2, level=wire.LOCKS_LEVEL - 1)
     bob.acquire(BOB, duration_ms=None)
@@ -78,7 +82,7 @@ def test_older_client_is_not_notified_while_lock_awaits_admin_confirmation() -> 
     assert [type(one) for one in bob.inbox] == [wire.KeptAlive, wire.Granted]
 
 
-def test_unresponsive_candidate_is_not_granted_lock_after_admin_confirmation() -> None:
+def test_unresponsive_candidate_is_skipped_when_permanent_locks_are_unblocked_after_recovery() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -94,7 +98,7 @@ def test_nonblocking_acquire_after_recovery_fails_and_suggests_the_confirm_locks
     assert (failed.code, COMMAND in failed.text, NAME in failed.text) == ("refused", True, True)
 
 
-def test_acquire_fails_with_quorum_error_if_admin_confirmation_cannot_be_read() -> None:
+def test_acquire_fails_with_quorum_error_if_node_cannot_read_whether_permanent_locks_are_blocked() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Peek)
     bob = ask(cluster, is_waiting=False)
@@ -102,7 +106,7 @@ def test_acquire_fails_with_quorum_error_if_admin_confirmation_cannot_be_read() 
     assert [failed.code for failed in bob.inbox] == ["quorum"]
 
 
-def test_timed_lease_is_not_blocked_by_candidate_whose_lock_awaits_admin_confirmation() -> None:
+def test_timed_lease_is_granted_after_recovery_while_earlier_request_for_permanent_lock_is_blocked() -> None:
     cluster = recovered()
     bob = ask(cluster, 1)
     holding(cluster, 1, duration_ms=1_000)
@@ -111,7 +115,7 @@ def test_timed_lease_is_not_blocked_by_candidate_whose_lock_awaits_admin_confirm
 
 @pytest.mark.parametrize("successor", ["", BOB.name], ids=["standby", "transfer"])
 @pytest.mark.parametrize("member", [1, 2])
-def test_handover_after_recovery_does_not_grant_permanent_lock_before_admin_confirmation(
+def test_handover_does_not_grant_permanent_lock_while_locks_are_blocked_after_recovery(
     member: int, successor: str
 ) -> None:
     cluster = recovered()
@@ -139,7 +143,7 @@ def test_holder_resuming_pre_recovery_term_is_not_chosen_as_successor() -> None:
     assert [type(one) for one in bob.inbox] == [wire.Denied]
 
 
-def test_candidate_waits_for_admin_confirmation_when_lease_is_redeclared_as_permanent() -> None:
+def test_waiting_candidate_is_blocked_after_recovery_when_lease_is_redeclared_as_permanent() -> None:
     cluster = recovered()
     alice, bob = holding(cluster, 1), ask(cluster, duration_ms=1_000)
     declare(cluster, wire.Spec(None))
@@ -185,7 +189,7 @@ def test_holder_can_switch_nodes_after_timed_lease_is_redeclared_as_permanent() 
     assert [grant.duration_ms for grant in alice.inbox] == [60_000]
 
 
-def test_holder_is_not_asked_to_step_down_for_candidate_that_awaits_admin_confirmation() -> None:
+def test_holder_is_not_asked_to_step_down_for_candidate_whose_lock_request_is_blocked_after_recovery() -> None:
     cluster = recovered()
     alice = holding(cluster, 1)
     declare(cluster, wire.Spec(None, preference="Priority"))
@@ -199,7 +203,7 @@ def test_holder_is_not_asked_to_step_down_for_candidate_that_awaits_admin_confir
 
 @pytest.mark.parametrize("without_records", ["2", "23"])
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_recovered_node_does_not_grant_permanent_lock_without_record_of_admin_confirmation(
+def test_recovered_node_grants_no_permanent_lock_if_it_does_not_know_whether_locks_are_blocked(
     without_records: str, is_waiting: bool
 ) -> None:
     cluster = Cluster()
@@ -211,7 +215,7 @@ def test_recovered_node_does_not_grant_permanent_lock_without_record_of_admin_co
     assert [COMMAND in one.text for one in bob.inbox] == [True]
 
 
-def test_recovered_node_waits_for_quorum_read_if_it_has_no_record_of_admin_confirmation() -> None:
+def test_recovered_node_waits_for_quorum_read_if_it_does_not_know_whether_locks_are_blocked() -> None:
     cluster = Cluster()
     cluster.loses = lambda at, to, message: isinstance(message, SyncPage) or about(LOCKS_KEY, Peek)(at, to, message)
     recover(cluster, without_records="2")
@@ -220,21 +224,21 @@ def test_recovered_node_waits_for_quorum_read_if_it_has_no_record_of_admin_confi
     assert bob.inbox == []
 
 
-def test_cluster_recovered_by_older_version_grants_locks_without_admin_confirmation() -> None:
+def test_cluster_recovered_by_older_version_does_not_block_permanent_locks() -> None:
     cluster = Cluster()
     recover(cluster, without_records="123")
     assert ask(cluster, is_waiting=False).got(wire.Granted)
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_node_that_missed_admin_confirmation_grants_lock_without_delay() -> None:
+def test_node_grants_permanent_lock_without_delay_even_if_it_missed_the_command_that_unblocked_locks() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
     assert confirm(cluster) == DONE
     assert ask(cluster, is_waiting=False).got(wire.Granted)
 
 
-def test_waiting_candidate_acquires_lock_on_node_that_missed_admin_confirmation() -> None:
+def test_waiting_candidate_gets_permanent_lock_even_if_its_node_missed_the_command_that_unblocked_locks() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
@@ -274,7 +278,7 @@ def test_number_of_pending_confirm_locks_requests_is_limited() -> None:
     )
 
 
-def test_admin_confirmation_given_at_startup_unblocks_locks_once_majority_is_reachable() -> None:
+def test_node_told_at_startup_to_unblock_permanent_locks_does_so_once_majority_is_reachable() -> None:
     cluster = recovered(is_held=True)
     cluster.crash(2)
     cluster.crash(3)
@@ -299,7 +303,7 @@ def test_concurrent_confirm_locks_requests_succeed_on_all_members() -> None:
 # --- locks carried over by a recovery ---
 
 
-def test_lock_held_before_recovery_is_not_granted_as_timed_lease_until_admin_confirms() -> None:
+def test_lock_held_before_recovery_is_not_granted_as_timed_lease_until_admin_unblocks_locks() -> None:
     cluster = recovered(is_held=True)
     (denied,) = ask(cluster, 3, duration_ms=1_000, is_waiting=False).inbox
     assert (denied.holder.name, denied.retry_after_ms) == (f"{ALICE.name} (era 0)", None)
@@ -334,7 +338,7 @@ def test_acquire_rejects_nonce_reserved_for_recovered_locks() -> None:
     assert [type(one) for one in client.inbox] == [wire.Failed]
 
 
-def test_admin_confirmation_is_still_required_after_recovered_lock_is_revoked() -> None:
+def test_permanent_locks_stay_blocked_when_lock_from_before_recovery_is_revoked() -> None:
     cluster = recovered(is_held=True)
     admin = client_at(cluster, 1)
     admin.tell(wire.RevokeRequest(1, NAME, FLOOR))
@@ -415,7 +419,9 @@ def test_confirm_locks_command_is_atomic_when_node_crashes_at_any_point(messages
 
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
-def test_lock_confirmation_state_survives_restarts_compaction_and_member_replacement(is_confirmed: bool) -> None:
+def test_permanent_locks_stay_blocked_or_unblocked_across_restarts_compaction_and_member_replacement(
+    is_confirmed: bool,
+) -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     declare(cluster, wire.Spec(None))

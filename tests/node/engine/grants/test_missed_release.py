@@ -45,7 +45,7 @@ def test_candidate_gets_lock_soon_if_its_node_copies_the_release_into_new_epoch(
     assert [grant.term for grant in bob.got(Granted)] == [2]
 
 
-def test_candidate_gets_carried_lock_soon_if_its_node_connects_after_the_revocation() -> None:
+def test_candidate_soon_gets_lock_from_before_recovery_that_was_revoked_while_its_node_was_disconnected() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     recover(cluster)

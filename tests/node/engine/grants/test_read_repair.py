@@ -176,7 +176,9 @@ def test_read_repair_continues_until_newest_rejected_value_is_found() -> None:
     assert cluster[3].sessions.declarations.declared == {NAME: NEW}
 
 
-def test_repairs_run_in_turn_with_locks_first_and_skip_those_of_earlier_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_repair_limits_concurrent_reads_prefers_permanent_locks_and_skips_work_of_earlier_epoch(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.read_repair.READING_MAX", 1)
     cluster = Cluster()
     repair = ReadRepair(cluster[3].driver, cluster[3].sessions.reads)

@@ -200,7 +200,7 @@ def test_preferred_candidate_that_reports_itself_unready_does_not_replace_holder
     assert not holding.got(wire.StepDownRequested)
 
 
-def test_latest_report_applies_if_reports_and_leases_change_while_queues_are_updated(
+def test_node_applies_latest_list_of_unready_pods_if_list_changes_while_queues_are_being_updated(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)

@@ -123,7 +123,7 @@ def test_holder_is_second_in_queue_when_another_candidate_is_pinned_to_front() -
     assert list(queue) == [stale, moved, ready]
 
 
-def test_unpinned_candidate_returns_to_its_ranked_position() -> None:
+def test_candidate_moved_to_front_returns_to_its_ranked_position_when_queue_is_reordered() -> None:
     unready, ready = candidate(1, is_unready=True), candidate(2)
     assert list(EMPTY_QUEUE.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
 
@@ -134,7 +134,7 @@ def test_most_recently_moved_candidate_ranks_first_among_equally_ranked_unready_
     assert numbers_in(queue.led_by(UNREADY[1]).updated([UNREADY[0]]).ranked("", "")) == [0, 1]
 
 
-def test_number_of_candidates_unpinned_in_one_step_is_limited() -> None:
+def test_reordering_queue_moves_limited_number_of_candidates_from_front_back_to_their_ranked_position() -> None:
     unready = [candidate(1 + number, is_unready=True) for number in range(FIRST_MAX + 1)]
     queue = reduce(Candidates.led_by, unready, queue_of(READY[0]))
     assert numbers_in(queue.ranked("", ""))[:2] == [1, 0]

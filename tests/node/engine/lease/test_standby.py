@@ -70,7 +70,7 @@ def test_handover_takes_one_accept_round_without_delay(at: int, took_ms: int) ->
     assert net.sent == {"Release": 2, "Accept": 2, "Accepted": 2, "Chosen": 2}
 
 
-def test_standby_node_runs_phase_1_once_and_only_if_candidate_is_waiting() -> None:
+def test_node_runs_phase_1_in_advance_once_and_only_if_candidate_is_waiting() -> None:
     """Preparing the next ballot in advance writes nothing to disk, and the holder's renewals keep succeeding."""
     net = Network()
     alice = net.ask(ALICE, 1, 1_000)
@@ -87,7 +87,7 @@ def test_standby_node_runs_phase_1_once_and_only_if_candidate_is_waiting() -> No
 # --- safety ----------------------------------------------------------------------------------------------------------
 
 
-def test_standby_does_not_propose_when_only_its_local_timer_expires() -> None:
+def test_node_of_waiting_candidate_does_not_propose_when_only_its_own_lease_timer_expires() -> None:
     """Node 2 misses the renewals, but a majority still confirms them (S7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1, 1_000), net.ask(BOB, 2)
@@ -96,7 +96,7 @@ def test_standby_does_not_propose_when_only_its_local_timer_expires() -> None:
     assert (terms(bob), alice.got(wire.Lost)) == ([], [])
 
 
-def test_standby_waits_for_expiry_after_third_party_release() -> None:
+def test_candidate_waits_for_expiry_if_lease_is_released_by_client_other_than_holder() -> None:
     """The holder may still be working, so the lease must run until it expires (S7)."""
     net = Network()
     net.ask(ALICE, 1, 1_000)
@@ -129,7 +129,7 @@ def test_release_of_earlier_ballot_does_not_free_lease_held_under_later_one(is_e
     assert (terms(bob), net[1].holder(), net[3].holder()) == ([], "alice", "alice")
 
 
-def test_standby_node_ignores_release_of_ballot_that_it_is_not_waiting_for() -> None:
+def test_node_of_waiting_candidate_ignores_release_of_ballot_that_it_is_not_waiting_for() -> None:
     """The release refers to a ballot that the node has received but not yet written to disk (S7)."""
     net = Network()
     net.ask(ALICE, 1)
@@ -141,7 +141,7 @@ def test_standby_node_ignores_release_of_ballot_that_it_is_not_waiting_for() -> 
     assert not lease_at(net, 2).standby.is_released
 
 
-def test_standby_ballot_is_used_for_only_one_proposal() -> None:
+def test_ballot_prepared_in_advance_is_used_for_only_one_proposal() -> None:
     """The first candidate cancels during phase 2, so the next candidate needs a new ballot (R3)."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 2)
@@ -154,7 +154,7 @@ def test_standby_ballot_is_used_for_only_one_proposal() -> None:
 
 
 @pytest.mark.parametrize("is_released_before", [True, False])
-def test_standby_ballot_is_discarded_when_epoch_changes(is_released_before: bool) -> None:
+def test_ballot_prepared_in_advance_is_discarded_when_membership_changes(is_released_before: bool) -> None:
     """Promises from the previous epoch are not valid after a membership change (K7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
@@ -176,7 +176,7 @@ def test_standby_ballot_is_discarded_when_epoch_changes(is_released_before: bool
     assert (terms(bob), net[2].register().accepted.epoch) == ([2], 2)
 
 
-def test_term_granted_by_standby_ballot_exceeds_configured_minimum() -> None:
+def test_term_granted_by_ballot_prepared_in_advance_exceeds_configured_minimum() -> None:
     """A ballot prepared in advance follows the same rule for terms as any other ballot (R7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
@@ -190,10 +190,10 @@ def test_term_granted_by_standby_ballot_exceeds_configured_minimum() -> None:
 
 
 @pytest.mark.parametrize("member", ["old", "down", "far"])
-def test_no_standby_ballot_is_prepared_if_any_member_is_outdated_down_or_slow(member: str) -> None:
+def test_no_ballot_is_prepared_in_advance_if_any_member_is_outdated_down_or_slow(member: str) -> None:
     """The handover falls back to running both Paxos phases.
 
-    A member running version 0.1.0 would reject the holder's renewals after promising a standby ballot (S2).
+    A member running version 0.1.0 would reject the holder's renewals after promising a ballot prepared in advance (S2).
     """
     net = Network()
     alice, now_us = net.ask(ALICE, 1), net.now_ms * 1_000
@@ -211,7 +211,7 @@ def test_no_standby_ballot_is_prepared_if_any_member_is_outdated_down_or_slow(me
     assert terms(bob) == [2]
 
 
-def test_standby_ballot_does_not_start_until_current_grant_is_chosen() -> None:
+def test_node_does_not_prepare_next_ballot_until_current_grant_is_chosen() -> None:
     """A promise for a higher ballot could make the pending grant fail."""
     net = Network()
     net.holds = of_kind(Accepted)
@@ -223,7 +223,7 @@ def test_standby_ballot_does_not_start_until_current_grant_is_chosen() -> None:
     assert net.ballots(2) == 1
 
 
-def test_standby_ballot_starts_even_if_accept_arrives_after_value_is_announced_as_chosen() -> None:
+def test_node_prepares_next_ballot_even_if_accept_arrives_after_value_is_announced_as_chosen() -> None:
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 3)
     net.holds = of_kind(Accept, Release, target="3")
@@ -237,8 +237,8 @@ def test_standby_ballot_starts_even_if_accept_arrives_after_value_is_announced_a
     assert terms(charlie) == [3]
 
 
-def test_reconnecting_holder_does_not_wait_for_pending_standby_ballot() -> None:
-    """The holder switches to the node whose standby ballot is still waiting for promises (S4)."""
+def test_reconnecting_holder_does_not_wait_while_node_prepares_ballot_for_next_holder() -> None:
+    """The holder switches to a node that has started Paxos phase 1 and is still waiting for promises (S4)."""
     net = Network()
     net.ask(ALICE, 1).cut()
     net.loses = of_kind(Promise)
@@ -249,8 +249,8 @@ def test_reconnecting_holder_does_not_wait_for_pending_standby_ballot() -> None:
     assert terms(again) == [1]
 
 
-def test_standby_ballot_restarts_after_delay_when_holder_gets_new_ballot() -> None:
-    """Without a delay, the holder's node and the standby node would keep preempting each other's ballots."""
+def test_node_prepares_next_ballot_again_after_delay_when_holder_gets_new_ballot() -> None:
+    """Without a delay, the holder's node and the candidate's node would keep preempting each other's ballots."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
     reacquire(net)
@@ -262,7 +262,7 @@ def test_standby_ballot_restarts_after_delay_when_holder_gets_new_ballot() -> No
     assert terms(bob) == [2]
 
 
-def test_no_standby_ballot_is_prepared_for_permanent_lock() -> None:
+def test_no_ballot_is_prepared_in_advance_for_permanent_lock() -> None:
     """Releasing a permanent lock requires a Paxos ballot of its own."""
     net = Network()
     net.ask(ALICE, 1, None)
@@ -293,7 +293,7 @@ def test_lease_rotates_among_nodes_with_waiting_candidates(size: int, nodes: tup
 
 @pytest.mark.parametrize("how", ["cancels", "disconnects", "loses its node"])
 @pytest.mark.parametrize("at", [1, 3])
-def test_lease_goes_to_another_node_promptly_if_standby_candidate_leaves(how: str, at: int) -> None:
+def test_lease_goes_to_another_node_promptly_if_candidate_next_in_line_leaves(how: str, at: int) -> None:
     """No term number is wasted on the candidate that left."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, at)
@@ -308,8 +308,8 @@ def test_lease_goes_to_another_node_promptly_if_standby_candidate_leaves(how: st
     assert (terms(bob), terms(charlie)) == ([], [2])
 
 
-def test_standby_ballot_is_used_for_next_candidate_if_first_cancels() -> None:
-    """A standby ballot is not tied to a candidate until the lease is released."""
+def test_ballot_prepared_in_advance_is_used_for_next_candidate_if_first_cancels() -> None:
+    """The node runs Paxos phase 1 while the lease is held, but picks a candidate only when the holder releases it."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 2)
     bob.tell(wire.CancelRequest(1, is_final=True))
@@ -335,7 +335,7 @@ def test_idle_candidate_is_probed_for_liveness_before_grant(is_there: bool) -> N
 
 
 @pytest.mark.parametrize(("at", "took_ms"), [(1, 4 * HOP_MS), (2, HANDOVER_MS), (3, 5 * HOP_MS)])
-def test_named_successor_takes_precedence_over_standby_candidate(at: int, took_ms: int) -> None:
+def test_named_successor_takes_precedence_over_candidate_next_in_line(at: int, took_ms: int) -> None:
     """The handover takes one round trip if the successor's node has prepared a ballot, and two otherwise."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, at)
@@ -347,7 +347,7 @@ def test_named_successor_takes_precedence_over_standby_candidate(at: int, took_m
 @pytest.mark.parametrize("is_known_early", [True, False])
 @pytest.mark.parametrize("reason", ["preference", "readiness"])
 def test_preference_and_readiness_take_precedence_over_node_order(reason: str, is_known_early: bool) -> None:
-    """The better candidate wins even if the other candidate's node has already prepared a standby ballot."""
+    """The better candidate wins even if the other candidate's node has already run Paxos phase 1."""
     net = Network()
 
     def prefer() -> None:

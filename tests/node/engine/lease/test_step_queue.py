@@ -1,4 +1,4 @@
-"""Tests for the state machine steps of a lease's queue: candidate order, starting ballots, and standby ballots."""
+"""Tests for the state machine steps of a lease's queue: ordering candidates, and preparing and starting ballots."""
 
 from typing import Any
 
@@ -277,7 +277,7 @@ def test_unresponsive_candidate_stays_queued_but_is_skipped_until_it_responds() 
 @pytest.mark.parametrize(
     ("before", "extra_ms"), [(None, 0), (Standby(OLDER, TERM - 1, 0), 0), (Standby(OLDER, TERM, 0), STAND_BY_AGAIN_MS)]
 )
-def test_delay_before_standby_ballot_depends_on_node_position_in_handover_order(
+def test_delay_before_node_prepares_next_ballot_depends_on_its_position_in_handover_order(
     before: Standby | None, extra_ms: int
 ) -> None:
     planned = Standby(BALLOT, TERM, NOW + extra_ms + ORDER.place * ORDER.step_ms)
@@ -286,7 +286,7 @@ def test_delay_before_standby_ballot_depends_on_node_position_in_handover_order(
 
 
 @pytest.mark.parametrize(("promised_place", "starts"), [(0, True), (1, False), (2, True), (3, True)])
-def test_standby_ballot_starts_once_unless_higher_ranked_node_has_prepared_one(
+def test_node_prepares_one_ballot_in_advance_unless_higher_ranked_node_has_prepared_one(
     promised_place: int, starts: bool
 ) -> None:
     context = STEADY | {"order": replace(ORDER, promised_place=promised_place)}
@@ -309,13 +309,13 @@ def test_standby_ballot_starts_once_unless_higher_ranked_node_has_prepared_one(
         ((BOB,), {"order": replace(ORDER, is_steady=False)}),
     ],
 )
-def test_scheduled_standby_ballot_is_cancelled_when_preconditions_no_longer_hold(
+def test_node_cancels_plan_to_prepare_ballot_in_advance_when_preconditions_no_longer_hold(
     queue: tuple[Candidate, ...], other: dict[str, Any]
 ) -> None:
     assert on(reading(*queue, standby=Standby(BALLOT, TERM, NOW)), LOOK, **STEADY | other) == gives(standby=None)
 
 
-def test_holders_own_node_schedules_standby_ballot_without_waiting_for_grant_announcement() -> None:
+def test_holders_own_node_schedules_phase_1_for_next_holder_without_waiting_for_grant_announcement() -> None:
     context = STEADY | {"chosen": OLDER}
     assert stepped(reading(BOB, tenure=tenure()), LOOK, **context)[0].standby is not None
     assert on(reading(BOB, tenure=tenure(HELD, OLDER)), LOOK, **context) == NOTHING
@@ -336,7 +336,7 @@ def test_starting_an_epoch_discards_only_promises_from_earlier_epochs() -> None:
     assert on(before, EpochOpened(NEWER.epoch + 1)) == gives(prepared=None, standby=None)
 
 
-def test_standby_node_proposes_first_after_lease_is_released() -> None:
+def test_node_that_prepared_ballot_in_advance_proposes_first_after_lease_is_released() -> None:
     event, before = TimersStopped(BALLOT, HELD, False), lease(BOB, pause=Pause.LEASE_HELD)
     mine, others = replace(ORDER, promised_place=ORDER.place), replace(ORDER, promised_place=1)
     assert on(before, event, order=mine) == tries(BOB, pause=None)

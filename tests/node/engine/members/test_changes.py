@@ -148,7 +148,9 @@ def test_compaction_is_rejected_if_a_member_does_not_support_it() -> None:
 
 
 @pytest.mark.parametrize("has_earlier_copy", [False, True])
-def test_compaction_at_lagging_node_covers_term_that_only_other_members_stored(has_earlier_copy: bool) -> None:
+def test_compaction_at_lagging_node_raises_minimum_term_to_term_that_only_other_members_stored(
+    has_earlier_copy: bool,
+) -> None:
     cluster = Cluster()
     if has_earlier_copy:
         for node in cluster.nodes.values():
@@ -238,10 +240,13 @@ def _with_lost_member(learner_name: str, replacing: str) -> Cluster:
 @pytest.mark.parametrize(
     ("name", "replacing", "members"), [("5", "1", "12346"), ("5", "234", "12345"), ("6", "1", "12345")]
 )
-def test_only_first_member_starts_automatic_replacement_and_only_if_learner_name_matches(
+def test_failed_member_is_replaced_automatically_only_by_new_node_with_same_name(
     name: str, replacing: str, members: str
 ) -> None:
-    """Automatic replacement is off by default. Member 4 failed too recently to be replaced."""
+    """Only the connected member with the lowest UUID starts a replacement, and only if it has the feature enabled.
+
+    Members 4 and 5 are both down, but only member 5 has been down for long enough to be replaced.
+    """
     cluster = _with_lost_member(name, replacing)
     cluster.run(WATCH_MS)
     cluster.crash(4)
