@@ -130,10 +130,11 @@ ROWS: Final = (
 def bench(
     scenarios: tuple[str, ...], endpoints: str, runs: int, quick: bool, output: str, json_path: Path | None
 ) -> None:
-    """Measure a quorum. Without SCENARIO, run all scenarios.
+    """Benchmark a quorum. If no SCENARIO is given, run all scenarios.
 
-    Scenarios: acquire prepared cycles renewals release crash. On a local quorum also: capacity idle node-kill change
-    catch-up start compact. The last one needs 6 GiB of memory.
+    The scenarios acquire, prepared, cycles, renewals, release and crash work with any quorum. The scenarios capacity,
+    idle, node-kill, change, catch-up, start and compact require a local quorum. The compact scenario needs 6 GiB of
+    memory.
     """
     sizes = QUICK if quick else Sizes()
     wanted = [name for name in SCENARIOS if not scenarios or name in scenarios]

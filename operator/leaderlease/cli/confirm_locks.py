@@ -12,7 +12,7 @@ from leaderlease.paxos.membership import ERA_MAX
 @connection_options
 @output_option
 def confirm_locks(era: int, connection: Connection, output: str) -> None:
-    """Confirm that every process that held a permanent lock before the recovery to ERA has stopped.
+    """Confirm that all permanent lock holders from before the disaster recovery to ERA have stopped.
 
     Until then, the quorum grants no permanent lock. `leaderlease get` lists the locks that the surviving disks showed,
     and this command ends them. The lost disks may have known more: check every program that takes such locks. If one

@@ -44,7 +44,7 @@ OUT_OF_DATE: Final = (
 @connection_options
 @output_option
 def declarations(file: Path | None, connection: Connection, output: str) -> None:
-    """List the declarations. With -o yaml or -o json, the output is a backup that --apply restores.
+    """List the lease declarations. Use -o yaml or -o json to create a backup, and --apply to restore it.
 
     After a recovery, a declaration is possibly out of date until you declare it again.
 

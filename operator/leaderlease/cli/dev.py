@@ -58,10 +58,13 @@ COLUMNS: Final = (("TIME", 12), ("LEASE", 24), ("WHAT", 11), ("TERM", 5), ("LEAD
 )
 @output_option
 def dev(nodes: int | None, data: Path | None, port: int | None, output: str) -> int:
-    """Run a quorum on this machine until Ctrl-C; leases need not be declared.
+    """Run a local development quorum until Ctrl-C.
 
-    The command restarts nodes that end: kill one to try it. In a terminal it shows a table of all leases. In a pipe,
-    and with -o json, yaml or name, it prints a line for each change.
+    Leases do not need to be declared. Nodes that exit are restarted automatically, so you can kill a node to test a
+    failure.
+
+    In a terminal, the command shows a table of all leases. If the output is piped, or with -o json, yaml or name, it
+    prints a line for each change instead.
     """
     queue_stderr()
     queue_stdout()

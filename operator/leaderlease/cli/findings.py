@@ -105,7 +105,7 @@ def locks_warnings(nodes: Sequence[Seen]) -> list[str]:
 
 
 def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
-    """Return the era number for a disaster recovery, which is one more than the highest era recorded by any node.
+    """Return the era (recovery count) for the next disaster recovery, one above the highest on any node.
 
     Args:
         cluster: The UUID given as ``--cluster``, or the cluster's UUID in the current era.
@@ -135,7 +135,10 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
 
 
 def _mark(node: Seen) -> int:
-    """Return the highest era (recovery count) known to a node, ignoring eras that were requested but never started."""
+    """Return the highest era (disaster recovery count) known to a node.
+
+    A recovery that was requested but never started does not count.
+    """
     marks = (node.standing.mark, node.standing.listed) if node.standing is not None else ()
     return max((*marks, node.status.era if node.status is not None else NO_ERA))
 

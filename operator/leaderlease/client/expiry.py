@@ -30,7 +30,7 @@ class Expiry(NamedTuple):
 async def read_expiry(
     read: Callable[[str], Awaitable[LeaseInfo | None]], name: str, term: int, timeout_s: float
 ) -> Expiry | None:
-    """Look up when a lease will expire after it was released on behalf of another process.
+    """Look up the expiry time of a lease that this client has released on behalf of another process.
 
     Return None if the lease is no longer held under ``term``. Read errors are suppressed, because the release itself
     has succeeded.

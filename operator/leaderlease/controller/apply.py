@@ -60,7 +60,7 @@ class NotLeading(LeaderLeaseError):
 
 
 def is_report(action: Action) -> bool:
-    """Return whether an action may be executed without leadership when no operator replica can be elected.
+    """Return whether an action is allowed even when the operator replicas cannot elect a leader.
 
     These actions report that the leader is unknown, start a stopped node that the quorum may need, or provide the
     configuration that nodes need at startup.

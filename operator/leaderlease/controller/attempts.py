@@ -119,7 +119,10 @@ def target_of(action: Action) -> Target:
 
 
 def _content(action: Action) -> object:
-    """Return the desired content of an action, without the versions and timestamps that vary between plans."""
+    """Return the data that an action writes, for comparison with earlier attempts.
+
+    Resource versions and timestamps are omitted, because they vary between reconciliations.
+    """
     match action:
         case Apply() | Merge():
             return {**action.body, "metadata": without(action.body.get("metadata") or {}, "resourceVersion")}
@@ -191,7 +194,7 @@ def after_conflict(known: Attempts | None, action: Action, now_s: float, message
 
 
 def is_forgotten(known: Attempts, now_s: float) -> bool:
-    """Return whether a successful write has stayed in effect long enough to stop tracking it."""
+    """Return whether the last write succeeded and is old enough for its attempt history to be discarded."""
     return not known.failed and now_s >= calm_at_s(known)
 
 

@@ -358,7 +358,7 @@ class Writer:
         ]
 
     def _unanswered_at_s(self, target: Target) -> float:
-        """Return the time at which a slow or waiting write to ``target`` is reported as having no response."""
+        """Return the time after which a pending write to ``target`` is reported as unanswered."""
         began_s = min(
             (one.began_s for one in self._find_slow_writes(target.namespace, target.kind)), default=float("inf")
         )

@@ -1,10 +1,10 @@
-"""Derives the UUID that a cluster uses in each era. Every disaster recovery starts a new era."""
+"""Derives a cluster's UUID for each era (cluster generation). Every disaster recovery starts a new era."""
 
 from uuid import UUID, uuid5
 
 
 def cluster_of(origin: str, era: int) -> str:
-    """Derive a cluster's UUID for ``era`` from its original UUID, ``origin``.
+    """Derive the UUID for the cluster generation ``era`` from the cluster's original UUID, ``origin``.
 
     Each era has a distinct UUID so that members and clients from different eras reject each other. If ``origin`` is not
     a valid UUID, which can happen when it comes from a peer, it is returned unchanged.

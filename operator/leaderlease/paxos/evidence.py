@@ -7,11 +7,11 @@ from leaderlease.paxos.messages import Evidence
 
 
 def lifts_guard(seen: Iterable[Evidence], guarded: Ballot, nonce: str, asking: Ballot | None = None) -> bool:
-    """Return whether the values accepted by other members prove that the holder ``nonce`` has been superseded.
+    """Return whether other members' accepted values prove that a lease holder has been superseded.
 
-    The only valid proof is a durably accepted ballot for a *different* nonce that is higher than ``guarded`` and lower
-    than ``asking``. Relying on a promise, on the holder's own higher ballot, or on a lower ballot would break mutual
-    exclusion.
+    The only valid proof is a durably accepted value with a *different* nonce. Its ballot must be higher than
+    ``guarded`` and lower than ``asking``. Relying on a promise, on the holder's own higher ballot, or on a lower ballot
+    would break mutual exclusion.
 
     Args:
         seen: The ballots and nonces that members have accepted.

@@ -327,7 +327,7 @@ class _Timers:
         self.is_disputed = False
 
     def of_holder(self, nonce: str, entries: Sequence[Copied]) -> int:
-        """Return the lease expiry time for the holder ``nonce``, merged from the source members' timers.
+        """Merge the members' lease timers for the holder identified by ``nonce``, and return the expiry time.
 
         Timers for earlier holders are ignored, because those holders have already stopped.
         """

@@ -46,7 +46,9 @@ def report(table: Table, entries: Sequence[Copied], below: int, now_ms: int, *, 
 
 
 class Reported:
-    """The lease timers that a source member has reported since it last restarted, stopped voting or entered an epoch.
+    """The lease timers received from one member while its registers are being copied.
+
+    Only reports since that member last restarted, stopped voting or entered an epoch are included.
 
     Attributes:
         ends_ms: The expiry time for each lease. Once ``below`` is 0, an unlisted lease has no timer at the source.

@@ -225,7 +225,11 @@ class StateDir:
         return None
 
     def _may_continue(self, record: Record) -> bool:
-        """Return whether the record matches this pod, boot and directory, and is unexpired or awaiting release."""
+        """Return whether this process may resume or release the lease in a saved record.
+
+        The record must come from the same pod, kernel boot and directory. It must also be unexpired or awaiting
+        release.
+        """
         is_here = (record.machine, record.place, record.boot_id) == (self._machine, self._place, self._boot_id)
         if not record.place:
             # Earlier versions recorded no directory, and resumed a permanent lock after a reboot.

@@ -96,7 +96,7 @@ class Storage(Protocol):
     identity: Identity
 
     def load(self) -> Loaded:
-        """Return the persisted registers, ballot ceiling and configuration.
+        """Return the stored registers, the upper bound on promised ballots, and the cluster configuration.
 
         Raises:
             CorruptRecord: A checksum does not match.

@@ -22,7 +22,7 @@ class Inspection(msgspec.Struct, frozen=True):
         format: The storage format version.
         identity: The member's identity, or None if it cannot be read.
         configuration: The cluster configuration, or None before bootstrap.
-        ceiling: The ballot ceiling. All ballots up to this counter are treated as promised.
+        ceiling: The upper bound on promised ballots. All ballots up to this counter are treated as promised.
         registers: The stored registers, sorted by key.
         peers: The latest known startup record for each peer, keyed by member UUID.
         checked: The number of rows whose checksums were checked.

@@ -56,7 +56,8 @@ class Proof:
     """Tracks the last successful write, which proves that this process still owns the disk.
 
     Args:
-        clock: Returns a reading from each clock. The clock that has advanced the most is used.
+        clock: A function that returns the current time on two system clocks, in nanoseconds. Elapsed time is measured
+            on whichever clock has advanced further.
         timeout_s: How long the process may assume ownership after a successful write.
     """
 

@@ -150,7 +150,7 @@ class Contents:
         self.problems: list[str] = []
 
     def loaded(self) -> Loaded:
-        """Return the registers, ballot ceiling and configuration needed to initialize the acceptor."""
+        """Return the acceptor's initial state: its registers, upper bound on promised ballots, and configuration."""
         return Loaded(tuple(self.records), self.ceiling, self.configuration)
 
     @property

@@ -101,7 +101,7 @@ class SqliteStorage:
         self._writer.append(OWNER, "", Owner(self.proof.timeout_s), on_durable)
 
     def load(self) -> Loaded:
-        """Return the persisted registers, ballot ceiling and configuration.
+        """Return the stored registers, the upper bound on promised ballots, and the cluster configuration.
 
         Raises:
             CorruptRecord: A checksum does not match.

@@ -44,9 +44,10 @@ HINTS: Final = (
 @click.option("--duration", default="1s", show_default=True, help="How long the lease lasts after its last renewal.")
 @click.option("--svg", type=click.Path(path_type=Path, dir_okay=False), hidden=True, help="Record a picture.")
 def demo(duration: str, svg: Path | None) -> int:
-    """Watch an election and a failover on this machine; takes about ten seconds and leaves nothing behind.
+    """Demonstrate an election and a failover on this machine.
 
-    Exit code 0: the demo has checked everything that it shows.
+    The demo takes about ten seconds and leaves no files or processes behind. It exits with code 0 if every step was
+    verified.
     """
     duration_ms = parse_duration(duration, "--duration")
     if duration_ms is None or not 500 <= duration_ms <= 10_000:

@@ -42,7 +42,7 @@ class Quorum:
         on_progress: OnProgress = lambda members: None,
         timeout: float | None = CHANGE_TIMEOUT_S,
     ) -> Members:
-        """Promote a node that is waiting to join to a voting member of the quorum."""
+        """Promote a joining node to a voting member of the quorum."""
         work = self._inner.add(name, remove=remove, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
         return self._call(work)
 

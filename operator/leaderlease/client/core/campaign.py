@@ -218,9 +218,10 @@ class Campaign:
         return max(0.0, due)
 
     def believe(self, seq: int, basis: Instant) -> None:
-        """Restart the lease's validity period at ``basis``, the clock reading taken before message ``seq`` was sent.
+        """Restart the lease's validity period from the time ``basis``.
 
-        Do nothing if the lease was already confirmed for this message or a later message.
+        ``basis`` is a clock reading taken before the client sent message number ``seq``. Do nothing if the validity
+        period is already based on that message or a later message.
         """
         if self.belief is None or seq > self.belief.seq:
             self.belief = Belief(seq, basis, _validity_ms(self.duration_ms, self.rho_ppm))
@@ -372,7 +373,11 @@ class Campaign:
         return (Do.OVER,)
 
     def _end(self) -> tuple[Do, ...]:
-        """Stop trying to acquire the lease, and release it if a node may have granted it without the client knowing."""
+        """Stop trying to acquire the lease.
+
+        If a node may already have granted the lease, request its release, unless the lease was inherited from another
+        process.
+        """
         self.phase = Phase.ENDED
         self.retry = None
         return (Do.RELEASE,) if self.may_be_granted and not self.is_inherited else ()

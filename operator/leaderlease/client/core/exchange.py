@@ -112,7 +112,10 @@ class Exchange:
             self._releases.pop(request.message.nonce, None)
 
     def _release_at_node(self, name: str, nonce: str) -> None:
-        """Release any lease that was granted to an abandoned nonce, retrying until a majority of nodes responds."""
+        """Release a lease in the background, in case a node granted a request that the client has abandoned.
+
+        The release request is retried until a majority of nodes responds.
+        """
         if nonce not in self._releases and len(self._requests) < REQUESTS_MAX:
             self.ask(wire.ReleaseRequest(0, name, nonce), is_repeatable=True).is_awaited = False
 

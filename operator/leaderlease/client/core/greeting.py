@@ -37,10 +37,10 @@ def why_unusable(hello: Hello, known: Hello | None) -> str:
 
 
 def remembered(hello: Hello, known: Hello | None) -> Hello | None:
-    """Merge an accepted hello message into ``known``, and return the result for validating later nodes (F5).
+    """Return the session's record of its cluster, ``known``, updated from a node's hello message (F5).
 
-    Merging preserves the era (recovery count) and the original cluster UUID. A node that runs 0.1.0, or was started
-    without ``--cluster``, may not report these values.
+    The record is used to validate nodes on later connections. It retains the era (recovery count) and the original
+    cluster UUID, because a node may omit them if it runs 0.1.0 or was started without ``--cluster``.
     """
     if not hello.cluster:
         return known
@@ -64,7 +64,7 @@ def _origin(hello: Hello) -> str:
 
 
 def frees_at_every_release(hello: Hello | None) -> bool:
-    """Return whether the node frees a released lease immediately, even if the holder did not send the release.
+    """Return whether the node frees a lease immediately even when a client other than the holder releases it.
 
     Only version 0.1.0 does this, because it ignores ``ReleaseRequest.is_holder``. That version is recognized by the
     missing ``origin`` in its hello message.

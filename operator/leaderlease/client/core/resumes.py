@@ -21,7 +21,13 @@ LEASE_BYTES: Final = 46
 
 
 class Asked(NamedTuple):
-    """A sent resume request's sequence number, the clock reading taken before it was sent, and its leases."""
+    """A pending request to renew leases on a new connection.
+
+    Attributes:
+        seq: The request's sequence number.
+        basis: A clock reading taken before the request was sent.
+        campaigns: The leases to renew.
+    """
 
     seq: int
     basis: Instant
@@ -61,7 +67,7 @@ class Resumes:
         return bool(self.renewed) and not self.failed
 
     def is_fresh(self, now: Instant) -> bool:
-        """Return whether the latest resume requests were just sent, meaning that their send time equals ``now``."""
+        """Return whether the latest lease renewal requests on this connection were sent exactly at ``now``."""
         return self._sent == now
 
     def due_ms(self, period_ms: float, now: Instant) -> float:
@@ -97,7 +103,7 @@ class Resumes:
         return asked._replace(campaigns=renewed), failed
 
     def refusal(self, request: int) -> Resumed:
-        """Return a synthetic response for a rejected request, with every lease marked as failed."""
+        """Build a response that marks every lease in a rejected ``ResumeRequest`` as not renewed."""
         return Resumed(request, True, tuple(campaign.name for campaign in self._asked[request].campaigns))
 
     def stop(self) -> None:

@@ -251,7 +251,7 @@ class SessionCore(Exchange):
             self._move_more(now)
 
     def receive_endpoints(self, message: Endpoints) -> None:
-        """Emit an ``Announced`` event with the members' client endpoints."""
+        """Pass the quorum members' client addresses to the I/O layer as an ``Announced`` event."""
         self.events.append(Announced(message))
 
     def tick(self, now: Instant) -> None:
@@ -328,7 +328,10 @@ class SessionCore(Exchange):
         return since is not None and self.trust.late_ms(elapsed_ms(since, now), self.pace, now) <= 0
 
     def patience_ms(self, now: Instant) -> Iterator[float]:
-        """Yield the milliseconds until a pending response becomes late, then the milliseconds until it times out."""
+        """Yield the milliseconds left until each deadline for a pending lease renewal.
+
+        At the first deadline, the node's response is considered late. At the second, the request times out.
+        """
         if (since := self._keepalives.waiting_since) is not None:
             yield self.trust.late_ms(elapsed_ms(since, now), self.pace, now)
         if (waited_ms := self._waited_ms(now)) is not None:
@@ -347,7 +350,10 @@ class SessionCore(Exchange):
         return resumes.requests(list(self._held.values()), self._keepalives.number(now), now, self._next_request)
 
     def count(self, resumes: Resumes, message: wire.Resumed, now: Instant) -> list[Campaign]:
-        """Apply a resume response from any connection, extending the renewed leases and returning the failed ones."""
+        """Extend the leases that a ``Resumed`` response confirms, and return the leases that were not renewed.
+
+        The response may come from any of the session's connections.
+        """
         asked, failed = resumes.answered(message)
         for campaign in asked.campaigns:
             self._extend(campaign, asked.seq, asked.basis, now)
@@ -387,7 +393,10 @@ class SessionCore(Exchange):
                 self._send_acquire(campaign, now)
 
     def _move_more(self, now: Instant) -> None:
-        """Re-register the next batch of held leases with a newly connected node, so keepalives renew them (rule 3)."""
+        """Register the next batch of held leases with a newly connected node (rule 3).
+
+        Keepalives renew a lease only after it has been registered.
+        """
         while self._to_move and len(self._moving) < MOVING_MAX:
             if self._is_unasked(campaign := self._to_move.popleft()):
                 self._send_acquire(campaign, now)

@@ -50,7 +50,10 @@ class Tenures:
         self._changes.append((ordinal, mark))
 
     def up_to(self, ordinal: int) -> list[str]:
-        """Return the nonces of the leases that the node started renewing at or before change number ``ordinal``."""
+        """Return the nonces of the leases that the node is renewing, excluding leases added after ``ordinal``.
+
+        ``ordinal`` is a value of the node's change counter for the set of renewed leases.
+        """
         return [nonce for nonce, number in self._ordinals.items() if number <= ordinal]
 
     def agrees(self, ordinal: int, mark: int) -> bool:

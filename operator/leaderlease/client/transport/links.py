@@ -267,7 +267,10 @@ class Links:
         return self.core.hello_timeout_ms - elapsed_ms(since, now)
 
     def _ask_others(self, now: Instant) -> None:
-        """Renew the leases over every spare connection, and try more nodes until one renews them all (rule 2)."""
+        """Send lease renewals over every spare connection (rule 2).
+
+        Keep connecting to more nodes until one node renews all of the session's leases.
+        """
         self._doubted = now
         period_ms = self.core.pace.period_ms
         for link in self.spares:

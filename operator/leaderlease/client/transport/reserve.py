@@ -68,9 +68,9 @@ class Reserve:
         return math.inf if self._wait is None else self._wait[1] - elapsed_ms(self._wait[0], now)
 
     def next(self, current: Route, now: Instant) -> Route | None:
-        """Return the route to connect to if an attempt is due, or None otherwise.
+        """Return the node address for the backup connection if a connection attempt is due, or None otherwise.
 
-        If no attempt is scheduled, this call schedules one. Successive attempts cycle through all routes except
+        If no attempt is scheduled, this call schedules one. Successive attempts cycle through all addresses except
         ``current``.
         """
         if self._wait is None:

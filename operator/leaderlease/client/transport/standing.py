@@ -33,13 +33,14 @@ async def ask_standing(
     ip: str = "",
     hosts: Mapping[str, str] | None = None,
 ) -> Standing:
-    """Return the lifecycle state reported by the node at ``endpoint``.
+    """Return the lifecycle state, such as voting or waiting, reported by the node at ``endpoint``.
 
-    If the node runs an older release, the result has ``is_inferred`` set and contains no configuration.
+    If the node runs an older version, the result has ``is_inferred`` set and contains no configuration.
 
     Args:
         tls, token: Same as for ``connect``.
-        permit: Authorizes a waiting node to start a new era. Ignored unless this client is an administrator.
+        permit: Authorizes a waiting node to start a new era (cluster generation). Ignored unless this client is an
+            administrator.
         ip: The IP address to connect to, bypassing DNS. The certificate must still match the endpoint's host name.
         hosts: The other nodes' IP addresses, keyed by name. Ignored unless this client is an administrator.
 

@@ -48,7 +48,12 @@ logger = logging.getLogger("leaderlease.operator.evictions")
 
 
 class Origin(NamedTuple):
-    """The UID of a pod's controller, and whether a sidecar was ever injected. The pod cache stores neither."""
+    """Pod details that are needed for eviction but are not in the pod cache.
+
+    Attributes:
+        workload: The UID of the pod's controller, or an empty string if the pod must not be evicted.
+        was_injected: Whether a sidecar was ever injected into the pod.
+    """
 
     workload: str
     was_injected: bool
@@ -109,7 +114,10 @@ class Evictions:
         return any(self._cache.lease((pod.namespace, name)) is not None for name in pod.injected)
 
     async def _workloads(self) -> defaultdict[str, list[Pod]]:
-        """Return pods grouped by workload, for workloads that may need an eviction or await a replacement pod."""
+        """Return pods grouped by their controller's UID.
+
+        A workload is included only if it may need an eviction or is waiting for a replacement pod.
+        """
         pods = self._cache.all_pods()
         affected = {(pod.namespace, pod.injected) for pod in pods if self._is_candidate(pod)}
         affected |= set(self._leases.values())

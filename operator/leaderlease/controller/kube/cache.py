@@ -136,7 +136,7 @@ class Cache:
         return bool(pod.role) and not self.owner_of(pod)
 
     def claimant(self, namespace: str, service: str) -> str:
-        """Return the name of the LeaderLease entitled to a Service name. If several request it, the oldest wins."""
+        """Return the name of the oldest LeaderLease that requests this Service name, or an empty string."""
         wanting = [
             (self._creation_time((namespace, name)), name) for name in self._leases_wanting_service(namespace, service)
         ]

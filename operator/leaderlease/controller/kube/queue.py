@@ -43,7 +43,7 @@ class _Tenant(Generic[Key]):
 
     @property
     def has_waited(self) -> bool:
-        """Whether this tenant has waited long enough that other tenants' urgent keys lose priority over it (rule 2)."""
+        """Whether this tenant has waited so long that it no longer yields to other tenants' urgent keys (rule 2)."""
         return time.monotonic() >= self.since_s + GIVE_WAY_MAX_S
 
     def first(self, *, is_urgent: bool) -> Key | None:

@@ -439,7 +439,7 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
 def _default_deadline_ms(duration_ms: int, retry_ms: int) -> int:
     """Return the default renewDeadline for a lease that sets retryPeriod explicitly.
 
-    Nodes require renewDeadline to be greater than 1.2 times retryPeriod.
+    Quorum nodes require renewDeadline to be greater than 1.2 times retryPeriod.
     """
     rounded_down = duration_ms * 2 // 3
     rounded_up = (duration_ms * 2 + 2) // 3

@@ -285,7 +285,10 @@ def _name(watch: Watch) -> str:
 
 
 def _error_of(line: bytes) -> Json | None:
-    """Return the error for an error event or malformed line in a watch stream, or None for a normal event."""
+    """Parse one line of a watch stream, and return the error that it reports, or None for a normal event.
+
+    A malformed line is also treated as an error.
+    """
     try:
         event = msgspec.json.decode(line)
         found: Json = event if event.get("kind") == "Status" else event["object"]

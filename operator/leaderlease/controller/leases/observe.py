@@ -99,7 +99,11 @@ class Observer:
     async def _read_children(
         self, key: Key, entry: Entry, spec: LeaseSpec, failures: list[Failure]
     ) -> tuple[dict[tuple[Kind, str], Child], tuple[tuple[Kind, Json], ...]]:
-        """Return the current state of a LeaderLease's desired child objects, and the obsolete children to delete."""
+        """Read a LeaderLease's child objects (its Lease, Service and EndpointSlice).
+
+        Returns:
+            The current state of each required object, and the obsolete objects to delete.
+        """
         namespace, name = key
         uid = entry.body["metadata"]["uid"]
         service = spec.leader_service
@@ -201,7 +205,10 @@ def _owner_of(body: Json) -> tuple[str, str]:
 
 
 def _is_adoptable(body: Json, lease: str) -> bool:
-    """Return whether an object has the operator's labels for ``lease`` and no unrelated controller (rule 3)."""
+    """Return whether the LeaderLease named ``lease`` may adopt an object (rule 3).
+
+    The object must have the operator's labels for that lease, and must not have a different controller.
+    """
     controllers = [owner for owner in body["metadata"].get("ownerReferences") or () if owner.get("controller")]
     is_labelled = (_labels(body).get(LABEL_LEASE), _labels(body).get(LABEL_MANAGED)) == (lease, MANAGED_BY)
     return is_labelled and all((owner["kind"], owner["name"]) == (LEADER_LEASE.name, lease) for owner in controllers)

@@ -80,7 +80,10 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def must_declare(self) -> bool:
-        """Whether the quorum's lease declaration needs updating and the previous update did not fail."""
+        """Whether the operator should write the lease declaration to the quorum.
+
+        This is true if the stored declaration is out of date, unless the last attempt to update it failed.
+        """
         return self.is_undeclared and not self.declare_error
 
     @property
@@ -95,7 +98,10 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def terms(self) -> list[Json]:
-        """The updated ``status.history``. Values that are already recorded are preserved."""
+        """The new ``status.history``, which merges the terms reported by the quorum into the existing history.
+
+        Values that are already recorded are preserved.
+        """
         return merged(self.history, (self.body.get("status") or {}).get("history") or [])
 
     @property

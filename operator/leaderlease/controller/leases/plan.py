@@ -50,9 +50,10 @@ It is needed because other writers may add ports, and backups do not preserve fi
 def plan_writes(seen: Observed) -> list[Action]:
     """Return the ordered writes needed to reconcile a LeaderLease, excluding its status.
 
-    The list is empty if everything is up to date. A declaration update is returned on its own, unless it has failed
-    before, so that the next plan can see whether it was accepted. A new Service is also created before the other
-    objects, because the EndpointSlice must match the address family that the API server assigns.
+    The list is empty if everything is up to date. An update to the lease declaration is returned on its own, so that
+    the next plan can see whether it was accepted. This does not apply if the update has failed before. A new Service is
+    also created before the other objects, because the EndpointSlice must match the address family that the API server
+    assigns.
     """
     actions: list[Action] = [Declare(seen.spec.quorum, seen.name, seen.wanted)] if seen.is_undeclared else []
     if seen.must_declare:

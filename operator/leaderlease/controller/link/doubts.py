@@ -25,7 +25,7 @@ RENEWED_AFTER: Final = 2
 
 
 class Doubt(msgspec.Struct, frozen=True):
-    """A suspected change to a lease that has yet to be confirmed by a majority read.
+    """A suspected lease state change that a majority read has not confirmed yet.
 
     Attributes:
         end: The transition in which a single node reported the lease as vacant, if any.

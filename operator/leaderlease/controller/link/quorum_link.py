@@ -52,7 +52,7 @@ class _QuorumRecreated(Exception):
 
 
 def is_blank(answers: Iterable[NodeStatus | LeaderLeaseError]) -> bool:
-    """Return whether any node reports that it is waiting with an empty disk in a previously initialized cluster."""
+    """Return whether any node reports that its disk is empty although the cluster has run before."""
     failures = [one for one in answers if isinstance(one, ConnectionFailed)]
     return any(DISKS_LOST in reason for one in failures for reason in (str(one), *one.reasons.values()))
 
@@ -362,8 +362,8 @@ class QuorumLink:
     async def _build_view(self, client: Client, status: NodeStatus) -> QuorumView:
         """Build a ``QuorumView`` from a node's status.
 
-        The membership is also fetched if any nodes are joining, or if the minimum lease term has not been read since
-        the quorum's configuration last changed.
+        The membership report is also fetched while nodes are joining. After a configuration change, it is fetched once
+        to refresh the lower bound for new term numbers.
         """
         view = view_of(status, self.view)
         if not status.learners and (status.epoch == 1 or self._floor_of == (status.cluster, status.epoch)):

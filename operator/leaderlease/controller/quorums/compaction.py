@@ -19,7 +19,7 @@ def is_compaction_due(threshold: int, report: Members, nodes: NodeSet, since_las
         threshold: The number of vacant leases that triggers compaction. If 0, compaction is disabled.
         report: The current membership report from a node.
         nodes: The state of the nodes' StatefulSet.
-        since_last_s: The seconds since the last compaction attempt.
+        since_last_s: The time in seconds since the last compaction attempt.
     """
     is_healthy = all(one.role == "Member" and one.is_reachable for one in report.nodes)
     is_updated = all(pod.revision == nodes.revision and not pod.is_terminating for pod in nodes.pods)

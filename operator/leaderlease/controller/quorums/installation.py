@@ -127,7 +127,7 @@ class Installation:
         return self._recoverer.plan if quorum == self._quorum else None
 
     def gauges(self) -> dict[str, tuple[str, float]]:
-        """Return the gauges as a mapping from metric name to (help text, value).
+        """Return the host failure tolerance gauge, as a mapping from metric name to (help text, value).
 
         The result is empty unless this operator replica is the leader and has observed the node pods.
         """

@@ -39,7 +39,7 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The operator's decision on a disaster recovery request, which is made through the ``give-up`` annotation.
+    """The operator's decision to accept or reject a disaster recovery request (the ``give-up`` annotation).
 
     ``refusal`` is empty if the request was accepted.
     """

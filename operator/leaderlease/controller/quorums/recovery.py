@@ -201,7 +201,7 @@ def _must_restart(record: Record, site: Site, pod: Pod) -> bool:
 
 
 def _retry_vetoed(record: Record, site: Site) -> Record:
-    """Schedule another restart for pods that could not bootstrap the cluster because of an outdated pod (F3).
+    """Schedule another restart for pods whose cluster bootstrap was blocked by an outdated pod (F3).
 
     This applies if the outdated pod was not one of the new cluster's initial members and was itself about to be
     restarted.

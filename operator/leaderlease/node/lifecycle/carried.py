@@ -1,6 +1,7 @@
-"""Pure functions that select and merge the registers preserved through a disaster recovery (F9).
+"""Pure functions that select and merge the data that a disaster recovery copies into the new cluster (F9).
 
-Declarations, withdrawn declarations, permanent locks and token keys are preserved. Each recovery starts a new era.
+Declarations, withdrawn declarations, permanent locks and token keys are preserved. Each recovery starts a new era
+(cluster generation).
 
 Rule 1: if several disks have the same register, the version with the highest era, then the highest ballot, is used.
 Rule 2: a permanent lock is preserved if any disk shows it as held, or if the newest declaration defines the lease as a
@@ -30,7 +31,10 @@ _decode_spec = msgspec.msgpack.Decoder(Spec).decode
 
 
 class Carried(msgspec.Struct, frozen=True, array_like=True):
-    """A register preserved through a disaster recovery, with the ballot and value that were accepted in ``era``."""
+    """A Paxos register that a disaster recovery copies into the new cluster.
+
+    ``era`` is the cluster generation in which the ballot and value were accepted.
+    """
 
     key: str
     era: int
@@ -39,7 +43,10 @@ class Carried(msgspec.Struct, frozen=True, array_like=True):
 
 
 def carry(records: Iterable[Record], era: int) -> tuple[Carried, ...]:
-    """Return the records to preserve through a disaster recovery, tagged with ``era`` and sorted by key."""
+    """Select the records that a disaster recovery copies into the new cluster, sorted by key.
+
+    Each result is tagged with ``era``, the cluster generation that the records come from.
+    """
     kept = (
         Carried(record.key, era, record.accepted, record.value)
         for record in records
@@ -58,7 +65,7 @@ def merge(copies: Iterable[Iterable[Carried]]) -> tuple[Carried, ...]:
 
 
 def first_records(carried: Iterable[Carried], configuration: Configuration) -> list[Record]:
-    """Return the initial register records for a new cluster, or for one that a disaster recovery recreates.
+    """Return the initial register records for a newly bootstrapped or recovered cluster.
 
     Each founding member stores these records atomically with the first configuration.
     """

@@ -23,7 +23,8 @@ class Resume(msgspec.Struct, frozen=True):
 class Found(msgspec.Struct, frozen=True):
     """The decision to create a cluster by storing its first configuration. ``decide`` is then called again.
 
-    The registers that the nodes at ``sources`` preserved from the previous era are stored as well (F9).
+    In a disaster recovery, data saved from the old cluster is downloaded from the addresses in ``sources`` and stored
+    as well (F9).
     """
 
     configuration: Configuration
@@ -186,7 +187,7 @@ def _as_blank(facts: Facts) -> Decision:
 
 
 def _members(facts: Facts) -> list[tuple[str, Standing, Configuration]]:
-    """Return the address, reported state and configuration of each peer that has usable data from the latest era."""
+    """Return the address, state and configuration of each peer with usable data from the latest cluster generation."""
     return [
         (answer.address, peer, peer.configuration)
         for answer in facts.answers or ()

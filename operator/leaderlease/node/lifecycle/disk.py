@@ -18,7 +18,9 @@ logger = logging.getLogger("leaderlease.node")
 
 
 def open_disk(config: NodeConfig, on_failure: Callable[[StorageError], None]) -> SqliteStorage:
-    """Open the data directory and check that it belongs to this node. Data from any era of the cluster is accepted.
+    """Open the data directory and check that it belongs to this node.
+
+    Data from any generation of the cluster is accepted, including data written before a disaster recovery.
 
     Raises:
         StorageError: The directory cannot be used.
@@ -54,7 +56,7 @@ def describe(storage: SqliteStorage, era: int) -> Disk:
 
 
 def source_of_copy(storage: SqliteStorage) -> Configuration | None:
-    """Return the configuration stored under ``SEAL_KEY``, or None if there is no such record.
+    """Return the configuration from the disk's end-of-epoch record (``SEAL_KEY``), or None if there is no record.
 
     If an older version wrote the disk, this is the only record of which cluster a learner copied its registers from.
     """

@@ -96,12 +96,18 @@ def note_own_disk(facts: Facts) -> Facts:
 
 
 def confirms_locks(facts: Facts, era: int) -> bool:
-    """Return whether ``--locks-ended`` applies to ``era``. A flag left over from an earlier era is ignored (F8)."""
+    """Return whether ``--locks-ended`` applies to the cluster generation ``era`` (F8).
+
+    The flag is ignored if it was already set in an earlier generation.
+    """
     return facts.settings.locks_ended and _first(facts.memory.locks_flag_era, era) == era
 
 
 def is_related(facts: Facts, peer: Standing) -> bool:
-    """Return whether a peer belongs to this node's cluster, in any era. Always true if this node has no cluster ID."""
+    """Return whether a peer belongs to any generation of this node's cluster.
+
+    The result is always True if this node has no cluster ID.
+    """
     mine, theirs = facts.disk.configuration, peer.configuration
     if not facts.origin or facts.origin == peer.origin:
         return True
@@ -111,7 +117,7 @@ def is_related(facts: Facts, peer: Standing) -> bool:
 
 
 def is_era_of(origin: str, configuration: Configuration | None) -> bool:
-    """Return whether ``configuration`` belongs to any era of the cluster whose ``--cluster`` value is ``origin``."""
+    """Return whether ``configuration`` belongs to the cluster ``origin``, or to a cluster recovered from it."""
     if not origin or configuration is None:
         return False
     return configuration.cluster.lower() in (origin, cluster_of(origin, configuration.era))
@@ -122,10 +128,10 @@ def _veto(facts: Facts, peer: Standing) -> Facts:
 
 
 def _note_earlier_founder(facts: Facts, peer: Standing, at_s: float) -> Facts:
-    """Restart the wait for old leases to expire on first contact with a founding member running an older version (F3).
+    """Restart the pre-bootstrap wait on first contact with a founding member that runs an older version (F3).
 
-    Such a member reports an empty disk and the new cluster ID as soon as it has stopped voting. The wait restarts only
-    once per member UUID.
+    The wait lets the old cluster's leases expire. A member on an older version reports an empty disk and the new
+    cluster ID as soon as it has stopped voting. The wait restarts only once per member UUID.
     """
     known = dict(facts.earlier_founders)
     if not peer.is_inferred or peer.name not in dict(facts.settings.peers) or known.get(peer.name) == peer.member:

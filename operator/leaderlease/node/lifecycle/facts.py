@@ -114,7 +114,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_data(self) -> bool:
-        """Whether the disk contains data that must be moved aside before this node can help create a new era."""
+        """Whether the disk contains data that must be moved aside before this node can help recreate the cluster."""
         disk = self.disk
         return disk.configuration is not None or disk.has_registers or disk.is_damaged or self.is_barred
 

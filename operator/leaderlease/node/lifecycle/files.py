@@ -35,25 +35,29 @@ T = TypeVar("T")
 def read_memory(data: Path, origin: str) -> Memory:
     """Read a cluster's ``Memory`` record from the data directory.
 
-    If there is no record, as in a directory written by an earlier release, derive the highest known era from the
-    databases that were moved aside.
-    ...
+    If there is no record, as in a directory written by an earlier release, derive the highest known era (cluster
+    generation) from the databases that were moved aside.
+
+    Raises:
+        StorageError: The metadata file cannot be read.
     """
     found = _read_marks(data).get(origin)
     return found if found is not None else Memory(mark=_era_set_aside(data, origin))
 
 
 def highest_mark(data: Path) -> int:
-    """Return the highest era recorded in a data directory for any cluster, without modifying the directory.
+    """Return the highest era (cluster generation) recorded in a data directory for any cluster.
 
-    The current database is not consulted.
-    ...
+    The current database is not consulted, and the directory is not modified.
+
+    Raises:
+        StorageError: The metadata file cannot be read.
     """
     return max([_era_set_aside(data, None), *(memory.mark for memory in _read_marks(data).values())])
 
 
 def write_memory(data: Path, origin: str, memory: Memory) -> None:
-    """Durably write a cluster's ``Memory`` record. The stored highest known era never decreases.
+    """Durably write a cluster's ``Memory`` record, without lowering the highest cluster generation already stored.
 
     Raises:
         StorageError: The file cannot be read or written.

@@ -24,7 +24,7 @@ _READ_ONLY: Final = (errno.EROFS, errno.EACCES, errno.EPERM)
 
 
 def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
-    """Return the cluster's highest era listed in the ``--known-clusters`` file, or ``NO_ERA`` if none is listed.
+    """Return the highest era (cluster generation) that ``--known-clusters`` lists for ``origin``, or ``NO_ERA``.
 
     The search covers ``ERAS_NEARBY`` consecutive eras starting at 0, and as many starting at each era in ``expected``.
 
@@ -39,7 +39,7 @@ def listed_era(path: Path | None, origin: str, expected: Iterable[int]) -> int:
 
 
 def record_eras(path: Path | None, origin: str, configuration: Configuration) -> None:
-    """Durably append the cluster UUIDs of the current and earlier eras to ``--known-clusters``, if it is writable.
+    """Durably append the UUIDs of the current and earlier cluster generations to ``--known-clusters``, if writable.
 
     Raises:
         ConfigError: The file cannot be read, or the disk fails.

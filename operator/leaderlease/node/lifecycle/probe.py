@@ -1,4 +1,7 @@
-"""Fetches other nodes' state and preserved registers at startup, before regular peer connections exist (F2, F9)."""
+"""Queries other nodes at startup, before regular peer connections exist (F2, F9).
+
+A query fetches either a node's state or, during a disaster recovery, the data it saved from the old cluster.
+"""
 
 import asyncio
 from collections.abc import Callable

@@ -21,7 +21,7 @@ NO_PERMIT: Final = (
 
 
 def vetoed(facts: Facts) -> str:
-    """Return a message explaining that a new era cannot start because a node outside ``--peers`` was voting."""
+    """Return a message explaining that the cluster cannot be recreated because a node not in ``--peers`` was voting."""
     return (
         f"refuses to begin era {facts.settings.era}, because {facts.veto} was voting and is not in --peers. If that "
         "quorum works, restart this node without --bootstrap and --era. Otherwise stop that node, and restart this one"
@@ -60,12 +60,12 @@ def own_wait(facts: Facts) -> str:
 
 
 def given_up(facts: Facts) -> str:
-    """Return a message stating that the old cluster is being abandoned in favour of a new era."""
+    """Return a message stating that the old cluster is being abandoned and replaced by a new cluster generation."""
     return f"the cluster is given up for era {facts.settings.era}"
 
 
 def later_era(facts: Facts, configuration: Configuration) -> str:
-    """Return a message explaining that ``--era`` is higher than the cluster's era, but ``--bootstrap`` is not set."""
+    """Return a message explaining that ``--era`` requests a new cluster generation, but ``--bootstrap`` is not set."""
     return (
         f"--era is {facts.settings.era}, but the cluster is in era {configuration.era}. To take part in that era, "
         "restart this node without --era. To begin the new one, set --bootstrap on every node"

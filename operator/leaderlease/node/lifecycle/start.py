@@ -207,7 +207,9 @@ class Lifecycle:
         return addresses_to_dial(self.facts, self.others())
 
     async def _found_cluster(self, decision: Found) -> str:
-        """Store the cluster's first configuration together with the registers preserved by all founding members.
+        """Bootstrap the cluster by storing its first configuration.
+
+        In a disaster recovery, also merge and store the data that the founding members saved from the old cluster.
 
         Return an empty string on success, or the reason for the failure.
         """

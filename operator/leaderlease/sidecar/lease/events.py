@@ -27,7 +27,10 @@ class TermInherited(Struct, frozen=True, kw_only=True):
 
 
 class TermGranted(Struct, frozen=True):
-    """The quorum has granted the lease. In the ``RESUMING`` phase, the grant is for the previous process's nonce."""
+    """The quorum has granted the lease.
+
+    In the ``RESUMING`` phase, this means that the sidecar has resumed the term that it held before restarting.
+    """
 
     term: Term
 

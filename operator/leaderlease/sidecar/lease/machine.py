@@ -124,7 +124,7 @@ def limit_ms(state: State, context: StepContext) -> float:
 
 
 def horizon_ms(state: State, context: StepContext) -> float:
-    """Return how far past this sidecar's exit a lease deadline reported to the application can extend.
+    """Return the maximum time for which the application may still consider itself leader after the sidecar exits.
 
     The result also covers deadlines that a previous sidecar process reported.
     """

@@ -65,7 +65,10 @@ class StatusRequest(SessionMessage, frozen=True, tag="stat"):
 
 
 class ConfirmLocksRequest(SessionMessage, frozen=True, tag="locks"):
-    """Confirm that all permanent lock holders from before the cluster recovery numbered ``era`` have stopped (F8)."""
+    """Confirm that all clients that held permanent locks before a disaster recovery have stopped (F8).
+
+    ``era`` is the cluster generation that the recovery created.
+    """
 
     request: int
     era: int

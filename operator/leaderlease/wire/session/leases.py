@@ -152,7 +152,7 @@ class Waits(SessionMessage, frozen=True, tag="W"):
 
 
 class KeptAlive(SessionMessage, frozen=True, tag="KA"):
-    """The response to ``KeepAlive``. The session's leases up to ``ordinal`` were renewed, except those in ``failed``.
+    """The response to ``KeepAlive``, confirming that the session's leases were renewed, except those in ``failed``.
 
     Attributes:
         ordinal: The version of the session's lease set that the renewal covered. If 0, no lease was renewed.

@@ -32,7 +32,7 @@ def released_term(value: Value, reason: str) -> int | None:
     """Return the term that ended when a lease was released or transferred, or None for any other ``reason``.
 
     The term is derived from the chosen ``value``. It may differ from the latest term known to this node, because
-    announcements of chosen values can arrive out of order.
+    ``Chosen`` messages can arrive out of order.
     """
     return value.term if reason == "released" else value.term - 1 if reason == "transferred" else None
 
@@ -170,7 +170,7 @@ class ChosenValues:
             watch.push(transition)
 
     def replay(self, watch: Watch, since: int, is_congested: Callable[[], bool]) -> Job:
-        """Send a prefix watch the initial state of every matching lease, pausing while the connection is congested.
+        """Send the initial state of every lease that matches a prefix watch, pausing if the connection is congested.
 
         New transitions are delivered immediately, even while the replay is in progress.
         """

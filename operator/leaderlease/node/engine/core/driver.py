@@ -345,7 +345,7 @@ class Driver:
         self._carry_out(effects)
 
     def _with_waiting(self, peek: Peek, effects: list[Effect]) -> list[Effect]:
-        """Add this node's client information to its reply to a quorum read (``Peek``).
+        """Add details about this node's clients to a quorum read (``Peek``) reply.
 
         The reply lists the candidates waiting at this node, and indicates whether this node serves the lease holder.
         """

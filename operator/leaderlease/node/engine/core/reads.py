@@ -286,9 +286,9 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
 
 
 def _guard_ms(answers: dict[str, Peeked], answer: Peeked) -> int | None:
-    """Return how many more milliseconds the acceptor that sent ``answer`` will reject new lease holders (R1).
+    """Return the time in milliseconds until the acceptor that sent ``answer`` will allow a new lease holder (R1).
 
-    Return None if the acceptor will reject them indefinitely.
+    Return None if the acceptor will reject new holders indefinitely.
     """
     if answer.value is not None:
         accepted = (Evidence(one.accepted, one.value.nonce) for one in answers.values() if one.value is not None)

@@ -25,14 +25,14 @@ CARRIED_AT_MS: Final = 1
 
 
 def carried_lock(before: Value | None, era: int, floor: int) -> Value:
-    """Return a placeholder that keeps a permanent lock held after a recovery, and that no client can renew.
+    """Return a placeholder value that keeps a permanent lock held after a disaster recovery. No client can renew it.
 
-    The placeholder's term is ``floor``, the new era's minimum term, which is never granted to a client. The holder name
-    gets a suffix, as in ``alice (era 0)``, so that applications and the operator do not mistake it for the process or
-    pod ``alice``.
+    The placeholder's term is ``floor``, the recovered cluster's lower bound for terms, which is never granted to a
+    client. The holder name gets a suffix, as in ``alice (era 0)``, so that applications and the operator do not mistake
+    it for the process or pod ``alice``.
 
     Args:
-        before: The lock's stored value from ``era``, or None if only its declaration is known.
+        before: The lock's stored value from the cluster generation ``era``, or None if only its declaration is known.
     """
     if before is None or before.holder is None:
         return Value(floor, Holder(f"unknown (era {era})", "", CARRIED_NONCE), None)

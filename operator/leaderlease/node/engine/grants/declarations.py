@@ -241,7 +241,10 @@ class Declarations:
             self._store_declaration(record.key, record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
-        """Cache a lease declaration that other members accepted but that the local acceptor had to reject."""
+        """Cache a lease declaration obtained by read repair.
+
+        Read repair fetches values that the local acceptor rejected because it had promised a higher ballot.
+        """
         if key.startswith(SPEC):
             self._store_declaration(key, ballot, value)
 

@@ -295,7 +295,10 @@ class Leases:
         self._driver.background.run(close_all())
 
     def update(self, key: str, requests: Collection[tuple[int, int]], described: Describe) -> Job:
-        """Return a background job that updates the given waiting candidates in queue order, using ``described``."""
+        """Return a background job that updates the candidates identified by ``requests``, in queue order.
+
+        ``described`` takes a batch of candidates and returns their updated versions.
+        """
         lease = self.states.get(key)
         ordered = (
             [request_key(candidate) for candidate in lease.queue if request_key(candidate) in requests]
@@ -312,7 +315,7 @@ class Leases:
             self.take(key, events.CandidatesChanged(described(found)))
 
     def end_for_others(self, key: str, nonce: str) -> None:
-        """Handle a request to release a lease that was not sent by the lease's holder.
+        """Handle a release request from a client other than the lease holder.
 
         This stops renewals and acquire attempts for ``nonce``, and notifies the client that uses the nonce.
         """
@@ -517,7 +520,7 @@ class Leases:
             self.take(message.key, event)
 
     def on_chosen(self, origin: str, message: Chosen) -> None:
-        """Handle another node's announcement that a value was chosen."""
+        """Handle a ``Chosen`` message, in which another node reports that a majority has accepted a lease value."""
         driver = self._driver
         driver.proposer.observe(message.ballot)
         if message.epoch != driver.epoch or not message.key.startswith(LEASE):
@@ -546,7 +549,7 @@ class Leases:
 
 
 def is_known_here(lease: Lease | None, nonce: str) -> bool:
-    """Return whether this node is renewing or trying to acquire the lease on behalf of ``nonce``."""
+    """Return whether this node is renewing or acquiring the lease for the client identified by ``nonce``."""
     if lease is None:
         return False
     is_tried = isinstance(lease.attempt, state.CandidateAttempt) and lease.attempt.candidate.nonce == nonce

@@ -80,7 +80,10 @@ class Locks:
     # --- candidates ------------------------------------------------------------------------------------------
 
     def marked(self, who: Candidate) -> Candidate:
-        """Return the candidate with ``is_barred`` set if it requests a permanent lock while those are blocked."""
+        """Return the candidate with ``is_barred`` set if it requests a permanent lock that cannot be granted yet.
+
+        After a disaster recovery, permanent locks are blocked until an administrator runs ``confirm-locks``.
+        """
         is_barred = who.duration_ms is None and not self.may_be_granted
         return who if who.is_barred == is_barred else replace(who, is_barred=is_barred)
 

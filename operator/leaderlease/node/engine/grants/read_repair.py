@@ -46,7 +46,7 @@ class _Missed:
 
 
 class ReadRepair:
-    """Reads back the values that the local acceptor rejected, and stores those that a majority has accepted.
+    """Repairs the local registers after rejected Accept messages, by reading the chosen values from a majority.
 
     The values are also reported to ``on_learned``.
     """

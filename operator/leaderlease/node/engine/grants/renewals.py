@@ -484,7 +484,10 @@ class Renewals:
         self._reacquire(round_, sorted(round_.nacked)[:REACQUIRES_MAX])
 
     def _reacquire(self, round_: Round, positions: Iterable[int]) -> None:
-        """Request a higher ballot for each rejected lease in ``positions`` that this node is still renewing."""
+        """Reacquire leases with a higher ballot after members have rejected their renewal.
+
+        ``positions`` contains indexes into ``round_.items``. Leases that this node no longer renews are skipped.
+        """
         for position in positions:
             if (tenure := self._tenure_at(round_, position)) is not None:
                 self._leases.take(round_.items[position].key, RenewalRejected(tenure))

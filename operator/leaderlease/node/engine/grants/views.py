@@ -1,7 +1,7 @@
-"""Updates ``ChosenValues`` from this member's registers when no ``Chosen`` announcement is received.
+"""Updates ``ChosenValues`` from this member's registers when no ``Chosen`` message is received.
 
-Rule 1: announcements are sent only once and can be lost. If an accepted value is not announced promptly, it is read
-        from a majority. Otherwise this node's watchers could see the previous holder for a whole term.
+Rule 1: ``Chosen`` messages are sent only once and can be lost. If none arrives soon after a value is accepted, the
+        value is read from a majority. Otherwise this node's watchers could see the previous holder for a whole term.
 Rule 2: watchers are notified of such a value only if a majority has accepted it.
 """
 
@@ -22,9 +22,9 @@ READS_MAX: Final = 128
 
 
 class Views:
-    """Keeps ``ChosenValues`` up to date when no ``Chosen`` message announces a value.
+    """Keeps ``ChosenValues`` up to date with values for which no ``Chosen`` message arrives.
 
-    This covers values loaded at startup, values copied during an epoch change, and lost announcements.
+    This covers values loaded at startup, values copied during an epoch change, and values whose message was lost.
     """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:

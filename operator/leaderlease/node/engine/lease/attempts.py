@@ -258,7 +258,7 @@ def on_confirmation_finished(step: Step, event: events.ConfirmationFinished) -> 
 def _handle_chosen(
     step: Step, attempt: CandidateAttempt, event: events.BallotFinished, *, value: Value, reason: ChosenReason
 ) -> None:
-    """Announce that a candidate's value was chosen, and grant the lease to the candidate."""
+    """Notify all members that a candidate's value was chosen, and grant the lease to the candidate."""
     step.effects.append(AnnounceChosen(event.ballot, value, reason))
     if attempt.cancel or attempt.is_disconnected:
         _handle_abandoned_grant(step, attempt, ballot=event.ballot, value=value, is_new=event.seen != value)

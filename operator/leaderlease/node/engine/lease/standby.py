@@ -63,7 +63,10 @@ def _may_stand_by(step: Step, candidate: Candidate) -> bool:
 
 
 def on_standby_prepared(step: Step, event: events.StandbyPrepared) -> None:
-    """Store the promises collected ahead of a handover, provided that they report the holder's expected ballot."""
+    """Store the Paxos promises that were collected in advance for the next handover.
+
+    The promises are ignored unless the accepted ballot they report matches the lease holder's ballot.
+    """
     standby = step.lease.standby
     if standby is not None and standby.accepted == event.accepted == event.prepared.accepted:
         step.lease.standby = replace(standby, prepared=event.prepared)

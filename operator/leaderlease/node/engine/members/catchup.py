@@ -2,7 +2,8 @@
 
 Rule 1: a copied value is equivalent to a delayed duplicate of the proposer's Accept, so accepting it is always safe.
         Like any Accept, it increases the promised ballot and starts the lease timer at its full duration (R4, R5). A
-        restarted member has to reject most copied values, which ``read_repair`` stores instead.
+        restarted member rejects most copied values, because it treats their ballots as superseded. ``read_repair``
+        stores those values instead.
 Rule 2: catch-up never blocks other work. It lets the member contribute to majorities again, and refreshes the member's
         view of the leases.
 Rule 3: members periodically compare digests of their accepted values. If the digests keep differing, the peer's values

@@ -524,7 +524,7 @@ class MemberChanges:
             self._end(QuorumUnavailable(f"the membership was changed, but leases cannot be granted yet: {missing}"))
 
     def _wait_until_dropped(self, change: _Change) -> None:
-        """Complete a membership change or compaction once no reachable member has compacted registers to delete."""
+        """Complete the change once all reachable members have finished deleting the registers removed by compaction."""
         reports = [state for member, state in change.states.items() if member in self._driver.connected]
         left = max((state.to_check or 0 for state in reports), default=0)
         if not left:

@@ -136,7 +136,7 @@ class Membership:
         self._follow()
 
     def on_moved(self, origin: str, message: Moved) -> None:
-        """Handle a peer's announcement of a new configuration, and request the peer's registers if they are needed.
+        """Record a new configuration reported by a peer, and request the peer's registers if this node needs them.
 
         A peer is a valid source of registers once it has stopped voting in the old epoch or entered the new epoch.
         """

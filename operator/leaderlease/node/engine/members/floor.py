@@ -10,9 +10,10 @@ RAISE_MAX: Final = 1 << (ERA_BITS - 1)
 
 
 def check_raise(above: int, era: int) -> None:
-    """Check that the requested minimum term, ``above``, is not too close to the next era's range of terms.
+    """Check that the requested minimum term, ``above``, is well below the terms reserved for the next recovery.
 
-    Otherwise terms could grow into that range, and a later disaster recovery would reuse them.
+    Each era (cluster generation) has its own range of terms. Without this check, terms could grow into the next era's
+    range, and a later disaster recovery would reuse them.
 
     Raises:
         ConfigError: ``above`` is too high. The message names an era whose terms are high enough.

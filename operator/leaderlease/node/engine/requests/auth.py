@@ -173,7 +173,10 @@ class Authenticator:
             self._store_keys(record.accepted, record.value)
 
     def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
-        """Cache token verification keys that were read from other members after the local acceptor rejected them."""
+        """Cache token verification keys obtained by read repair.
+
+        Read repair fetches values that the local acceptor rejected because it had promised a higher ballot.
+        """
         if key == KEYS_KEY:
             self._store_keys(ballot, value)
 
