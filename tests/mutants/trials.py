@@ -140,6 +140,8 @@ class Trials:
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY_MAX_BYTES, MEMORY_MAX_BYTES))
         variant.apply()
         self._is_changed = True
+        # Mutated code in a worker thread prints tracebacks, which would bury the report.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
         tests = {test for line in variant.lines for test in self._reached[variant.module, line]}
         # A test that noticed one change often notices the next.
         for test in sorted(tests, key=lambda test: (-self._failed_at.get(test, 0), self._cpu_s[test])):

@@ -2,10 +2,11 @@
 
 import pytest
 
+from leaderlease.node.engine.grants.leases import ANNOUNCEMENT_WAIT_MS
 from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.paxos.messages import Accept, Accepted, Chosen
 from leaderlease.wire.session import Granted
-from support.core import ALICE, BOB
+from support.core import ALICE, BOB, , KEY
 from support.eras import confirm, recover
 from support.nodes import Client, Cluster, between, holding, nowhere, of_kind, renew_for
 
@@ -88,3 +89,16 @@ def test_candidate_does_not_preempt_release_that_is_about_to_be_announced() -> N
     cluster.let_through()
     cluster.run(100)
     assert bob.got(Granted)
+
+
+def test_node_does_not_retry_for_its_candidate_when_released_lock_has_a_new_holder() -> None:
+    cluster = Cluster()
+    alice = holding(cluster, duration_ms=None)
+    bob = waiting(cluster)
+    cluster[3].client().acquire()
+    alice.release(ALICE)
+    cluster.run(200)
+    assert bob.got(Granted)
+    before = cluster[3].sessions.leases.states[KEY]
+    cluster.run(ANNOUNCEMENT_WAIT_MS)
+    assert cluster[3].sessions.leases.states[KEY] == before

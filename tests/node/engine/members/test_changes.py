@@ -164,6 +164,10 @@ def test_compaction_at_lagging_node_raises_minimum_term_to_term_that_only_other_
     assert cluster.compact(1).floor == 1
 
 
+def test_compaction_before_any_grant_does_not_raise_the_minimum_term() -> None:
+    assert Cluster().compact(1).floor == 0
+
+
 def test_membership_change_times_out_waiting_for_slow_learner(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
