@@ -6,7 +6,7 @@ from leaderlease.node.engine.grants.leases import ANNOUNCEMENT_WAIT_MS
 from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.paxos.messages import Accept, Accepted, Chosen
 from leaderlease.wire.session import Granted
-from support.core import ALICE, BOB, , KEY
+from support.core import ALICE, BOB, CHARLIE, KEY
 from support.eras import confirm, recover
 from support.nodes import Client, Cluster, between, holding, nowhere, of_kind, renew_for
 
@@ -95,7 +95,7 @@ def test_node_does_not_retry_for_its_candidate_when_released_lock_has_a_new_hold
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = waiting(cluster)
-    cluster[3].client().acquire()
+    cluster[3].client().acquire(CHARLIE)
     alice.release(ALICE)
     cluster.run(200)
     assert bob.got(Granted)
