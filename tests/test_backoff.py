@@ -16,11 +16,11 @@ def test_retry_delay_does_not_overflow_after_many_failures(times):
 
 
 @pytest.mark.parametrize(("previous", "expected"), [(0, 0.5), (0.5, 1), (4, 8), (8, 10), (10, 10)])
-def test_next_delay_is_double_the_previous_delay_within_bounds(previous, expected):
+def test_next_delay_doubles_but_stays_between_the_minimum_and_maximum(previous, expected):
     assert backoff.grown(previous, first=0.5, longest=10) == expected
 
 
-def test_next_delay_increases_by_given_factor():
+def test_delay_is_multiplied_by_a_custom_backoff_factor():
     assert backoff.grown(2, first=1, longest=10, factor=1.5) == 3
 
 
@@ -33,5 +33,5 @@ def test_default_jitter_returns_50_to_100_percent_of_delay():
     assert [backoff.jittered(8, chance=chance) for chance in (0, 0.5, 1)] == [4, 6, 8]
 
 
-def test_jittered_delay_respects_minimum_fraction():
+def test_jitter_never_reduces_the_delay_below_the_configured_fraction():
     assert [backoff.jittered(8, chance=chance, least_share=0.75) for chance in (0, 0.5, 1)] == [6, 7, 8]

@@ -104,7 +104,9 @@ async def test_error_for_invalid_jwks_does_not_leak_keys(node: FakeNode) -> None
 
 
 @pytest.mark.parametrize("text", IN_PLACE_OF_A_PATH, ids=lambda text: text[:12])
-def test_secret_passed_instead_of_path_is_not_leaked(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_secret_is_not_leaked_when_it_is_mistakenly_passed_as_a_file_path(
+    text: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     with raises(ConfigError, "--tls-key") as key:
         read_text(Path(text), "--tls-key", 100)
     with raises(OSError) as token:

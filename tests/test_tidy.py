@@ -13,7 +13,7 @@ def test_source_root_is_not_a_package() -> None:
     assert not (SOURCE / "__init__.py").exists()
 
 
-def test_stdlib_operator_is_not_shadowed_from_the_repository_root() -> None:
+def test_stdlib_operator_module_is_not_shadowed_when_python_runs_in_the_repository_root() -> None:
     subprocess.run([sys.executable, "-c", "import operator; assert operator.add(1, 2) == 3"], cwd=ROOT, check=True)
 
 

@@ -98,7 +98,7 @@ def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterato
         pytest.param(3, [0, 2], 4, id="two of three, for a long time", marks=pytest.mark.nightly),
     ],
 )
-def test_partitioned_replica_does_not_report_an_outage(
+def test_partitioned_operator_replica_does_not_report_a_quorum_outage(
     api: ApiServer, namespace: str, tmp_path: Path, replicas: int, blind: list[int], claims: int
 ) -> None:
     with staged(api, namespace, tmp_path, replicas) as scene:
@@ -123,7 +123,7 @@ def test_partitioned_replica_does_not_report_an_outage(
 
 
 @pytest.mark.nightly
-def test_one_of_three_replicas_reports_an_outage_and_another_takes_over(
+def test_another_operator_replica_reports_the_outage_when_the_reporting_replica_dies(
     api: ApiServer, namespace: str, tmp_path: Path
 ) -> None:
     with staged(api, namespace, tmp_path, 3) as scene:
@@ -150,7 +150,7 @@ def test_one_of_three_replicas_reports_an_outage_and_another_takes_over(
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("has_object", [True, False], ids=["the annotation is refused", "there is no LeaderQuorum"])
-def test_outage_is_reported_even_if_reporter_annotation_cannot_be_written(
+def test_operator_reports_an_outage_even_if_it_cannot_annotate_the_leaderquorum(
     api: ApiServer, namespace: str, tmp_path: Path, has_object: bool
 ) -> None:
     world, endpoint = World(api, namespace, namespace), f"127.0.0.1:{free_ports(1)[0]}"

@@ -53,7 +53,7 @@ class Secrets:
         self.annotate("ll-node-ca", "since", str(int(time.time()) - OVERLAP_S - 1))
 
 
-def test_annotation_triggers_one_ca_rotation_in_three_steps(api: ApiServer, namespace: str) -> None:
+def test_rotate_annotation_triggers_a_three_step_ca_rotation(api: ApiServer, namespace: str) -> None:
     """Each run of ``leaderlease certificates`` performs one step. The second deletes the old CA's private key."""
     secrets = Secrets(api, namespace)
     assert secrets.run().count(said.WRITTEN) == 4

@@ -189,7 +189,7 @@ def changed(api: ApiServer, path: str, body: dict[str, Any], **spec: Any) -> dic
     return dict(found)
 
 
-def test_lease_quorum_field_is_immutable(api: ApiServer, namespace: str) -> None:
+def test_quorum_field_of_a_leaderlease_is_immutable(api: ApiServer, namespace: str) -> None:
     path = f"{GROUP}/namespaces/{namespace}/leaderleases"
     body = changed(api, path, lease({}), quorum="other")
     with pytest.raises(ApiError, match='"default" to "other"'):
@@ -296,7 +296,7 @@ def columns(api: ApiServer, path: str) -> list[tuple[str, int]]:
     return [(column["name"], column["priority"]) for column in table["columnDefinitions"]]
 
 
-def test_both_resources_have_expected_printer_columns(api: ApiServer, namespace: str) -> None:
+def test_both_crds_have_the_expected_printer_columns(api: ApiServer, namespace: str) -> None:
     """Columns with priority 1 appear only with `kubectl get -o wide`."""
     assert columns(api, f"{GROUP}/namespaces/{namespace}/leaderleases") == [
         *(("Name", 0), ("Holder", 0), ("Term", 0), ("Ready", 0), ("Since", 0), ("Age", 0), ("Reason", 1), ("Quorum", 1))
@@ -331,7 +331,7 @@ def test_printer_columns_show_status_fields(api: ApiServer, namespace: str) -> N
             assert len(api.request("GET", f"{path}?fieldSelector=spec.quorum%3D{quorum}")["items"]) == count
 
 
-def test_resources_have_short_names_and_leadership_category(api: ApiServer) -> None:
+def test_crds_have_short_names_and_belong_to_the_leadership_category(api: ApiServer) -> None:
     """The category must not share a name with a resource, or `kubectl get leaderlease billing` would fail."""
     found = {r["name"]: r for r in api.request("GET", GROUP)["resources"] if "/" not in r["name"]}
     assert {name: (r["shortNames"], r["categories"], r["namespaced"]) for name, r in found.items()} == {

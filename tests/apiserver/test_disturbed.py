@@ -161,7 +161,7 @@ def test_write_is_retried_after_409_conflict(world: World, proxied: Replica, pro
     lease.release()
 
 
-def test_lease_recreated_during_reconcile_gets_its_own_status(
+def test_status_is_written_to_a_leaderlease_that_is_recreated_during_a_reconcile(
     world: World, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
     """The LeaderLease is recreated between the operator's read and its write, so the write fails with 409."""
@@ -183,7 +183,7 @@ def test_lease_recreated_during_reconcile_gets_its_own_status(
     lease.release()
 
 
-def test_pod_recreated_during_reconcile_gets_its_own_role_label(
+def test_operator_sets_the_role_label_on_a_pod_that_is_recreated_during_a_reconcile(
     world: World, api: ApiServer, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
     """A StatefulSet pod that is recreated with the same name must not receive its predecessor's role.

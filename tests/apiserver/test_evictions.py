@@ -126,7 +126,7 @@ def shop(api: ApiServer, namespace: str, webhook: dict[str, Any]) -> Shop:
     return Shop(api, namespace, QUORUM)
 
 
-def test_only_eligible_pods_without_sidecar_are_evicted_one_at_a_time(shop: Shop) -> None:
+def test_operator_evicts_eligible_pods_that_lack_a_sidecar_one_at_a_time(shop: Shop) -> None:
     for name, kind in (("web-0", "ReplicaSet"), ("web-1", "ReplicaSet"), ("job", "Job"), ("bare", "")):
         shop.create(name, kind)
     shop.create("invalid", port="none")

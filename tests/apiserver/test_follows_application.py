@@ -100,7 +100,7 @@ def test_role_label_is_removed_when_pod_no_longer_belongs_to_a_lease(
     until("the last one has lost it", lambda: not labelled())
 
 
-def test_service_endpoint_tracks_readiness_of_unwatched_holder_pod(
+def test_service_endpoint_reflects_readiness_even_if_the_leader_pod_is_not_watched(
     world: World, operator: Replica, quorum: LocalQuorum
 ) -> None:
     """Without a podSelector, a pod that the operator does not watch can lead, so its readiness must be polled."""

@@ -240,7 +240,7 @@ def test_pod_with_valid_sidecar_annotations_is_admitted(api: ApiServer, shop: st
     assert found["spec"]["initContainers"][0]["name"] == "leaderlease"
 
 
-def test_sidecar_inherits_user_id_when_run_as_user_annotation_is_set_to_pod(api: ApiServer, shop: str) -> None:
+def test_sidecar_can_be_configured_to_inherit_the_user_id_of_its_pod(api: ApiServer, shop: str) -> None:
     body = pod(run_as_user="pod")
     body["spec"]["securityContext"] = {"runAsUser": 4242}
     first = create(api, shop, body)["spec"]["initContainers"][0]
@@ -285,7 +285,9 @@ def test_pod_that_refers_to_two_quorums_is_rejected(api: ApiServer, shop: str, i
         api.request("DELETE", f"{GROUP}/leaderquorums/second")
 
 
-def test_webhook_does_not_reinject_output_of_inject_command(api: ApiServer, shop: str, tmp_path: Path) -> None:
+def test_webhook_does_not_add_a_second_sidecar_to_a_manually_injected_pod(
+    api: ApiServer, shop: str, tmp_path: Path
+) -> None:
     body = pod()
     body["metadata"]["name"] = body["metadata"].pop("generateName").rstrip("-")
     file = tmp_path / "pod.yaml"
@@ -410,7 +412,7 @@ def test_pod_with_pod_level_resources_keeps_guaranteed_qos_class(
     assert ("spec.resources" in warning) == (resources["requests"]["cpu"] == "0")
 
 
-def test_pod_with_only_pod_level_limits_keeps_qos_class_or_gets_warning(api: ApiServer, shop: str) -> None:
+def test_pod_with_only_pod_level_limits_does_not_silently_lose_its_qos_class(api: ApiServer, shop: str) -> None:
     """Only some Kubernetes versions default the pod-level requests before calling the webhook."""
     found = create(api, shop, sized({}, {"limits": SIZE}))
     if api.version < POD_RESOURCES_SINCE:

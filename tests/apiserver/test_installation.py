@@ -146,9 +146,7 @@ def test_objects_restored_from_backup_are_adopted_without_repeated_writes(api: A
     assert api.get(site.quorum)["metadata"]["labels"] == {"restored": "yes"}
 
 
-def test_operator_writes_configmaps_and_scales_even_if_evictions_and_events_are_forbidden(
-    api: ApiServer, site: Site
-) -> None:
+def test_operator_keeps_working_when_evictions_and_events_are_forbidden(api: ApiServer, site: Site) -> None:
     site.refuse("pods/eviction", "events")
     site.make_resizable(3)
     site.controller.revision = "two"
@@ -166,9 +164,7 @@ def test_operator_writes_configmaps_and_scales_even_if_evictions_and_events_are_
     until("the update completes", lambda: site.controller.revisions() == ["two"] * 3)
 
 
-def test_operator_updates_status_and_scales_down_when_configmap_and_spec_writes_are_forbidden(
-    api: ApiServer, site: Site
-) -> None:
+def test_operator_updates_quorum_status_even_if_other_writes_are_forbidden(api: ApiServer, site: Site) -> None:
     api.apply(site.wanted(), f"{GROUP}/leaderquorums")
     site.refuse("configmaps", "leaderquorums")
     site.make_resizable(3)
@@ -179,7 +175,7 @@ def test_operator_updates_status_and_scales_down_when_configmap_and_spec_writes_
     assert not site.is_adopted(site.quorum)
 
 
-def test_server_side_apply_of_replicas_does_not_conflict_after_operator_scales(api: ApiServer, site: Site) -> None:
+def test_scaling_by_the_operator_does_not_cause_a_server_side_apply_conflict(api: ApiServer, site: Site) -> None:
     site.make_resizable(3)
     site.start()
     until("the peers are recorded", lambda: api.get(f"{site.maps}/node-peers"))
@@ -193,7 +189,7 @@ def test_server_side_apply_of_replicas_does_not_conflict_after_operator_scales(a
     site.make_resizable(3)  # raises on conflict
 
 
-def test_node_with_movable_volume_is_rebalanced_when_free_host_is_uncordoned(api: ApiServer, site: Site) -> None:
+def test_operator_spreads_nodes_across_hosts_when_a_free_host_is_uncordoned(api: ApiServer, site: Site) -> None:
     def spread() -> str:
         return find((api.get(site.quorum) or {}).get("status") or {}, "Spread").get("message", "")
 
@@ -233,7 +229,7 @@ def test_unwritable_volume_is_reported_even_if_quorum_never_started(api: ApiServ
     assert "clusterUID" not in api.get(site.quorum)["spec"]
 
 
-def test_recovery_request_for_healthy_quorum_is_rejected_and_recorded(api: ApiServer, site: Site) -> None:
+def test_operator_rejects_a_request_to_recover_a_healthy_quorum(api: ApiServer, site: Site) -> None:
     site.start()
     cluster = until("it works", lambda: ((api.get(site.quorum) or {}).get("status") or {}).get("clusterUID"))
     site.patch(site.quorum, {"metadata": {"annotations": {"leaderlease.dev/give-up": cluster}}})
@@ -252,7 +248,7 @@ def test_recovery_request_for_healthy_quorum_is_rejected_and_recorded(api: ApiSe
     until("the condition is gone", lambda: not find(api.get(site.quorum)["status"], "GiveUpRefused"))
 
 
-def test_update_of_recovery_record_with_stale_resource_version_is_rejected(api: ApiServer, namespace: str) -> None:
+def test_recovery_record_cannot_be_updated_with_a_stale_resource_version(api: ApiServer, namespace: str) -> None:
     """Two operator replicas can write concurrently while the quorum has no majority."""
     names = {"origin": "11111111-2222-4333-8444-555555555555", "quorum": namespace, "nodes": f"{namespace}/node"}
     empty = plan_store(None, Record(), **names)

@@ -92,7 +92,7 @@ def served(world: World, client: Client) -> Iterator[None]:
     until("the release is reported", lambda: not holder(world) and not world.addresses())
 
 
-def test_missing_namespace_does_not_block_others_and_is_reconciled_once_created(
+def test_missing_namespace_does_not_block_reconciliation_of_other_namespaces(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
     operator = tenants.start()
@@ -111,7 +111,7 @@ def test_missing_namespace_does_not_block_others_and_is_reconciled_once_created(
     assert operator.is_running
 
 
-def test_lease_declarations_in_forbidden_namespace_survive_operator_restart(
+def test_restarted_operator_keeps_leases_declared_in_a_namespace_it_cannot_read(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
     """Redeclaring the lease without being able to list pods would exclude every pod, including the leader."""
@@ -142,7 +142,7 @@ def test_lease_declarations_in_forbidden_namespace_survive_operator_restart(
 
 
 @pytest.mark.nightly
-def test_operator_ignores_namespace_it_no_longer_watches_but_keeps_its_lease_declarations(
+def test_leases_stay_declared_when_the_operator_stops_watching_their_namespace(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
     preview = tenants.preview
@@ -160,7 +160,7 @@ def test_operator_ignores_namespace_it_no_longer_watches_but_keeps_its_lease_dec
 
 
 @pytest.mark.nightly
-def test_operator_is_ready_without_any_readable_namespace(tenants: Tenants, api: ApiServer) -> None:
+def test_operator_is_ready_even_if_it_cannot_read_any_namespace(tenants: Tenants, api: ApiServer) -> None:
     tenants.start(tenants.preview)
     until("reported", lambda: tenants.preview.namespace in reported(api))
     events = api.request("GET", "/apis/events.k8s.io/v1/namespaces/default/events")["items"]

@@ -71,7 +71,7 @@ def test_nodes_restart_one_at_a_time_from_highest_ordinal(
     until("it is told", lambda: updated(api) == ("True", "AsWanted"))
 
 
-def test_rolling_restart_waits_if_it_would_lose_the_majority(
+def test_rolling_restart_pauses_if_the_quorum_would_lose_its_majority(
     api: ApiServer, controller: Controller, nodes: LocalQuorum
 ) -> None:
     """One member is down although its pod looks healthy. No other node may restart until that member recovers."""
@@ -90,9 +90,7 @@ def test_rolling_restart_waits_if_it_would_lose_the_majority(
     assert controller.order == ["node-0", "node-2", "node-1"]
 
 
-def test_operator_compacts_quorum_and_posts_event_when_vacant_leases_reach_threshold(
-    api: ApiServer, nodes: LocalQuorum
-) -> None:
+def test_operator_runs_compaction_when_enough_vacant_leases_accumulate(api: ApiServer, nodes: LocalQuorum) -> None:
     endpoints = api.get(f"{GROUP}/leaderquorums/{QUORUM}")["spec"]["endpoints"]
     events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DQuorumCompacted"
 

@@ -230,7 +230,7 @@ def service_ports(tenant: Tenant) -> list[int]:
 
 
 @pytest.mark.parametrize("copy", meeting(STRAYS, POLICY))
-def test_lease_stays_ready_when_policy_denies_deletion_of_obsolete_object(
+def test_leaderlease_stays_ready_when_an_obsolete_object_cannot_be_deleted(
     led: Tenant, operator: Replica, admission: Admission, copy: str
 ) -> None:
     stray = led.api.get(led.path(copy))
@@ -292,7 +292,7 @@ def test_unready_leader_is_asked_to_step_down_while_all_writes_are_denied(led: T
         until("it is asked to step down", led.held.step_down_requested.is_set)
 
 
-def test_hanging_webhook_does_not_block_status_or_other_tenants(
+def test_hanging_webhook_does_not_block_status_updates_or_other_tenants(
     led: Tenant, operator: Replica, admission: Admission, quorum: LocalQuorum
 ) -> None:
     """The tenant has more leases than the operator has workers, and the webhook stalls writes for all of them."""
@@ -313,7 +313,7 @@ def test_hanging_webhook_does_not_block_status_or_other_tenants(
         led.until_converged(operator)
 
 
-def test_retry_after_from_webhook_does_not_delay_other_writes(led: Tenant, admission: Admission) -> None:
+def test_retry_after_header_from_a_webhook_does_not_delay_other_writes(led: Tenant, admission: Admission) -> None:
     """The API server forwards the webhook's Retry-After, so the response looks like API server throttling."""
     status = {"code": 429, "message": REFUSAL, "details": {"retryAfterSeconds": 60}}
     with admission.applying(lambda _: {"allowed": False, "status": status}, writes_of(led, "mirror")):

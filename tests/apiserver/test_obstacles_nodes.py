@@ -223,7 +223,7 @@ def test_field_changed_by_another_manager_is_restored(scene: Scene, row: str) ->
 
 @pytest.mark.parametrize("row", meeting(INSTALLATION, MUTATION))
 def test_field_mutated_by_policy_is_reported_and_later_restored(scene: Scene, admission: Admission, row: str) -> None:
-    """A mutated replica count is reported only as a value that keeps changing.
+    """If a policy mutates the replica count, the operator reports only that the value keeps changing.
 
     The operator does not check the response to a scale request, so it cannot attribute the change to a policy.
     """

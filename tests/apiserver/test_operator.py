@@ -82,7 +82,7 @@ def test_kubernetes_objects_are_updated_when_lease_is_acquired_and_released(
         lease.release()
 
 
-def test_expired_lease_is_reported_in_history_and_leader_lost_event(
+def test_lease_expiry_is_recorded_in_the_history_and_as_an_event(
     world: World, operator: Replica, quorum: LocalQuorum
 ) -> None:
     world.apply(leaseDuration="500ms", renewDeadline="300ms", retryPeriod="100ms")
@@ -95,7 +95,7 @@ def test_expired_lease_is_reported_in_history_and_leader_lost_event(
     assert world.reasons() == ["LeaderElected", "LeaderLost"]
 
 
-def test_deleting_lease_withdraws_its_declaration_and_recreating_it_does_not_reset_terms(
+def test_terms_keep_increasing_when_a_leaderlease_is_deleted_and_recreated(
     world: World, operator: Replica, client: Client
 ) -> None:
     """Deleting a LeaderLease must complete immediately, without waiting for the operator."""
@@ -129,7 +129,7 @@ def test_operator_does_not_withdraw_manually_declared_leases(
     assert mine in client.declared(world.namespace)
 
 
-def test_spec_and_pod_changes_update_lease_declaration_in_quorum(
+def test_operator_redeclares_a_lease_when_its_spec_or_its_pods_change(
     world: World, operator: Replica, client: Client
 ) -> None:
     name = f"{world.namespace}/billing"
@@ -266,7 +266,7 @@ def test_standby_replica_takes_over_when_active_replica_is_killed(
 def test_elections_during_api_server_outage_appear_in_status_afterwards(
     world: World, api: ApiServer, operator: Replica, client: Client
 ) -> None:
-    """The operator must also still detect the deletion of a LeaderLease after the outage."""
+    """After the outage, the operator must still detect the deletion of a LeaderLease."""
     name = f"{world.namespace}/billing"
     world.apply()
     until("declared", lambda: declared(world))

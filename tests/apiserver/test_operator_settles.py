@@ -215,7 +215,7 @@ async def test_manually_added_endpoint_is_removed_from_operator_managed_quorum(s
     assert plan_own_quorum(wanted, found, "") == []
 
 
-async def test_second_reconcile_of_pod_ca_bundle_writes_nothing(server: Server, world: World) -> None:
+async def test_operator_does_not_rewrite_an_up_to_date_ca_bundle_on_a_pod(server: Server, world: World) -> None:
     pem = trustme.CA().cert_pem.bytes().decode()
     world.pod("billing-0", "10.0.0.10")
     notes = {"annotations": {ANNOTATION_STATUS: INJECTED, ANNOTATION_CA: trustme.CA().cert_pem.bytes().decode()}}

@@ -18,9 +18,7 @@ RECEIVED = "received the token signing keys"
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
 
 
-def test_operator_reports_unreadable_token_keys_and_resends_keys_when_quorum_is_recreated(
-    api: ApiServer, tmp_path: Path
-) -> None:
+def test_operator_resends_token_verification_keys_when_the_quorum_is_recreated(api: ApiServer, tmp_path: Path) -> None:
     def stale() -> tuple[str, str]:
         return condition(api.get(f"{GROUP}/leaderquorums/{QUORUM}"), "TokenKeysStale")
 

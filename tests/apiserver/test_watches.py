@@ -65,7 +65,9 @@ def test_deletion_while_watch_is_down_is_detected(
 
 
 @pytest.mark.nightly
-def test_forbidden_watch_is_reported_until_it_recovers(api: ApiServer, proxied: Replica, proxy: ApiProxy) -> None:
+def test_operator_reports_a_forbidden_watch_until_access_is_restored(
+    api: ApiServer, proxied: Replica, proxy: ApiProxy
+) -> None:
     def reported() -> tuple[str, str]:
         return condition(api.get(f"{GROUP}/leaderquorums/{QUORUM}"), "WatchesRefused")
 

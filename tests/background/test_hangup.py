@@ -29,7 +29,9 @@ signal.raise_signal(signal.SIGHUP)
 
 
 @pytest.mark.parametrize(("command", "code"), [("operator", 0), ("get", -signal.SIGHUP)])
-def test_operator_survives_sighup_but_get_command_does_not(python: Callable[..., Any], command: str, code: int) -> None:
+def test_sighup_terminates_the_get_command_but_not_the_operator(
+    python: Callable[..., Any], command: str, code: int
+) -> None:
     assert python("-c", HANGS_UP, command).wait(PATIENCE_S) == code
 
 

@@ -54,7 +54,7 @@ def test_writes_to_full_stderr_pipe_do_not_block_and_arrive_in_order(
     assert re.search("by logging.*by print.*by warnings.*asyncio", " ".join(pipe.lines()))
 
 
-def test_full_queue_drops_new_lines_and_logs_how_many(python: Python, pipe: Pipe) -> None:
+def test_lines_are_dropped_and_counted_when_the_log_queue_is_full(python: Python, pipe: Pipe) -> None:
     pipe.fill()
     process = python("-c", BEGIN + FLOOD, stderr=pipe.inlet)
     assert int(process.stdout.readline()) == 3_000 - LINES_MAX

@@ -28,7 +28,7 @@ async def test_callback_receives_an_os_error_if_no_thread_can_start():
         assert isinstance(await outcome_of(lambda: None), OSError)
 
 
-def test_callback_for_a_closed_loop_is_dropped():
+def test_callback_is_dropped_if_its_event_loop_is_closed():
     loop = asyncio.new_event_loop()
     loop.close()
     called = threading.Event()

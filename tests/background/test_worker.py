@@ -25,7 +25,7 @@ def hung() -> Iterator[tuple[Worker, threading.Event]]:
     assert worker.join(PATIENCE_S)
 
 
-def test_jobs_run_in_order_and_new_job_replaces_queued_job_with_same_key(hung: tuple[Worker, threading.Event]) -> None:
+def test_new_job_replaces_a_queued_job_that_has_the_same_key(hung: tuple[Worker, threading.Event]) -> None:
     (worker, go), done = hung, []
     for text, key in (("a1", "a"), ("x", None), ("y", None), ("a2", "a")):
         worker.submit(partial(done.append, text), key)
@@ -36,11 +36,11 @@ def test_jobs_run_in_order_and_new_job_replaces_queued_job_with_same_key(hung: t
 
 
 @pytest.mark.parametrize(("repaid_at_s", "allowed_s"), [(-math.inf, 0.1), (10, 0.1), (11, 0.05), (12, 0), (99, 0)])
-def test_time_budget_for_waiting_on_worker_refills_within_two_seconds(repaid_at_s: float, allowed_s: float) -> None:
+def test_wait_time_budget_is_replenished_within_two_seconds(repaid_at_s: float, allowed_s: float) -> None:
     assert allowance_s(repaid_at_s, 10) == pytest.approx(allowed_s)
 
 
-def test_first_wait_for_hung_worker_exhausts_time_budget_and_later_waits_are_skipped(
+def test_caller_stops_waiting_for_a_hung_worker_after_the_first_timeout(
     hung: tuple[Worker, threading.Event], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (worker, _), waits = hung, []
@@ -56,7 +56,7 @@ def test_first_wait_for_hung_worker_exhausts_time_budget_and_later_waits_are_ski
         assert allowance_s(Worker._repaid_at_s, module.time.monotonic()) == pytest.approx(0, abs=1e-4)
 
 
-async def test_waiting_for_worker_returns_false_on_timeout_and_true_when_jobs_finish(
+async def test_waiting_for_the_worker_returns_whether_its_jobs_finished_in_time(
     hung: tuple[Worker, threading.Event],
 ) -> None:
     worker, go = hung
@@ -65,7 +65,7 @@ async def test_waiting_for_worker_returns_false_on_timeout_and_true_when_jobs_fi
     assert await worker.catch_up()
 
 
-async def test_call_propagates_result_or_exception_and_drops_job_when_cancelled(
+async def test_worker_passes_the_result_or_exception_of_a_job_to_the_caller(
     hung: tuple[Worker, threading.Event],
 ) -> None:
     worker, go = hung

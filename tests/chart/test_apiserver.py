@@ -73,7 +73,7 @@ def test_pods_pass_restricted_pod_security_level(helm: Helm, api: ApiServer, tit
         _create(api, name, {**spec, "volumes": _with_data(spec)})
 
 
-def test_restricted_pod_security_level_rejects_node_pods_when_fix_owner_is_enabled(helm: Helm, api: ApiServer) -> None:
+def test_fix_owner_option_violates_the_restricted_pod_security_level(helm: Helm, api: ApiServer) -> None:
     """The fixOwner init container runs as root, as documented.
 
     The rejection also confirms that the test namespace enforces the `restricted` Pod Security level.
@@ -101,6 +101,6 @@ def _create(api: ApiServer, name: str, spec: dict[str, Any]) -> None:
         raise ApiError(error.status, f"{name}: {error.message}") from None
 
 
-def test_static_manifests_create_the_namespace_they_are_rendered_for() -> None:
+def test_static_manifests_create_their_own_namespace() -> None:
     body = yaml.safe_load((ROOT / "manifests" / "namespace.yaml").read_text())
     assert body["metadata"]["name"] == NAMESPACE

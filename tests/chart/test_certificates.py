@@ -210,7 +210,7 @@ def test_certificate_with_wrong_name_or_usage_causes_logged_tls_error(
         site.installation.stop()
 
 
-def test_cert_manager_certificates_match_secrets_used_by_pods_and_issuers(helm: Helm) -> None:
+def test_cert_manager_provides_every_secret_that_pods_and_issuers_use(helm: Helm) -> None:
     objects = helm.objects("cert-manager")
     asked_for = {one["spec"]["secretName"] for one in objects if one["kind"] == "Certificate"}
     mounted = {

@@ -123,7 +123,7 @@ def test_new_chart_values_get_their_defaults_when_upgrade_reuses_old_values(
     assert pod["securityContext"] == DEFAULTS["podSecurityContext"]
 
 
-def test_renew_before_setting_is_passed_to_operator_in_every_tls_mode(helm: Helm) -> None:
+def test_chart_passes_the_certificate_renewal_window_to_the_operator(helm: Helm) -> None:
     def seconds(tls: dict[str, Any]) -> int:
         text = pick(render(helm, CHART, {"tls": tls}), "ConfigMap", "-operator")["data"]["quorum.yaml"]
         return int(yaml.safe_load(text)["metadata"]["annotations"]["leaderlease.dev/renew-before"])

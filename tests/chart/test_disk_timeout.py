@@ -17,7 +17,7 @@ START_S = 60
 
 
 @pytest.mark.parametrize("asked_s", [None, int(PROOF_MIN_S), int(PROOF_MAX_S)])
-def test_probes_and_rollout_deadline_tolerate_startup_delay_after_power_loss(helm: Helm, asked_s: int | None) -> None:
+def test_probes_and_rollout_deadline_allow_for_a_slow_start_after_power_loss(helm: Helm, asked_s: int | None) -> None:
     """``process/test_disk_timeout.py`` checks that ``/livez`` responds while a node waits after a power loss."""
     objects = read(helm.text({"node": {"diskTimeoutSeconds": asked_s}}))
     [node] = pick(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"]
@@ -29,14 +29,14 @@ def test_probes_and_rollout_deadline_tolerate_startup_delay_after_power_loss(hel
     assert rollout["spec"]["progressDeadlineSeconds"] > heir_wait_s(timeout_s) + START_S
 
 
-def test_default_and_documented_helm_timeouts_exceed_startup_delay_after_power_loss() -> None:
+def test_helm_timeouts_are_long_enough_for_a_node_to_start_after_power_loss() -> None:
     assert heir_wait_s(PROOF_S) + START_S < HELM_TIMEOUT_S
     minutes = re.search(r"helm upgrade .* --timeout (\d+)m", (ROOT / "docs" / "upgrade.md").read_text())
     assert minutes is not None
     assert heir_wait_s(PROOF_MAX_S) + START_S < 60 * int(minutes[1])
 
 
-def test_schema_limits_for_disk_timeout_match_node_limits() -> None:
+def test_chart_and_node_accept_the_same_range_of_disk_timeouts() -> None:
     value = json.loads((CHART / "values.schema.json").read_text())["properties"]["node"]["properties"]
     assert (value["diskTimeoutSeconds"]["minimum"], value["diskTimeoutSeconds"]["maximum"]) == (
         PROOF_MIN_S,

@@ -8,7 +8,7 @@ pytestmark = pytest.mark.chart
 
 
 @pytest.mark.parametrize("is_on", [True, False], ids=["by default", "turned off"])
-def test_enabling_eviction_of_uninjected_pods_sets_operator_flag_rbac_and_webhook_rule(helm: Helm, is_on: bool) -> None:
+def test_operator_may_evict_pods_without_a_sidecar_only_if_the_feature_is_enabled(helm: Helm, is_on: bool) -> None:
     objects = helm.objects("defaults") if is_on else read(helm.text({"webhook": {"evictMissed": False}}))
     environ = pick(objects, "Deployment")["spec"]["template"]["spec"]["containers"][0]["env"]
     assert {"name": "LEADERLEASE_EVICT_MISSED", "value": str(is_on).lower()} in environ

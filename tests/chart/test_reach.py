@@ -22,7 +22,7 @@ def test_selectable_fields_are_omitted_before_kubernetes_1_30(helm: Helm) -> Non
         assert definition["additionalPrinterColumns"], version
 
 
-def test_all_fields_except_selectable_fields_exist_in_kubernetes_1_29(helm: Helm) -> None:
+def test_manifests_are_compatible_with_kubernetes_1_29_except_for_selectable_fields(helm: Helm) -> None:
     """``test_apiserver.py`` checks newer versions against a real API server."""
     unknown, others = set(), set()
     for title in VALUES:

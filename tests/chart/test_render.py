@@ -109,7 +109,7 @@ def test_default_user_and_group_ids_are_omitted_on_openshift(helm: Helm) -> None
     assert pick(own, "StatefulSet")["spec"]["template"]["spec"]["securityContext"]["runAsUser"] == 1000700000
 
 
-def test_null_values_remove_resources_spread_constraints_and_pod_delays(helm: Helm) -> None:
+def test_default_pod_settings_can_be_removed_by_setting_them_to_null(helm: Helm) -> None:
     """Helm merges user-supplied maps with the defaults, so only null can remove a default map."""
     removed = {"resources": None, "topologySpread": {"host": None, "zone": None}}
     values = {
@@ -138,7 +138,7 @@ def test_object_specific_labels_override_common_labels(helm: Helm) -> None:
             assert labels.items() <= one["metadata"]["labels"].items()
 
 
-def test_custom_values_override_non_selector_labels_and_annotations(helm: Helm) -> None:
+def test_custom_labels_and_annotations_override_the_chart_defaults(helm: Helm) -> None:
     common = {"app.kubernetes.io/part-of": "platform", "app.kubernetes.io/version": "7"}
     annotations = {"kubectl.kubernetes.io/default-container": "proxy"}
     pod = {"podAnnotations": annotations}
@@ -171,7 +171,7 @@ def test_node_selector_keeps_every_key(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize("names", [[" "], [","], ["\n", " ; "]])
-def test_watch_namespaces_with_only_separators_is_rejected(helm: Helm, names: list[str]) -> None:
+def test_chart_rejects_a_namespace_list_that_contains_only_separators(helm: Helm, names: list[str]) -> None:
     """The operator would parse such a value as an empty list and watch all namespaces."""
     assert "operator.watchNamespaces" in helm.error({"operator": {"watchNamespaces": names}})
 
@@ -190,7 +190,7 @@ def test_certificate_cronjob_uses_operator_resource_limits(helm: Helm) -> None:
     assert container["resources"]["limits"] == {"cpu": "1", "memory": "256Mi"}
 
 
-def test_certificate_job_has_no_ttl_when_it_is_configured_to_be_kept(helm: Helm) -> None:
+def test_keep_option_removes_the_ttl_from_the_certificate_job(helm: Helm) -> None:
     """A GitOps tool would recreate the Job each time its TTL expired."""
     assert "ttlSecondsAfterFinished" in pick(helm.objects("job certificates"), "Job")["spec"]
     kept = read(helm.text({"tls": {"mode": "job", "job": {"keep": True}}}))
@@ -272,7 +272,7 @@ def test_nodes_and_leaderquorum_get_the_same_cluster_uid(helm: Helm) -> None:
     ],
     ids=["default", "default of 0.1.0", "own"],
 )
-def test_alert_has_runbook_command_and_optional_runbook_url(helm: Helm, url: str, link: str | None) -> None:
+def test_alerts_include_a_command_that_shows_their_runbook(helm: Helm, url: str, link: str | None) -> None:
     """The runbook command refers to this release's operator. A link is added only if runbookURL is an absolute URL."""
     values = {
         "fullnameOverride": "elections",
@@ -392,7 +392,7 @@ def test_generated_files_are_up_to_date(helm: Helm) -> None:
         assert path.read_text() == text, f"{path.relative_to(ROOT)}: run make manifests"
 
 
-def test_example_in_helm_notes_is_valid_yaml_with_matching_lease_label(helm: Helm) -> None:
+def test_example_deployment_in_helm_notes_refers_to_the_example_lease(helm: Helm) -> None:
     text = (CHART / "templates" / "NOTES.txt").read_text()
     pasted = text.partition("<<'YAML'\n")[2].partition("  YAML\n")[0]
     pasted = textwrap.dedent(re.sub(r"{{.*?}}", "x", pasted))
@@ -402,7 +402,7 @@ def test_example_in_helm_notes_is_valid_yaml_with_matching_lease_label(helm: Hel
     assert name == lease["metadata"]["name"]
 
 
-def test_billing_example_pods_are_candidates_for_its_lease() -> None:
+def test_pods_in_the_billing_example_are_candidates_for_the_example_lease() -> None:
     objects = list(yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text()))
     lease, template = pick(objects, "LeaderLease"), pick(objects, "Deployment")["spec"]["template"]
     labels = template["metadata"]["labels"]

@@ -172,7 +172,7 @@ def test_renewed_certificates_survive_an_upgrade_and_a_rollback(site: Site, webh
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("by", ["job job job", "helm job helm", "job helm helm"], ids=str)
-def test_ca_rotation_can_be_advanced_by_both_helm_and_cronjob(site: Site, webhook: tuple[str, bytes], by: str) -> None:
+def test_helm_and_the_cronjob_can_both_advance_a_ca_rotation(site: Site, webhook: tuple[str, bytes], by: str) -> None:
     site.upgrade()
     old = aging.certificate(site.secret("webhook-ca"))
     site.ask_for_new_ca("webhook")

@@ -27,7 +27,7 @@ def awaited(objects: list[dict[str, Any]]) -> str:
     return str(mark)
 
 
-def test_rollout_pod_template_changes_only_when_nodes_must_restart(helm: Helm) -> None:
+def test_pod_that_tracks_the_rollout_is_replaced_only_when_nodes_must_restart(helm: Helm) -> None:
     usual = awaited(helm.objects("defaults"))
     assert awaited(helm.objects("seven nodes")) == usual
     assert awaited(helm.objects("root disks")) != usual
@@ -35,7 +35,7 @@ def test_rollout_pod_template_changes_only_when_nodes_must_restart(helm: Helm) -
 
 
 @pytest.mark.parametrize("title", ["nodes only", "on delete", "no policies"])
-def test_rollout_pod_is_omitted_when_it_could_never_become_ready(helm: Helm, title: str) -> None:
+def test_pod_that_tracks_the_rollout_is_omitted_if_it_could_never_become_ready(helm: Helm, title: str) -> None:
     assert not [one for one in helm.objects(title) if one["metadata"]["name"].endswith("-rollout")]
 
 
@@ -94,7 +94,7 @@ def test_rebalancing_can_be_turned_off(helm: Helm, node: dict[str, Any]) -> None
         assert pick(objects, "StatefulSet")["metadata"]["annotations"]["leaderlease.dev/rebalance"] == expected
 
 
-def test_fix_owner_patch_adds_same_init_container_as_chart(helm: Helm) -> None:
+def test_volume_ownership_patch_adds_the_same_init_container_as_the_chart(helm: Helm) -> None:
     patch = yaml.safe_load((ROOT / "manifests" / "fix-owner.yaml").read_text())
     assert patch["spec"]["template"]["spec"] == {
         "initContainers": pod_spec(helm.objects("root disks"))["initContainers"]

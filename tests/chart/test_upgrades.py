@@ -76,7 +76,7 @@ def test_upgrade_leaves_resizing_to_the_operator(helm: Helm, api: ApiServer) -> 
     assert yaml.safe_load(get("configmap", "operator")["data"]["quorum.yaml"])["spec"]["replicas"] == 1
 
 
-def test_release_name_with_leading_digit_is_accepted_only_if_valid_for_services(helm: Helm, api: ApiServer) -> None:
+def test_helm_release_name_may_start_with_a_digit_only_if_kubernetes_allows_it(helm: Helm, api: ApiServer) -> None:
     """Kubernetes 1.36 and later accept Service names that start with a digit.
 
     On older versions, the chart fails and suggests fullnameOverride.
@@ -98,7 +98,7 @@ def test_release_name_with_leading_digit_is_accepted_only_if_valid_for_services(
     [(3, 2, True, False), (5, 3, False, False), (3, 2, False, True), (3, 0, False, True), (5, 4, True, True)],
     ids=["bare majority", "two are down", "the next to restart is down", "all are down", "one to spare"],
 )
-def test_upgrade_without_operator_is_rejected_only_if_it_risks_the_majority(
+def test_upgrade_without_an_operator_is_rejected_if_the_quorum_could_lose_its_majority(
     helm: Helm, api: ApiServer, replicas: int, ready: int, is_last_ready: bool, is_accepted: bool
 ) -> None:
     """Upgrades that do not endanger the majority must be allowed, so that users can repair nodes that fail to start."""

@@ -63,7 +63,7 @@ def test_quantile_uses_nearest_rank_method(values: list[int], share: float, expe
     assert quantile(values, share) == expected
 
 
-def test_benchmark_target_is_a_maximum_by_default_and_a_minimum_for_throughput() -> None:
+def test_benchmark_target_can_be_an_upper_or_a_lower_bound() -> None:
     assert Row("a", "b", "c", "ms", 5.0).is_met(5.0)
     assert not Row("a", "b", "c", "ms", 5.0).is_met(5.1)
     assert Row("a", "b", "c", "/s", 5.0, is_at_least=True).is_met(6.0)

@@ -139,7 +139,7 @@ def test_status_and_other_commands_exit_75_without_a_majority(cli: Cli, tmp_path
         ["status"],
     ],
 )
-def test_command_reports_error_per_endpoint_when_all_are_unreachable(cli: Cli, command: list[str]) -> None:
+def test_command_reports_an_error_for_each_endpoint_when_none_is_reachable(cli: Cli, command: list[str]) -> None:
     ran = cli(*command, "--endpoints", f"{NOBODY},no.such.host.invalid", "--timeout", "2")
     refused(ran, 69, (f"{NOBODY}: {said.REFUSED}", f"no.such.host.invalid:7400: {said.UNKNOWN_HOST}"))
     assert ran.out == ""
@@ -151,7 +151,7 @@ def test_command_times_out_if_endpoint_accepts_but_never_responds(cli: Cli) -> N
     refused(ran, 69, "0.2 s")
 
 
-def test_connecting_to_peer_or_http_port_fails_and_names_the_port(cli: Cli, quorum: LocalQuorum) -> None:
+def test_connecting_to_the_wrong_port_fails_with_an_error_that_names_the_port(cli: Cli, quorum: LocalQuorum) -> None:
     node = quorum.nodes[0]
     refused(cli("get", "--endpoints", f"127.0.0.1:{node.peer_port}"), 69, (str(node.peer_port), said.WRONG_PORT))
     refused(cli("get", "--endpoints", f"127.0.0.1:{node.http_port}"), 69, str(node.http_port))
@@ -172,7 +172,7 @@ def test_client_connects_with_same_tls_flags_as_node(cli: Cli, secured: str, fil
     assert "1 node" in ran.out
 
 
-def test_status_without_client_certificate_shows_why_node_is_waiting_to_start(
+def test_client_without_a_certificate_can_see_why_a_node_is_waiting_to_start(
     cli: Cli, files: Files, tmp_path: Path
 ) -> None:
     """A node that is waiting to start cannot verify tokens.
@@ -214,7 +214,9 @@ def test_swapped_or_missing_tls_files_are_reported_with_flag_name(cli: Cli, file
             refused(cli(*command, *flags), 2, text)
 
 
-def test_node_with_tls_reports_peer_without_tls(cli: Cli, quorum: LocalQuorum, files: Files, tmp_path: Path) -> None:
+def test_tls_enabled_node_reports_that_its_peer_does_not_use_tls(
+    cli: Cli, quorum: LocalQuorum, files: Files, tmp_path: Path
+) -> None:
     peers = f"a=127.0.0.1:0,b=127.0.0.1:{quorum.nodes[0].peer_port},c={NOBODY}"
     free = ["--listen-client", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--listen-http", ""]
     more = ["--bootstrap-timeout", "0.5", "--log-level", "error", *free, *files.flags()]

@@ -28,7 +28,9 @@ GOOD = {"name": "refused/good", "duration_ms": 1_000}
 
 
 @pytest.mark.parametrize("form", ["json", "yaml"])
-def test_applying_an_export_restores_every_field(ask: Cli, endpoints: str, tmp_path: Path, form: str) -> None:
+def test_applying_exported_declarations_restores_every_field(
+    ask: Cli, endpoints: str, tmp_path: Path, form: str
+) -> None:
     prefix, file = f"backup-{form}/", tmp_path / "backup"
     with blocking.connect(endpoints) as client:
         client.declare(f"{prefix}all", **EVERYTHING)
@@ -68,7 +70,7 @@ def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch
         ({"name": "refused/x", "duration_ms": 1_000, "lock_delay_ms": 5}, "lock_delay"),
     ],
 )
-def test_file_with_an_invalid_item_is_rejected_without_applying_any_item(
+def test_nothing_is_applied_if_the_file_contains_an_invalid_item(
     ask: Cli, tmp_path: Path, item: object, why: str
 ) -> None:
     file = tmp_path / "backup.json"
@@ -87,7 +89,7 @@ def test_apply_rejects_missing_or_malformed_file(ask: Cli, tmp_path: Path, text:
     assert (ran.code, "backup.yaml" in ran.err) == (2, True), ran.err
 
 
-def test_confirm_locks_command_rejects_nonzero_recovery_era_if_quorum_was_never_recovered(ask: Cli) -> None:
+def test_confirm_locks_command_rejects_a_wrong_recovery_counter(ask: Cli) -> None:
     assert ask("quorum", "confirm-locks", "0").code == 0
     ran = ask("quorum", "confirm-locks", "1")
     assert (ran.code, "in era 0, not 1" in ran.err) == (2, True)

@@ -23,7 +23,7 @@ def test_long_names_are_truncated_so_all_columns_stay_visible(width: int) -> Non
     assert " 2.0 s " in row
 
 
-def test_truncated_pod_name_keeps_suffix_and_candidates_are_not_parsed_as_markup() -> None:
+def test_lease_table_preserves_pod_name_suffixes_and_literal_brackets() -> None:
     holder = Holder("billing-worker-7d9f8c6b5d-x2k40", "", "0" * 32)
     console = Console(width=80, file=io.StringIO())
     console.print(table_of([LeaseInfo("shop/billing", "held", holder, 1, 3_000, 2_000, 0, ("[/b]",))], 5, 80))

@@ -41,7 +41,7 @@ def _choices(command: click.Command, context: click.Context) -> Iterator[tuple[c
             yield from _choices(below, click.Context(below, context, name))
 
 
-def test_every_choice_option_ignores_surrounding_whitespace() -> None:
+def test_options_with_fixed_choices_ignore_surrounding_whitespace() -> None:
     found = list(_choices(root, root.make_context("leaderlease", ["version"])))
     assert {"log_level", "auth", "output", "mode", "shell", "scenarios"} <= {one.name for one, _ in found}
     for parameter, context in found:
@@ -72,7 +72,7 @@ def test_sidecar_ignores_whitespace_around_drain_and_health_options() -> None:
     assert _sidecar("--health", "http://127.0.0.1:1/ready \n").gate.path == "/ready"  # type: ignore[union-attr]
 
 
-def test_sidecar_ignores_health_period_and_timeout_without_health_check() -> None:
+def test_sidecar_ignores_health_check_timing_options_if_no_check_is_configured() -> None:
     assert _sidecar("--health-period", "0", "--health-timeout", "-1").gate is None
 
 

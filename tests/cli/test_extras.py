@@ -23,6 +23,6 @@ sys.exit(main())
 
 
 @pytest.mark.parametrize("command", ["certificates", "operator"])
-def test_missing_operator_extra_is_reported_with_package_to_install(command: str) -> None:
+def test_error_names_the_package_to_install_if_operator_dependencies_are_missing(command: str) -> None:
     done = subprocess.run([sys.executable, "-c", WITHOUT, command], capture_output=True, text=True)
     refused(Ran(done.returncode, done.stdout, done.stderr), 2, "leaderlease[operator]")

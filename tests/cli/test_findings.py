@@ -100,7 +100,7 @@ def test_nodes_of_one_quorum_are_not_reported_as_two_quorums(nodes: list[Seen]) 
 
 
 @pytest.mark.parametrize("new", [voter("C", founded("CDE", 1)), waiter("C", mark=1)], ids=["votes", "waits"])
-def test_status_fails_if_cluster_from_before_recovery_is_still_running(new: Seen) -> None:
+def test_status_fails_if_the_old_quorum_is_still_running_after_a_recovery(new: Seen) -> None:
     summary = summarize([new, voter("a", founded("abc"))])
     assert not summary["is_available"]
     names(summary["summary"], "a:7400", "Stop every node of era 0")
@@ -112,7 +112,7 @@ def test_status_fails_if_endpoints_belong_to_different_clusters() -> None:
     names(summary["summary"], "2 clusters")
 
 
-def test_two_lost_disks_are_reported_with_recovery_command() -> None:
+def test_status_suggests_a_recovery_command_when_two_disks_are_lost() -> None:
     summary = summarize([voter("a", founded("abc", 2), works=False), waiter("B"), waiter("C")])["summary"]
     names(summary, DISKS_LOST, "b, c of 3", RECOVER)
 
@@ -135,27 +135,27 @@ def test_each_warning_is_shown_once() -> None:
 
 @pytest.mark.parametrize("cluster", [ORIGIN, cluster_of(ORIGIN, 2)], ids=["UUID from --cluster", "UUID of the era"])
 @pytest.mark.parametrize("record", ["mark", "listed"])
-def test_next_recovery_era_exceeds_highest_era_recorded_by_any_node(cluster: str, record: str) -> None:
+def test_next_recovery_counter_exceeds_the_highest_value_that_any_node_recorded(cluster: str, record: str) -> None:
     nodes = [voter("a", founded("abc", 2), works=False), waiter("B", **{record: 4}), waiter("C", era=9), SILENT]
     assert next_era(cluster, nodes) == 5
 
 
-def test_next_recovery_era_can_be_derived_from_node_running_an_older_version() -> None:
+def test_next_recovery_counter_can_be_computed_when_a_node_runs_an_older_version() -> None:
     old = replace(voter("a", founded("abc", 1), works=False), standing=None)
     assert next_era(cluster_of(ORIGIN, 1), [old]) == 2
 
 
 @pytest.mark.parametrize("nodes", [[SILENT], [SILENT, waiter("B", era=1)]], ids=["silent", "blank"])
-def test_computing_next_recovery_era_requires_reachable_node_with_recorded_era(nodes: list[Seen]) -> None:
+def test_next_recovery_counter_cannot_be_computed_if_no_node_reports_the_current_value(nodes: list[Seen]) -> None:
     with raises(ConnectionFailed, "connection refused", "node inspect", str(1 << 40)):
         next_era(ORIGIN, nodes)
 
 
 @pytest.mark.parametrize("node", [voter("a", founded("abc"), works=False), waiter("a", mark=0)])
-def test_computing_next_recovery_era_fails_for_uuid_of_another_cluster(node: Seen) -> None:
+def test_next_recovery_counter_cannot_be_computed_with_the_wrong_cluster_uuid(node: Seen) -> None:
     with raises(ConfigError, OTHER, ORIGIN):
         next_era(OTHER, [node])
 
 
-def test_next_recovery_era_is_not_affected_by_era_recorded_for_another_cluster() -> None:
+def test_nodes_of_another_cluster_do_not_affect_the_next_recovery_counter() -> None:
     assert next_era(ORIGIN, [waiter("a", mark=0), waiter("x", origin=OTHER, mark=7)]) == 1

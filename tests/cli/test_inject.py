@@ -74,7 +74,7 @@ def test_lease_option_adds_inject_label_to_unlabelled_workload(run_inject: Cli) 
     assert flags(template)["--lease"] == ["carts"]
 
 
-def test_tls_ca_is_embedded_only_if_valid_and_free_of_private_keys(run_inject: Cli, tmp_path: Path) -> None:
+def test_inject_embeds_the_ca_file_only_if_it_is_valid_and_has_no_private_key(run_inject: Cli, tmp_path: Path) -> None:
     """The CA file may use any encoding that clients accept.
 
     Private keys are rejected, because the contents are stored in a publicly readable pod annotation.
@@ -131,7 +131,7 @@ def test_invalid_manifest_is_rejected_without_partial_output(
         '{\n\t"metadata": {"labels": {"leaderlease.dev/inject": "b"}},\n\t"spec": {"containers": [{"name": "a"}]}\n}\n',
     ],
 )
-def test_empty_annotations_and_tabs_are_accepted_as_in_kubectl(run_inject: Cli, pod: str) -> None:
+def test_inject_accepts_empty_annotations_and_tabs_as_kubectl_does(run_inject: Cli, pod: str) -> None:
     text = pod.replace("{\n", '{\n"kind": "Pod",\n', 1) if pod.startswith("{") else f"kind: Pod\n{pod}"
     code, out, err = run_inject(text)
     assert code == 0, err

@@ -109,14 +109,14 @@ def test_concatenated_json_objects_are_injected_and_output_as_json(run_inject: C
     assert injected(run_inject(JSON_POD + between + JSON_POD), 2) == f"{single}{between}{single}\n"
 
 
-def test_json_keeps_null_annotations_and_unprintable_characters(run_inject: Cli) -> None:
+def test_inject_preserves_null_annotations_and_unprintable_characters_in_json(run_inject: Cli) -> None:
     body = json.loads(JSON_POD)
     body["metadata"]["annotations"] = {"empty": None, "odd": "\x7f\x85\ud83d"}
     annotations = json.loads(injected(run_inject(json.dumps(body))))["metadata"]["annotations"]
     assert annotations.items() >= body["metadata"]["annotations"].items()
 
 
-def test_last_duplicate_label_or_annotation_wins(run_inject: Cli) -> None:
+def test_last_value_wins_when_a_label_or_annotation_is_duplicated(run_inject: Cli) -> None:
     more = "    leaderlease.dev/inject: carts\n  annotations: {leaderlease.dev/port: '1'}\n"
     more += "  annotations:\n    leaderlease.dev/port: '2'\n    leaderlease.dev/port: '5050'\n"
     text = POD.replace("spec:\n", f"{more}spec:\n")
@@ -164,7 +164,7 @@ def test_every_yaml_style_gives_same_result_as_json(run_inject: Cli, spec: str) 
     assert re.findall("#.*", out) == re.findall("#.*", text)
 
 
-def test_lease_option_does_not_modify_selector_that_aliases_pod_labels(run_inject: Cli) -> None:
+def test_inject_does_not_modify_a_selector_that_shares_a_yaml_anchor_with_pod_labels(run_inject: Cli) -> None:
     spec = "\n  selector: {matchLabels: *l}\n  template:\n    metadata:\n      labels: *l\n"
     text = workload(metadata="labels: &l {app: a}", spec=f"{spec}    spec: {{containers: [{{name: a}}]}}")
     body = yaml.safe_load(injected(run_inject(text, "--lease", "carts")))
@@ -172,7 +172,7 @@ def test_lease_option_does_not_modify_selector_that_aliases_pod_labels(run_injec
     assert body["spec"]["template"]["metadata"]["labels"] == {"app": "a", "leaderlease.dev/inject": "carts"}
 
 
-def test_injected_ca_annotation_does_not_include_yaml_comment_on_next_line(run_inject: Cli, tmp_path: Path) -> None:
+def test_yaml_comment_does_not_leak_into_the_injected_ca_annotation(run_inject: Cli, tmp_path: Path) -> None:
     pem = trustme.CA().cert_pem.bytes().decode()
     (tmp_path / "ca.crt").write_text(pem)
     text = POD.replace("spec:\n", "          # far right\nspec:\n")
@@ -195,11 +195,13 @@ def test_partially_injected_pod_is_reinjected(run_inject: Cli) -> None:
     ],
 )
 @pytest.mark.parametrize("dump", [json.dumps, yaml.safe_dump])
-def test_nested_and_typed_lists_are_injected(run_inject: Cli, body: Any, dump: Callable[[Any], str]) -> None:
+def test_sidecar_is_injected_into_items_of_nested_and_typed_lists(
+    run_inject: Cli, body: Any, dump: Callable[[Any], str]
+) -> None:
     injected(run_inject(dump(body)))
 
 
-def test_custom_resource_with_builtin_kind_name_is_ignored(run_inject: Cli) -> None:
+def test_inject_ignores_a_custom_resource_named_like_a_builtin_kind(run_inject: Cli) -> None:
     injected(run_inject(workload(kind="Job", version="batch.volcano.sh/v1alpha1", spec="{tasks: []}") + f"---\n{POD}"))
 
 
@@ -338,11 +340,11 @@ def test_already_injected_pod_is_reported_and_left_unchanged(run_inject: Cli) ->
     names(again.err, "Pod default/a", "already")
 
 
-def test_lease_option_reports_unknown_kind_that_has_containers(run_inject: Cli) -> None:
+def test_inject_warns_about_a_workload_of_an_unknown_kind(run_inject: Cli) -> None:
     names(run_inject(workload(kind="Rollout", spec=f"{{template: {BARE_TEMPLATE}}}"), "--lease", "a").err, "Rollout")
 
 
-def test_inject_label_on_service_or_in_selector_causes_no_warning(run_inject: Cli) -> None:
+def test_no_warning_is_printed_for_an_inject_label_on_a_service_or_in_a_selector(run_inject: Cli) -> None:
     others = [
         workload(kind="Service", metadata=f"labels: {{{LABEL}}}", spec=f"{{selector: {{{LABEL}}}}}"),
         workload(kind="PodDisruptionBudget", spec=f"{{selector: {{matchLabels: {{{LABEL}}}}}}}"),

@@ -76,11 +76,11 @@ def test_get_wraps_json_list_in_items_field(ask: Cli) -> None:
     assert [item["name"] for item in items] == [NAME, LOCK]
 
 
-def test_get_with_output_name_prints_only_lease_names(ask: Cli) -> None:
+def test_get_prints_only_lease_names_when_the_output_format_is_name(ask: Cli) -> None:
     assert ask("get", "--prefix", "shop/", "-o", "name").out.split() == [NAME, LOCK]
 
 
-def test_get_without_matches_succeeds_with_notice_on_stderr(ask: Cli) -> None:
+def test_get_succeeds_with_a_notice_on_stderr_when_no_lease_matches(ask: Cli) -> None:
     ran = ask("get", "--prefix", "nowhere/")
     assert (ran.code, ran.out) == (0, "")
     assert "nowhere/" in ran.err
@@ -247,7 +247,7 @@ def test_transfer_of_permanent_lock_warns_that_application_must_release_it(ask: 
 
 
 @pytest.mark.parametrize(("option", "code"), [(("--wait", "2s"), 75), (("--to", "bob"), 1)])
-def test_failed_transfer_of_withdrawn_lease_suggests_declaring_it(
+def test_transfer_error_suggests_redeclaring_a_lease_whose_declaration_was_withdrawn(
     ask: Cli, endpoints: str, option: tuple[str, str], code: int
 ) -> None:
     name = f"ops/withdrawn-{code}"
@@ -275,7 +275,7 @@ def test_release_command_requires_either_nonce_or_revoke_option(ask: Cli) -> Non
     refused(ask("release", NAME), 2, ("--nonce", "--revoke --term N", f"leaderlease transfer {NAME}"))
 
 
-def test_release_by_nonce_frees_lock_and_fails_when_repeated(ask: Cli, holder: blocking.Client) -> None:
+def test_lock_can_be_released_by_nonce_only_once(ask: Cli, holder: blocking.Client) -> None:
     nonce = holder.acquire("ops/gone", "alice", duration="never").nonce
     assert json.loads(ask("get", "ops/gone", "-o", "json").out)["holder"]["nonce"] == nonce
     assert ask("release", "ops/gone", "--nonce", nonce).code == 0
@@ -303,7 +303,7 @@ def test_revoke_succeeds_only_with_current_term(ask: Cli, holder: blocking.Clien
     assert json.loads(ask("get", "ops/lock", "-o", "json").out)["state"] == "vacant"
 
 
-def test_revoke_rejects_expiring_lease_and_suggests_transfer(ask: Cli) -> None:
+def test_revoke_rejects_a_lease_that_is_not_a_permanent_lock(ask: Cli) -> None:
     refused(ask("release", NAME, "--revoke", "--term", "1"), 77, f"leaderlease transfer {NAME}")
 
 
@@ -366,7 +366,7 @@ def test_terminal_control_characters_are_escaped_in_output(capsys: pytest.Captur
     assert len(out.splitlines()) == 6
 
 
-def test_transfer_to_unknown_candidate_fails_and_keeps_holder(ask: Cli) -> None:
+def test_transfer_to_an_unknown_candidate_fails_without_changing_the_holder(ask: Cli) -> None:
     """If the transfer went ahead, the lease would pass to a candidate that the user did not choose."""
     refused(ask("transfer", NAME, "--to", "nobody"), 1, ("--to", "nobody", NAME))
     assert json.loads(ask("get", NAME, "-o", "json").out)["holder"]["name"] == "alice"

@@ -51,7 +51,7 @@ def test_quorum_does_not_bootstrap_again_automatically_after_losing_all_disks(cl
         assert known.read_text().split() == cluster[:1] * len(known.read_text().split()), "cluster not recorded"
 
 
-def test_node_with_lost_disk_waits_for_peers_then_requires_join_flag(cli: Cli, tmp_path: Path) -> None:
+def test_node_that_lost_its_disk_cannot_rejoin_without_the_join_flag(cli: Cli, tmp_path: Path) -> None:
     """A node with an empty disk must not assume that the cluster is lost, because its peers may still have data."""
     known = tmp_path / "known"
     with LocalQuorum(tmp_path / "data", options=("--known-clusters", str(known))) as quorum:

@@ -36,7 +36,7 @@ def test_missing_command_prints_usage_and_exits_2(cli: Cli) -> None:
     assert "Usage: leaderlease" in ran.err
 
 
-def test_version_supports_text_json_and_name_output(cli: Cli) -> None:
+def test_version_command_supports_several_output_formats(cli: Cli) -> None:
     assert leaderlease.__version__ in cli("version").out
     assert leaderlease.__version__ in cli("--version").out
     found = json.loads(cli("version", "-o", "json").out)
@@ -85,7 +85,7 @@ def test_client_commands_do_not_import_heavy_dependencies(arguments: list[str]) 
     assert [line for line in ran.stderr.split("\n") if line and not is_one_sentence(line)] == []
 
 
-def test_writing_stdout_to_full_disk_exits_74_with_error_message() -> None:
+def test_command_exits_74_when_stdout_is_redirected_to_a_full_disk() -> None:
     with Path("/dev/full").open("w") as full:
         ran = subprocess.run(
             [sys.executable, "-m", "leaderlease", "version"],

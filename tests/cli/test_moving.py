@@ -161,9 +161,7 @@ def test_removing_a_member_succeeds_when_client_can_reach_only_that_member(hosts
 
 
 @pytest.mark.nightly
-def test_watchdog_releases_lease_of_killed_run_command_after_quorum_moves_to_new_host(
-    hosts: Hosts, tmp_path: Path
-) -> None:
+def test_watchdog_can_release_the_lease_after_the_quorum_moves_to_a_new_host(hosts: Hosts, tmp_path: Path) -> None:
     members = hosts.found("a")
     wrapper = start_wrapper(hosts, tmp_path, members, "--duration", "10m", "--release-on-death")
     until("the command runs", lambda: "works under 1" in wrapper.output)
@@ -177,7 +175,7 @@ def test_watchdog_releases_lease_of_killed_run_command_after_quorum_moves_to_new
 
 
 @pytest.mark.nightly
-async def test_two_learners_replace_the_only_member_in_one_change(hosts: Hosts) -> None:
+async def test_two_new_nodes_can_replace_the_only_member_in_one_membership_change(hosts: Hosts) -> None:
     """The two joining nodes do not list each other in ``--peers``. Node b listens on 0.0.0.0 with an ephemeral port."""
     (first,) = hosts.found("a")
     learners = [hosts.join("b", [first], "--listen-client", "0.0.0.0:0"), hosts.join("c", [first])]
@@ -193,7 +191,7 @@ async def test_two_learners_replace_the_only_member_in_one_change(hosts: Hosts) 
 
 
 @pytest.mark.nightly
-async def test_node_specific_status_request_does_not_fail_over(hosts: Hosts) -> None:
+async def test_status_request_for_a_specific_node_does_not_fail_over(hosts: Hosts) -> None:
     members = hosts.found("abc")
     endpoints = hosts.endpoints(members[0])
     async with NodeClient(endpoints, timeout=1) as pinned, leaderlease.connect(endpoints) as client:

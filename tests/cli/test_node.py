@@ -88,7 +88,7 @@ def test_flags_override_environment_and_environment_overrides_file(
     assert config.listen_http == "127.0.0.1:7402"
 
 
-def test_disk_timeout_is_read_from_every_source_and_range_checked(
+def test_disk_timeout_can_be_set_by_flag_environment_variable_or_config_file(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (file := tmp_path / "node.toml").write_text('disk-timeout = "1m"\n')
@@ -132,7 +132,7 @@ def test_peers_are_parsed_identically_for_every_separator_and_source(
     assert configs[0].peers == (("a", "127.0.0.1:1"), ("b", "127.0.0.1:2"), ("c", "127.0.0.1:3"))
 
 
-def test_choice_settings_are_case_insensitive(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
+def test_settings_with_fixed_choices_are_case_insensitive(cli: Cli, configs: list[NodeConfig], tmp_path: Path) -> None:
     (tmp_path / "node.toml").write_text("log-level = 'INFO'\nauth = 'Open'\n")
     ran = cli(*_node(tmp_path, "--config", str(tmp_path / "node.toml")))
     assert ran.code == 0, ran.err
@@ -208,7 +208,7 @@ def test_invalid_node_options_exit_2_with_descriptive_error(
 
 
 @pytest.mark.parametrize("flag", ["--listen-peer", "--listen-client", "--listen-http"])
-def test_port_in_use_is_reported_with_flag_and_address(cli: Cli, copy: Path, taken: str, flag: str) -> None:
+def test_error_names_the_flag_and_address_when_a_port_is_in_use(cli: Cli, copy: Path, taken: str, flag: str) -> None:
     ran = cli(*_node(copy, flag, taken, "--log-level", "error"))
     refused(ran, 2, (flag, taken, "in use"))
 
@@ -249,7 +249,7 @@ def test_corrupt_database_prevents_startup_and_is_not_modified(cli: Cli, copy: P
     assert (copy / DATABASE).read_bytes() == before
 
 
-def test_read_only_data_directory_is_reported_with_remedy(copy: Path) -> None:
+def test_error_for_a_read_only_data_directory_suggests_a_fix(copy: Path) -> None:
     def as_everybody() -> None:
         # Root ignores file permissions unless CAP_DAC_OVERRIDE is dropped from the bounding set.
         ctypes.CDLL(None).prctl(_PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE)
@@ -276,7 +276,7 @@ def test_startup_fails_if_parent_of_data_directory_is_a_file(cli: Cli, tmp_path:
 # --- bootstrap -----------------------------------------------------------------------------------------------
 
 
-def test_bootstrap_timeout_lists_each_unreachable_member_with_reason(cli: Cli, tmp_path: Path) -> None:
+def test_bootstrap_timeout_error_explains_why_each_missing_member_is_unreachable(cli: Cli, tmp_path: Path) -> None:
     peers = f"node-0=127.0.0.1:0,node-1={NOBODY},node-2=no.such.host.invalid:7401"
     more = ["--bootstrap", "--cluster", CLUSTER, "--bootstrap-timeout", "0.3", "--log-level", "error"]
     ran = cli(*_node(tmp_path / "data", *more, peers=peers))
@@ -358,7 +358,7 @@ def _damage(data: Path) -> None:
     path.write_bytes(content)
 
 
-def test_inspect_shows_identity_and_registers_without_modifying_files(cli: Cli, disk: Path) -> None:
+def test_inspect_shows_the_contents_of_a_data_directory_without_modifying_it(cli: Cli, disk: Path) -> None:
     before = {path: path.read_bytes() for path in disk.iterdir()}
     ran = cli("node", "inspect", disk)
     assert ran.code == 0

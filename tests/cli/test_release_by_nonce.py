@@ -18,7 +18,7 @@ def abandoned(endpoints: str, name: str, duration: str = "1h") -> str:
         return client.acquire(name, "alice", duration=duration).nonce
 
 
-def test_release_by_nonce_reports_time_to_expiry_and_suggests_ended_flag(ask: Cli, endpoints: str) -> None:
+def test_releasing_a_lease_by_nonce_reports_how_long_it_will_take_to_expire(ask: Cli, endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/text")
     ran = ask("release", "nonce/text", "--nonce", nonce)
     assert ran.code == 0
@@ -40,7 +40,7 @@ def test_release_by_nonce_frees_permanent_lock_immediately(ask: Cli, endpoints: 
     assert ask("release", "nonce/lock", "--nonce", nonce).out == "nonce/lock released\n"
 
 
-def test_sdk_release_returns_false_and_warns_if_lease_stays_held_until_expiry(
+def test_sdk_release_returns_false_if_the_lease_cannot_be_freed_immediately(
     endpoints: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     nonce = abandoned(endpoints, "nonce/sdk")
@@ -66,7 +66,7 @@ def test_blocking_client_releases_lease_of_exited_process(endpoints: str) -> Non
         assert client.acquire("nonce/ended", "bob", timeout=30).term == 2
 
 
-def test_blocking_client_resumes_term_of_exited_process(endpoints: str) -> None:
+def test_blocking_client_can_take_over_the_lease_of_an_exited_process_in_the_same_term(endpoints: str) -> None:
     nonce = abandoned(endpoints, "nonce/resumed")
     with blocking.connect(endpoints) as client:
         with client.resume_for("nonce/resumed", "alice", nonce, lambda: 60.0, duration="1h") as lease:

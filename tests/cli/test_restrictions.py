@@ -79,7 +79,7 @@ def test_empty_watch_namespace_option_is_rejected(
 
 
 @pytest.mark.parametrize("text", NOTHING[1:])
-def test_watch_namespace_variable_with_only_separators_is_rejected(
+def test_namespace_environment_variable_is_rejected_if_it_contains_only_separators(
     cli: Cli, operators: list[Settings], monkeypatch: pytest.MonkeyPatch, text: str
 ) -> None:
     monkeypatch.setenv("LEADERLEASE_WATCH_NAMESPACE", text)
@@ -91,7 +91,7 @@ def test_watch_namespace_variable_with_only_separators_is_rejected(
     ("text", "namespaces"),
     [("a b", ("a", "b")), ("a , b,", ("a", "b")), ('["a", "b"]', ("a", "b")), ('[ "a" ]', ("a",)), ("", ())],
 )
-def test_watch_namespace_variable_accepts_several_list_formats(
+def test_namespace_environment_variable_accepts_several_list_formats(
     cli: Cli, operators: list[Settings], monkeypatch: pytest.MonkeyPatch, text: str, namespaces: tuple[str, ...]
 ) -> None:
     """An empty environment variable is treated as unset."""

@@ -16,7 +16,7 @@ from support.refusals import refused
 CONNECTION = {"endpoints", "tls_ca", "tls_cert", "tls_key", "token_file"}
 
 
-def test_run_has_same_connection_options_as_get() -> None:
+def test_run_and_get_commands_have_the_same_connection_options() -> None:
     theirs, ours = ({o.name: o.to_info_dict() for o in command.params} for command in (get, run))
     assert {name: ours[name] for name in CONNECTION} == {name: theirs[name] for name in CONNECTION}
 

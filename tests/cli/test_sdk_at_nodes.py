@@ -34,9 +34,7 @@ def test_lease_exposes_declared_lock_delay(endpoints: str) -> None:
 
 
 @pytest.mark.parametrize("closes", [False, True])
-def test_next_holder_waits_for_duration_and_lock_delay_when_lease_is_left_to_expire(
-    endpoints: str, closes: bool
-) -> None:
+def test_unreleased_lease_is_granted_again_only_after_its_duration_and_lock_delay(endpoints: str, closes: bool) -> None:
     name = f"sdk/expires-{int(closes)}"
     with blocking.connect(endpoints) as holder, blocking.connect(endpoints) as other:
         holder.declare(name, duration="2s", lock_delay="1s")
@@ -52,7 +50,7 @@ def test_next_holder_waits_for_duration_and_lock_delay_when_lease_is_left_to_exp
         assert not lease.is_released
 
 
-def test_client_cannot_let_a_permanent_lock_or_another_clients_lease_expire(endpoints: str) -> None:
+def test_let_expire_method_rejects_permanent_locks_and_leases_of_other_clients(endpoints: str) -> None:
     with blocking.connect(endpoints) as client, blocking.connect(endpoints) as other:
         lock, lease = client.acquire("sdk/lock", "alice", duration="never"), other.acquire("sdk/other", "bob")
         with pytest.raises(ConfigError, match="permanent lock"):

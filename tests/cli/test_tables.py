@@ -75,7 +75,7 @@ def test_get_does_not_truncate_typical_name_state_holder_or_term(draw: Draw, wid
     assert row.split()[:4] == ["production/billing", "held", PODS[0], str(TERM)]
 
 
-def test_get_truncates_waiting_column_first(draw: Draw) -> None:
+def test_get_truncates_the_column_of_waiting_candidates_first(draw: Draw) -> None:
     _, row = draw(lease_table(), 130)
     assert PODS[0] in row
     assert row.endswith("  billing-worker-7d9f8c6b…")
@@ -88,6 +88,6 @@ def test_long_names_are_truncated_in_the_middle_so_state_and_term_fit(draw: Draw
     assert re.fullmatch(rf"n+…a+-end +held +{holder[0]}+…{holder[0]}+-x2k40 +{TERM}", lines[1])
 
 
-def test_split_table_repeats_name_column_in_each_block(draw: Draw) -> None:
+def test_name_column_is_repeated_when_a_wide_table_is_split(draw: Draw) -> None:
     lines = draw(status_table(), 80)
     assert [line.split()[0] if line else "" for line in lines][:5] == ["NODE", NODE, "", "NODE", NODE]

@@ -39,18 +39,20 @@ def era_and_mark(cli: Cli, data: Path) -> tuple[int | None, int | None]:
     return found["era"], found["mark"]
 
 
-def test_inspect_shows_current_and_highest_known_recovery_era(cli: Cli, data: Path) -> None:
+def test_inspect_shows_the_current_and_highest_known_recovery_counters(cli: Cli, data: Path) -> None:
     assert era_and_mark(cli, data) == (2, 5)
 
 
-def test_highest_known_recovery_era_is_read_from_database_if_era_file_is_missing(cli: Cli, data: Path) -> None:
+def test_inspect_reads_the_recovery_counter_from_the_database_if_the_counter_file_is_missing(
+    cli: Cli, data: Path
+) -> None:
     (data / files.MARKS).unlink()
     assert era_and_mark(cli, data) == (2, 2)
     set_aside(data, f"{BEFORE_ERA}3")
     assert files.highest_mark(data) == 2
 
 
-def test_inspect_shows_highest_known_recovery_era_even_if_database_is_unreadable(cli: Cli, data: Path) -> None:
+def test_inspect_shows_the_highest_recovery_counter_even_if_the_database_is_unreadable(cli: Cli, data: Path) -> None:
     (database,) = data.glob("*.db")
     database.write_bytes(b"not a database" * 1_000)
     ran = cli("node", "inspect", data)
@@ -58,7 +60,7 @@ def test_inspect_shows_highest_known_recovery_era_even_if_database_is_unreadable
     assert ["mark", "5"] in [line.split() for line in ran.out.splitlines()]
 
 
-def test_inspect_reports_corrupt_era_file_without_falling_back_to_database(cli: Cli, data: Path) -> None:
+def test_inspect_fails_if_the_recovery_counter_file_is_corrupt(cli: Cli, data: Path) -> None:
     (data / files.MARKS).write_text("{")
     refused(cli("node", "inspect", data), 74, files.MARKS)
     assert era_and_mark(cli, data) == (2, None)

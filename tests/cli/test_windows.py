@@ -64,7 +64,7 @@ def test_client_commands_work_without_posix_apis(run: Windows, command: str) -> 
     assert ran.code == 0, ran.err
 
 
-def test_verify_exits_76_for_unknown_term_without_posix_apis(run: Windows) -> None:
+def test_verify_rejects_an_unknown_term_on_a_non_posix_platform(run: Windows) -> None:
     assert run(COMMAND, "verify", "windows/none", "1").code == 76
 
 

@@ -133,7 +133,7 @@ def asked(quorum: FakeQuorum) -> int:
 
 
 @pytest.mark.parametrize(("call", "name"), CASES)
-def test_arbitrary_arguments_do_not_affect_other_held_leases(call: str, name: str) -> None:
+def test_call_with_arbitrary_arguments_does_not_affect_another_held_lease(call: str, name: str) -> None:
     """A call may raise only LeaderLeaseError or TimeoutError. ConfigError must be raised before anything is sent."""
     with running_loop() as run:
         quorum = FakeQuorum()
@@ -171,7 +171,9 @@ def test_arbitrary_arguments_do_not_affect_other_held_leases(call: str, name: st
         for name in inspect.signature(connect).parameters
     ],
 )
-def test_connect_accepts_argument_or_raises_config_error_naming_it(connect: Callable[..., Any], name: str) -> None:
+def test_connect_either_accepts_an_argument_or_names_it_in_a_config_error(
+    connect: Callable[..., Any], name: str
+) -> None:
     @settings(max_examples=60)
     @given(value=ANYTHING)
     def check(value: Any) -> None:
@@ -204,7 +206,7 @@ def test_connect_accepts_argument_or_raises_config_error_naming_it(connect: Call
         (lambda c: c.try_acquire(NAME, "alice", timeout="soon"), "timeout"),
     ],
 )
-async def test_invalid_argument_is_named_in_error_and_no_request_is_sent(
+async def test_invalid_argument_is_rejected_before_any_request_is_sent(
     quorum: FakeQuorum, call: Callable[[Any], Any], field: str
 ) -> None:
     node = await quorum.node()

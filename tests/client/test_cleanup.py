@@ -20,7 +20,7 @@ NAME = "shop/billing"
     ids=["object", "long", "surrogate", "timeout"],
 )
 @pytest.mark.parametrize("is_own", [True, False])
-async def test_invalid_option_is_logged_and_ignored_when_releasing_lease(
+async def test_release_logs_and_ignores_an_invalid_option(
     quorum: FakeQuorum, caplog: pytest.LogCaptureFixture, invalid: dict[str, Any], is_own: bool
 ) -> None:
     node = await quorum.node()
@@ -34,9 +34,7 @@ async def test_invalid_option_is_logged_and_ignored_when_releasing_lease(
 @pytest.mark.parametrize(
     ("sent", "plain"), [("bob\nFORGED", "bob\\nFORGED"), ("x" * 500_000, "x" * 253)], ids=["line", "long"]
 )
-async def test_successor_name_from_older_node_is_escaped_and_truncated(
-    quorum: FakeQuorum, sent: str, plain: str
-) -> None:
+async def test_client_sanitizes_the_successor_name_sent_by_a_node(quorum: FakeQuorum, sent: str, plain: str) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         async with await client.acquire(NAME, "alice") as lease:
@@ -58,7 +56,7 @@ async def test_rejected_release_returns_false_and_invalidates_lease_locally(quor
         assert (await lease.release(), lease.remaining()) == (False, 0)
 
 
-async def test_client_checks_term_of_step_down_request_if_node_is_too_old_to_check_it(quorum: FakeQuorum) -> None:
+async def test_step_down_rejects_the_wrong_term_even_with_an_older_node(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     node.hello = replace(node.hello, level=wire.STEP_DOWN_TERM_LEVEL - 1)
     async with leaderlease.connect(node.endpoint) as client:
@@ -69,7 +67,7 @@ async def test_client_checks_term_of_step_down_request_if_node_is_too_old_to_che
         assert (await quorum.received(wire.StepDownRequest)).term == lease.term
 
 
-async def test_watch_with_buffered_transitions_yields_to_event_loop(
+async def test_watch_yields_to_the_event_loop_between_buffered_events(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.client.queries.WATCH_TURN_S", 0)
@@ -89,7 +87,7 @@ async def test_watch_with_buffered_transitions_yields_to_event_loop(
         await watch.aclose()
 
 
-async def test_candidates_for_same_lease_share_one_holder_lookup(
+async def test_client_looks_up_the_holder_only_once_for_all_waiting_candidates(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.client.waiting.FIRST_LOOK_S", 0)

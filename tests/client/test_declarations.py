@@ -96,7 +96,7 @@ def test_late_retry_of_old_declaration_does_not_overwrite_newer_one() -> None:
     assert declared(cluster) == [NEWER] * 3
 
 
-def test_delayed_declaration_is_not_applied_after_newer_one() -> None:
+def test_delayed_declaration_does_not_overwrite_a_newer_one() -> None:
     """The second lease declaration is written before any member has accepted the first.
 
     Retrying the first declaration therefore fails with a generation conflict.
@@ -122,7 +122,7 @@ def test_declaration_retried_at_another_node_is_applied_only_once() -> None:
     assert declared(cluster) == [OLDER] * 3
 
 
-def test_declaration_retried_at_same_node_waits_for_first_attempt() -> None:
+def test_node_waits_for_the_write_in_progress_when_a_declaration_is_retried() -> None:
     """Only the client's connection fails, so the node is still writing the declaration when the retry arrives."""
     cluster = Cluster()
     first = interrupted(cluster, of_kind(Prepare, source="1"))

@@ -80,7 +80,7 @@ async def test_verify_returns_false_for_term_that_was_never_granted(node: FakeNo
 
 
 @pytest.mark.parametrize(("since", "sent"), [(-1, -1), (None, 0), (2.0, 2)])
-async def test_watch_accepts_negative_missing_or_float_start_term(
+async def test_watch_accepts_a_start_term_that_is_negative_a_float_or_missing(
     quorum: FakeQuorum, node: FakeNode, since: Any, sent: int
 ) -> None:
     async with leaderlease.connect(node.endpoint) as client:

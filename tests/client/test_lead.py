@@ -22,10 +22,10 @@ NAME = "shop/billing"
     ],
     ids=["lost", "asked to step down"],
 )
-async def test_lead_body_does_not_run_after_immediate_lease_loss_or_step_down_request(
+async def test_lead_block_does_not_run_if_leadership_ends_right_after_the_grant(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, message: Callable[[str], object]
 ) -> None:
-    """The loss or step-down request arrives together with the grant (R6, H23)."""
+    """The grant arrives together with a lease loss or a step-down request (R6, H23)."""
     grant = FakeConnection.grant
 
     def grant_and_end(self: FakeConnection, request: wire.AcquireRequest) -> None:

@@ -31,7 +31,7 @@ async def work(lead: Lead, terms: "asyncio.Queue[int]") -> None:
         await asyncio.Event().wait()
 
 
-async def test_reused_lead_context_cancels_its_body_on_every_loss(quorum: FakeQuorum) -> None:
+async def test_reused_lead_context_cancels_its_block_each_time_the_lease_is_lost(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         lead, terms = client.lead(NAME, "alice"), asyncio.Queue[int]()
@@ -62,8 +62,8 @@ async def test_shared_lead_context_cancels_only_the_task_that_lost_the_lease(quo
             await second
 
 
-async def test_lead_entered_in_helper_task_cancels_the_calling_task_on_loss(quorum: FakeQuorum) -> None:
-    """On Python 3.11, ``asyncio.wait_for`` also enters the context in a short-lived task."""
+async def test_lease_loss_cancels_the_caller_even_if_a_helper_task_entered_the_lead_context(quorum: FakeQuorum) -> None:
+    """The test imitates ``asyncio.wait_for``, which runs its argument in a short-lived task on Python 3.11."""
     node = await quorum.node()
 
     async def enter_and_work(client: leaderlease.Client) -> None:
@@ -81,7 +81,7 @@ async def test_lead_entered_in_helper_task_cancels_the_calling_task_on_loss(quor
     assert task.cancelling() == 0
 
 
-async def test_lease_is_lost_immediately_if_lead_has_no_task_to_cancel(quorum: FakeQuorum) -> None:
+async def test_lease_is_lost_when_the_task_that_opened_the_lead_block_finishes(quorum: FakeQuorum) -> None:
     """An async fixture enters and exits the ``lead`` block in different tasks.
 
     The lease is reported as lost immediately, but is not released until the block exits.

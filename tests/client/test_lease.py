@@ -51,7 +51,7 @@ def test_lock_delay_is_none_unless_node_reports_it() -> None:
     assert held.lease.lock_delay == 1.5
 
 
-def test_h32_check_passes_only_while_required_time_remains() -> None:
+def test_h32_lease_check_raises_if_too_little_time_remains() -> None:
     """``check`` reads the clock instead of relying on the ``lost`` event (R6)."""
     held = Held()
     held.now_ms = VALIDITY_MS - 250
@@ -73,7 +73,7 @@ def test_check_reports_whether_lease_was_released_or_revoked() -> None:
             held.lease.check()
 
 
-def test_h23_disowned_lease_is_lost_but_not_released() -> None:
+def test_h23_disown_marks_the_lease_as_lost_without_releasing_it() -> None:
     """The lease must not be released, because the work that it protects may still be running (R6)."""
     held = Held()
     lease = held.lease
@@ -82,7 +82,7 @@ def test_h23_disowned_lease_is_lost_but_not_released() -> None:
     assert (lease.lost.is_set(), lease.ending.is_set()) == (True, True)
 
 
-def test_requested_successor_is_used_on_context_exit_but_not_on_explicit_release() -> None:
+def test_exiting_the_lease_context_hands_the_lease_to_the_requested_successor() -> None:
     held = Held()
     held.campaign.successor = "bob"
     asyncio.run(held.work())

@@ -57,7 +57,7 @@ def quorum_in_thread() -> Iterator[str]:
 
 
 @pytest.mark.parametrize("duration", ["30s", "never"])
-async def test_forked_child_holds_no_lease_and_its_errors_name_the_parent(node: FakeNode, duration: str) -> None:
+async def test_forked_child_does_not_inherit_the_leases_of_its_parent(node: FakeNode, duration: str) -> None:
     """Only the parent renews the lease. The child exits normally without affecting the parent."""
     command = (sys.executable, "-W", "ignore", "-c", FORK, node.endpoint, duration)
     process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)

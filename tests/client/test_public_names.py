@@ -48,9 +48,7 @@ def test_type_hints_can_be_resolved_at_runtime(home: object, name: str) -> None:
     assert "return" in typing.get_type_hints(getattr(home, name))
 
 
-async def test_blocking_elect_calls_on_started_again_after_losing_and_regaining_lease(
-    quorum: FakeQuorum, node: FakeNode
-) -> None:
+async def test_blocking_elect_calls_on_started_again_after_reelection(quorum: FakeQuorum, node: FakeNode) -> None:
     """The callback waits for ``lease.ending``, which is set on both a loss and a step-down request."""
     loop, calls = asyncio.get_running_loop(), list[object]()
     ends = [

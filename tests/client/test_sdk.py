@@ -49,7 +49,7 @@ async def test_lead_waits_until_elected(quorum: FakeQuorum) -> None:
         assert await task == 2
 
 
-async def test_lost_lease_cancels_lead_body_and_raises_lease_lost(quorum: FakeQuorum) -> None:
+async def test_losing_the_lease_cancels_the_lead_block_with_a_lease_lost_error(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
         was_cancelled = False
@@ -136,7 +136,7 @@ async def test_step_down_request_cancels_lead_block_and_hands_lease_to_successor
         assert release.successor == "bob"
 
 
-async def test_try_acquire_of_held_lease_returns_falsy_denial_with_retry_hint(quorum: FakeQuorum) -> None:
+async def test_try_acquire_returns_a_denial_if_the_lease_is_already_held(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect(node.endpoint) as client:
@@ -173,7 +173,7 @@ async def test_holder_keeps_its_term_after_failover_to_another_node(quorum: Fake
         assert quorum.lease(NAME).holder is None
 
 
-async def test_candidate_requeues_at_another_node_with_same_nonce_after_goaway(quorum: FakeQuorum) -> None:
+async def test_candidate_moves_to_another_node_when_its_node_sends_goaway(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
@@ -197,7 +197,7 @@ async def test_unanswered_release_request_is_retried_at_another_node(quorum: Fak
         assert quorum.lease(NAME).holder is None
 
 
-async def test_release_without_majority_raises_only_for_permanent_lock(quorum: FakeQuorum) -> None:
+async def test_release_raises_only_for_permanent_locks_when_there_is_no_majority(quorum: FakeQuorum) -> None:
     """A timed lease expires anyway, but a permanent lock stays held, so the caller must be informed."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
@@ -212,7 +212,7 @@ async def test_release_without_majority_raises_only_for_permanent_lock(quorum: F
             await lock.release()
 
 
-async def test_client_retries_reads_but_not_commands_after_connection_loss(quorum: FakeQuorum) -> None:
+async def test_client_retries_a_read_but_not_a_revoke_after_losing_the_connection(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     for kind in (wire.GetRequest, wire.RevokeRequest):
@@ -320,7 +320,7 @@ async def test_watch_resumes_after_failover_without_duplicate_events(quorum: Fak
         await quorum.received(wire.UnwatchRequest, node=second)
 
 
-async def test_watch_reports_resync_when_terms_were_missed_during_failover(quorum: FakeQuorum) -> None:
+async def test_watch_emits_a_resync_event_if_it_missed_terms_during_failover(quorum: FakeQuorum) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
@@ -334,7 +334,7 @@ async def test_watch_reports_resync_when_terms_were_missed_during_failover(quoru
         await stream.aclose()
 
 
-async def test_elect_calls_on_started_again_after_losing_and_regaining_lease(quorum: FakeQuorum) -> None:
+async def test_elect_calls_on_started_again_after_reelection(quorum: FakeQuorum) -> None:
     """``elect`` returns only when ``on_started`` finishes normally."""
     node = await quorum.node()
     calls: list[Any] = []
@@ -401,7 +401,7 @@ async def test_connection_error_explains_version_mismatch_or_rejected_token(quor
             pass
 
 
-async def test_closing_client_marks_timed_leases_lost_and_fails_pending_calls(quorum: FakeQuorum) -> None:
+async def test_timed_leases_are_lost_and_pending_calls_fail_when_the_client_closes(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     quorum.take("shop/other", BOB)
     client = leaderlease.connect(node.endpoint)

@@ -85,7 +85,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Suspended:
     return made
 
 
-async def test_lease_that_expired_during_suspend_is_reported_lost_soon_after_resume(
+async def test_client_promptly_detects_that_its_lease_expired_during_system_suspend(
     quorum: FakeQuorum, machine: Suspended
 ) -> None:
     """The event loop's clock stops during the suspend, so the next renewal is still 10 s away (R6)."""
@@ -99,7 +99,7 @@ async def test_lease_that_expired_during_suspend_is_reported_lost_soon_after_res
         names(lease.reason, said.SUSPENDED, "60.")
 
 
-async def test_lease_loss_error_names_blocked_event_loop_as_cause(quorum: FakeQuorum) -> None:
+async def test_error_explains_that_a_blocked_event_loop_caused_the_lease_loss(quorum: FakeQuorum) -> None:
     """The quorum is healthy, so the error must not suggest a quorum problem."""
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:

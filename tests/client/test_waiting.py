@@ -48,20 +48,20 @@ def held(remaining_ms: int | None, term: int = 7, duration_ms: int | None = HOUR
     ],
     ids=["silent", "renews", "renewed", "another", "ends soon", "first check", "never ends", "vacant"],
 )
-def test_unresponsive_holder_is_detected_from_shrinking_remaining_time(
+def test_candidate_detects_that_the_holder_has_stopped_renewing(
     before: wire.LeaseInfo | None, now: wire.LeaseInfo, is_silent: bool
 ) -> None:
-    """A live holder renews every 10 s, so the holder is unresponsive if the remaining time drops by more.
+    """A live holder renews every 10 s, so a drop of more than 10 s in the remaining time means a missed renewal.
 
     A waiting candidate reports the holder of a permanent lock on its first check.
     """
     assert bool(silence(before, now)) == is_silent
 
 
-async def test_waiting_candidate_warns_once_about_unresponsive_holder_and_suggests_release_command(
+async def test_waiting_candidate_warns_once_about_an_unresponsive_holder(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The holder's process has exited an hour before its lease expires."""
+    """The holder exits an hour before its lease expires. The warning suggests ``leaderlease release``."""
     monkeypatch.setattr(waiting, "FIRST_LOOK_S", 0.0)
     monkeypatch.setattr(waiting, "LOOK_S", 0.0)
     monkeypatch.setattr(waiting, "LOOKS_PER_DURATION", HOUR_MS)

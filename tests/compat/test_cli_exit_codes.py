@@ -68,7 +68,7 @@ def test_run_exits_with_143_on_sigterm_while_waiting_for_lease(shell: Shell) -> 
         assert candidate.stop() == 143
 
 
-def test_run_with_once_flag_exits_76_when_lease_is_transferred(shell: Shell) -> None:
+def test_run_with_the_once_flag_exits_with_76_when_the_lease_is_transferred(shell: Shell) -> None:
     holder = shell.hold("code/once", "--once")
     shell.run("transfer", "code/once", "--wait", "0")
     assert holder.exit_code() == 76

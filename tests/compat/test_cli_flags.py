@@ -37,7 +37,7 @@ def command_names() -> list[str]:
 
 
 @pytest.mark.parametrize("command", command_names(), ids=title)
-def test_command_keeps_its_flags_defaults_variables_choices_and_arguments(command: str) -> None:
+def test_flags_and_arguments_of_each_command_are_backward_compatible(command: str) -> None:
     commands = dict(flags.walk(root))
     assert command in commands, f"{title(command)} is gone"
     PROMISES.check("cli", command, flags.describe(commands[command]), partial(flags.lost, where=title(command)))

@@ -35,7 +35,7 @@ def until_all_transitions(program: Program) -> None:
     until(f"{program.name} prints {kinds}", lambda: kinds <= {line["kind"] for line in json_lines(program)})
 
 
-def test_declare_and_withdraw_keep_their_json_keys(shell: Shell) -> None:
+def test_json_output_of_declare_and_withdraw_is_backward_compatible(shell: Shell) -> None:
     declared = shell.json(
         *("declare", "cli/declared", "--duration", "5s", "--lock-delay", "1s", "--identity", "a", "--identity", "b"),
         *("--mode", "Paused", "--renew-deadline", "2s", "--retry-period", "500ms"),
@@ -45,7 +45,7 @@ def test_declare_and_withdraw_keep_their_json_keys(shell: Shell) -> None:
     PROMISES.check_shape("cli.withdraw", shell.json("withdraw", "cli/declared"))
 
 
-def test_get_verify_and_transfer_keep_their_json_keys(shell: Shell) -> None:
+def test_json_output_of_get_verify_and_transfer_is_backward_compatible(shell: Shell) -> None:
     shell.hold("cli/main", "--identity", "alice", "--duration", "30s")
     bob = shell.campaign("cli/main", "--identity", "bob", "--duration", "30s")
     until("bob waits", lambda: shell.json("get", "cli/main")["candidates"] == ["bob"])
@@ -58,7 +58,7 @@ def test_get_verify_and_transfer_keep_their_json_keys(shell: Shell) -> None:
     bob.until_elected()
 
 
-def test_get_and_release_of_permanent_lock_keep_their_json_keys(shell: Shell) -> None:
+def test_json_output_for_permanent_locks_is_backward_compatible(shell: Shell) -> None:
     shell.hold("cli/lock", "--identity", "carol", "--duration", "never")
     lock = shell.json("get", "cli/lock")
     PROMISES.check_shape("cli.get NAME", lock)
@@ -66,12 +66,12 @@ def test_get_and_release_of_permanent_lock_keep_their_json_keys(shell: Shell) ->
     PROMISES.check_shape("cli.release --nonce", shell.json("release", "cli/lock", "--nonce", lock["holder"]["nonce"]))
 
 
-def test_release_with_revoke_flag_keeps_its_json_keys(shell: Shell) -> None:
+def test_json_output_for_a_revocation_is_backward_compatible(shell: Shell) -> None:
     shell.hold("cli/revoked", "--duration", "never")
     PROMISES.check_shape("cli.release --revoke", shell.json("release", "cli/revoked", "--revoke", "--term", "1"))
 
 
-def test_release_with_ended_flag_keeps_its_json_keys_and_frees_lease_early(shell: Shell) -> None:
+def test_release_command_frees_the_lease_early_when_given_the_ended_flag(shell: Shell) -> None:
     shell.hold("cli/ended", "--duration", "1h", "--once").kill()
     nonce = shell.json("get", "cli/ended")["holder"]["nonce"]
     PROMISES.check_shape("cli.release --nonce", shell.json("release", "cli/ended", "--nonce", nonce, "--ended"))
@@ -80,22 +80,22 @@ def test_release_with_ended_flag_keeps_its_json_keys_and_frees_lease_early(shell
 
 
 @pytest.mark.parametrize("command", ["status", "version"])
-def test_status_and_version_keep_their_json_keys(shell: Shell, command: str) -> None:
+def test_json_output_of_status_and_version_is_backward_compatible(shell: Shell, command: str) -> None:
     PROMISES.check_shape(f"cli.{command}", shell.json(command))
 
 
-def test_bench_keeps_its_json_keys(shell: Shell) -> None:
+def test_json_output_of_bench_is_backward_compatible(shell: Shell) -> None:
     """The exit code is not checked because it depends on the speed of the machine."""
     PROMISES.check_shape("cli.bench", json.loads(shell.run("bench", "--quick", "-o", "json", "release").out))
 
 
-def test_get_keeps_its_name_and_yaml_output_formats(shell: Shell) -> None:
+def test_get_command_still_supports_the_name_and_yaml_output_formats(shell: Shell) -> None:
     with blocking.connect(shell.endpoints) as client, client.lead("names/a", "alice"), client.lead("names/b", "bob"):
         assert sorted(shell.run("get", "--prefix", "names/", "-o", "name").out.splitlines()) == ["names/a", "names/b"]
         PROMISES.check_shape("cli.get NAME", yaml.safe_load(shell.run("get", "names/a", "-o", "yaml").out))
 
 
-def test_get_with_watch_keeps_its_json_keys_and_exits_with_130_on_ctrl_c(shell: Shell) -> None:
+def test_json_output_and_exit_code_of_watch_mode_are_backward_compatible(shell: Shell) -> None:
     with blocking.connect(shell.endpoints) as client:
         client.acquire("watched/first", "alice").release()
     watch = shell.start("get", "-w", "--prefix", "watched/", "-o", "json")
@@ -108,7 +108,7 @@ def test_get_with_watch_keeps_its_json_keys_and_exits_with_130_on_ctrl_c(shell: 
     assert watch.exit_code() == 130
 
 
-def test_dev_command_keeps_its_port_layout_and_json_keys(tmp_path: Path) -> None:
+def test_ports_and_json_output_of_the_dev_command_are_backward_compatible(tmp_path: Path) -> None:
     def free_ports_in_a_row() -> int:
         ports = [node.client_port for node in LocalQuorum(tmp_path, 8).nodes]
         return ports[0] if ports == list(range(ports[0], ports[0] + 24, 3)) else 0

@@ -71,7 +71,7 @@ def test_lease_declarations_and_their_generations_survive_upgrade(opened: Opened
         assert_includes(fields(found.spec) or {}, spec or {})
 
 
-def test_every_held_lease_keeps_its_holder_and_is_denied_to_others(opened: Opened) -> None:
+def test_every_held_lease_keeps_its_holder_after_an_upgrade(opened: Opened) -> None:
     for name, (identity, nonce, term) in opened.stored["holders"].items():
         info = opened.client.get(name)
         assert info is not None, name
@@ -79,7 +79,7 @@ def test_every_held_lease_keeps_its_holder_and_is_denied_to_others(opened: Opene
         assert not opened.client.try_acquire(name, "bob"), name
 
 
-def test_upgraded_quorum_resumes_held_leases_grants_higher_terms_and_compacts(opened: Opened) -> None:
+def test_quorum_can_grant_leases_and_compact_after_an_upgrade(opened: Opened) -> None:
     client, before = opened.client, opened.stored["membership"]
     for name, (identity, nonce, term) in opened.stored["holders"].items():
         with client.acquire(name, identity, nonce=nonce, timeout=PATIENCE_S) as lease:

@@ -89,7 +89,7 @@ class TestWithoutChanges:
         assert found == STORED["terms"]
 
     @pytest.mark.parametrize("name", ["leases/long", "locks/backup", "locks/migration", "locks/sidecar"])
-    def test_held_lease_keeps_its_holder_and_is_denied_to_others(self, client: blocking.Client, name: str) -> None:
+    def test_held_lease_keeps_its_holder_after_an_upgrade(self, client: blocking.Client, name: str) -> None:
         info = client.get(name)
         assert info.state == "held"
         assert (info.holder.name, info.holder.nonce) == (HOLDERS[name]["identity"], HOLDERS[name]["nonce"])

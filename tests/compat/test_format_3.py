@@ -32,7 +32,7 @@ def _files(folder: Path) -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize("moment", FORMATS)
-def test_recorded_format_3_disk_opens_intact_and_requires_startup_delay(tmp_path: Path, moment: str) -> None:
+def test_sample_disk_in_format_3_is_still_readable(tmp_path: Path, moment: str) -> None:
     extract(SAMPLES.read_bytes(), tmp_path)
     inspected = Shell(tmp_path).json("node", "inspect", tmp_path / moment)
     assert (inspected["format"], inspected["disk_timeout_s"], inspected["problems"]) == (3, 7, [])
@@ -42,7 +42,7 @@ def test_recorded_format_3_disk_opens_intact_and_requires_startup_delay(tmp_path
 
 
 @pytest.mark.parametrize("moment", FORMATS)
-def test_older_format_disk_requires_startup_delay_after_crash_and_keeps_its_format(tmp_path: Path, moment: str) -> None:
+def test_opening_a_disk_in_an_older_format_does_not_change_its_format(tmp_path: Path, moment: str) -> None:
     unpack_disks(V0_1_1, tmp_path)
     data, owner = tmp_path / moment / "node-0", Owner()
     before = inspect(data)
@@ -55,7 +55,7 @@ def test_older_format_disk_requires_startup_delay_after_crash_and_keeps_its_form
 
 
 @pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.nightly), *RELEASES[1:]], ids=str)
-def test_older_release_rejects_disk_after_crash_but_opens_it_after_clean_stop(tmp_path: Path, release: Release) -> None:
+def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: Path, release: Release) -> None:
     code = unpack(release)
     with MixedQuorum(tmp_path, settings_of=release) as quorum:
         node = quorum.nodes[2]

@@ -42,11 +42,13 @@ def port(quorum: LocalQuorum) -> Iterator[int]:
 
 
 @pytest.mark.parametrize(("method", "path", "status"), ROUTES)
-def test_route_keeps_its_status_code_and_json_keys(port: int, method: str, path: str, status: int) -> None:
+def test_status_code_and_json_keys_of_each_route_are_backward_compatible(
+    port: int, method: str, path: str, status: int
+) -> None:
     PROMISES.check_reply("http.node", path, ask(port, method, path), status)
 
 
-def test_metrics_keep_their_names_types_and_labels(port: int) -> None:
+def test_metric_names_types_and_labels_are_backward_compatible(port: int) -> None:
     PROMISES.check("metrics", "node", metrics.describe(ask(port, "GET", "/metrics").body.decode()), metrics.lost)
 
 

@@ -140,7 +140,9 @@ def check_post(sidecar: Sidecar, path: str, status: int, body: str | None = None
 
 
 @pytest.mark.parametrize(("who", "method", "path", "status"), ROUTES)
-def test_route_keeps_its_status_code_and_json_keys(pair: Pair, who: str, method: str, path: str, status: int) -> None:
+def test_status_code_and_json_keys_of_each_route_are_backward_compatible(
+    pair: Pair, who: str, method: str, path: str, status: int
+) -> None:
     port = {"leader": pair.leader.port, "pod": pair.leader.pod_port, "standby": pair.standby_port}[who]
     PROMISES.check_reply("http.sidecar", path, ask(port, method, path), status)
 
@@ -167,7 +169,7 @@ def test_standby_reports_the_leader_and_has_no_fencing_token(pair: Pair) -> None
     assert (document["state"], document["remaining_ms"], document["identity"]) == ("waiting", 0, "web-1")
 
 
-def test_leader_file_keeps_its_json_keys_and_boottime_deadline(pair: Pair) -> None:
+def test_format_of_the_leader_file_is_backward_compatible(pair: Pair) -> None:
     def with_both_leases() -> dict[str, Any] | None:
         content = json.loads(pair.leader.file.read_text())
         return content if all(lease["is_leader"] for lease in content["leases"].values()) else None
@@ -187,12 +189,12 @@ def test_state_directory_has_a_nonce_file_for_each_lease(pair: Pair, name: str) 
     PROMISES.check_shape("files.nonce", json.loads((pair.leader.state / name).read_text()))
 
 
-def test_metrics_keep_their_names_types_and_labels(pair: Pair) -> None:
+def test_metric_names_types_and_labels_are_backward_compatible(pair: Pair) -> None:
     scrape = pair.leader.ask("GET", "/metrics").body.decode()
     PROMISES.check("metrics", "sidecar", metrics.describe(scrape), metrics.lost)
 
 
-def test_event_id_in_unfiltered_stream_includes_every_lease(pair: Pair) -> None:
+def test_event_id_lists_every_lease_when_the_stream_is_not_filtered(pair: Pair) -> None:
     with Events(pair.leader.port, "/v1/events") as events:
         assert set(re.split("[=,]", events.next_of("state")["id"])) >= {"web", "more"}
 

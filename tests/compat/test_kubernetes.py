@@ -39,7 +39,7 @@ def documented_words() -> set[str]:
 
 @pytest.mark.parametrize("folder", ["manifests/crd", "charts/leaderlease/files/crds"])
 @pytest.mark.parametrize("name", ["leaderleases", "leaderquorums"])
-def test_custom_resource_keeps_its_fields_types_defaults_and_columns(folder: str, name: str) -> None:
+def test_custom_resource_definitions_are_backward_compatible(folder: str, name: str) -> None:
     described = schemas.describe_definition(ROOT / folder / f"{name}.yaml")
     PROMISES.check("definitions", name, described, schemas.definition_lost)
 
@@ -57,14 +57,14 @@ def test_chart_defaults_are_unchanged(values: Any) -> None:
     PROMISES.check("values", "defaults", defaults, changed("default of values."))
 
 
-def test_alerts_and_recording_rules_keep_their_names() -> None:
+def test_names_of_alerts_and_recording_rules_are_backward_compatible() -> None:
     groups = yaml.safe_load((CHART / "files" / "rules.yaml").read_text())["groups"]
     names = {rule.get("alert") or rule["record"] for group in groups for rule in group["rules"]}
     PROMISES.check("words", "rules", sorted(names), missing)
 
 
 @pytest.mark.parametrize("part", ["Node", "Sidecar", "Operator"])
-def test_documented_metrics_keep_their_names_types_and_labels(part: str) -> None:
+def test_documented_metrics_are_backward_compatible(part: str) -> None:
     """The test covers metrics that no other compatibility test scrapes, by reading them from the documentation.
 
     The tests in observability/ check that the documentation matches the code.
@@ -75,7 +75,7 @@ def test_documented_metrics_keep_their_names_types_and_labels(part: str) -> None
     PROMISES.check("metrics", f"documented {part}", found, metrics.lost)
 
 
-def test_released_labels_annotations_conditions_and_reasons_remain_in_source() -> None:
+def test_labels_annotations_and_conditions_of_earlier_releases_still_exist() -> None:
     words = set()
     for path in (ROOT / "operator").rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):

@@ -36,7 +36,7 @@ def _timed(change: Callable[[], object]) -> float:
     return time.monotonic() - began_s
 
 
-def test_adding_member_and_compacting_preserve_lease_state_and_expiry(tmp_path: Path) -> None:
+def test_leases_are_unaffected_by_adding_a_member_or_compacting(tmp_path: Path) -> None:
     """The joining node copies the lease data before the membership change.
 
     The upper bound on the expiry time includes the measured duration of each change, to allow for slow machines.
@@ -63,7 +63,7 @@ def test_adding_member_and_compacting_preserve_lease_state_and_expiry(tmp_path: 
 
 
 @pytest.mark.nightly
-def test_only_dead_holder_is_replaced_during_frequent_compactions(tmp_path: Path) -> None:
+def test_lease_of_a_dead_holder_expires_despite_frequent_compactions(tmp_path: Path) -> None:
     with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints) as client:
         client.declare("jobs/dead", duration="6s", lock_delay="4s")
         live = client.acquire("jobs/live", "alice", duration="8s")

@@ -66,12 +66,14 @@ def post(quorum: MixedQuorum, body: Any, status: int, **headers: str) -> Any:
 
 
 @pytest.mark.parametrize("line", ["members", "status", "add node-3 --dry-run"])
-def test_read_only_quorum_command_keeps_its_json_keys(unchanged: MixedQuorum, line: str) -> None:
+def test_json_output_of_read_only_quorum_commands_is_backward_compatible(unchanged: MixedQuorum, line: str) -> None:
     check_command(unchanged, line, epoch=1, members=3)
 
 
 @pytest.mark.parametrize(("line", "code"), [("remove nobody", 2), (f"recover --give-up {CLUSTER}", 77)])
-def test_rejected_quorum_command_keeps_its_exit_code(unchanged: MixedQuorum, line: str, code: int) -> None:
+def test_exit_code_of_a_rejected_quorum_command_is_backward_compatible(
+    unchanged: MixedQuorum, line: str, code: int
+) -> None:
     ran = Shell(unchanged.data, unchanged.endpoints[:2]).run("quorum", *line.split())
     assert ran.code == code, ran.err
 
@@ -85,7 +87,7 @@ def test_rejected_quorum_command_keeps_its_exit_code(unchanged: MixedQuorum, lin
         pytest.param({}, {"Content_Type": "text/plain"}, 415, id="not JSON"),
     ],
 )
-def test_dry_run_or_rejected_post_keeps_its_status_code_and_json_keys(
+def test_http_responses_to_dry_runs_and_rejected_requests_are_backward_compatible(
     unchanged: MixedQuorum, body: Any, headers: dict[str, str], status: int
 ) -> None:
     post(unchanged, body, status, **headers)
@@ -101,7 +103,7 @@ def test_blocking_sdk_lists_members_and_supports_dry_runs(unchanged: MixedQuorum
         assert client.quorum.compact(**how).epoch == members.epoch
 
 
-def test_permanent_lock_survives_add_remove_replace_and_compact_commands(quorum: MixedQuorum) -> None:
+def test_permanent_lock_survives_membership_changes_and_compaction(quorum: MixedQuorum) -> None:
     with locked(quorum):
         quorum.join(quorum.spare)
         check_command(quorum, "add node-3", epoch=2, members=4)
@@ -152,7 +154,7 @@ async def test_sdk_membership_and_compaction_calls_accept_every_argument(quorum:
         PROMISES.check_shape("sdk.Members", fields(members))
 
 
-def test_quorum_recovers_from_two_lost_disks_with_settings_printed_by_recover_command(quorum: MixedQuorum) -> None:
+def test_recover_command_prints_settings_that_restore_a_quorum_with_two_lost_disks(quorum: MixedQuorum) -> None:
     survivor, *lost = quorum.nodes
     with blocking.connect(survivor.endpoint) as client:
         client.acquire("members/lock", "alice", duration="never")

@@ -44,7 +44,9 @@ def test_current_sdk_and_cli_work_with_older_nodes(release: Release, tmp_path: P
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_release_by_nonce_on_older_node_does_not_free_timed_lease_early(release: Release, tmp_path: Path) -> None:
+def test_releasing_a_timed_lease_by_nonce_does_not_free_it_early_on_older_nodes(
+    release: Release, tmp_path: Path
+) -> None:
     with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
         until_connected(quorum)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as client:
@@ -64,7 +66,7 @@ def test_release_by_nonce_on_older_node_does_not_free_timed_lease_early(release:
             assert client.release_for(lease.name, lease.nonce) == lease.term
 
 
-def test_release_by_nonce_on_0_1_0_node_does_not_free_concurrently_granted_lease(
+def test_releasing_by_nonce_does_not_undo_a_concurrent_grant_on_version_0_1_0(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name, nonce = "mixed/late", "a" * 32
@@ -86,7 +88,7 @@ def test_release_by_nonce_on_0_1_0_node_does_not_free_concurrently_granted_lease
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_older_node_ignores_candidate_readiness_and_applies_lock_delay_after_expiry(
+def test_older_nodes_apply_the_lock_delay_when_the_holder_lets_its_lease_expire(
     release: Release, tmp_path: Path
 ) -> None:
     with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
@@ -104,7 +106,7 @@ def test_older_node_ignores_candidate_readiness_and_applies_lock_delay_after_exp
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_majority_of_one_older_and_one_current_node_renews_lease(release: Release, tmp_path: Path) -> None:
+def test_older_node_and_current_node_form_a_majority_that_can_renew_a_lease(release: Release, tmp_path: Path) -> None:
     """This also covers bootstrapping a quorum with mixed versions."""
     quorum = MixedQuorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release)
     with quorum, Shell(tmp_path, quorum.endpoints[1:]) as shell:
@@ -117,7 +119,7 @@ def test_majority_of_one_older_and_one_current_node_renews_lease(release: Releas
         assert (info["state"], info["term"]) == ("held", 1)
 
 
-def test_mixed_version_quorum_on_0_1_0_disks_serves_old_and_current_sdk(tmp_path: Path) -> None:
+def test_mixed_version_quorum_serves_clients_from_disks_written_by_0_1_0(tmp_path: Path) -> None:
     old = unpack(V0_1_0)
     unpack_disks(V0_1_0, tmp_path)
     # The directory stores the cluster ID and the ports.

@@ -27,11 +27,11 @@ def freeze(folder: Path, area: str, content: Any, *, may_go: str = "") -> Promis
     return Promises([V0_1_0, V0_1_1], folder, version="0.2.0")
 
 
-def test_released_versions_and_compatibility_snapshots_match_one_to_one() -> None:
+def test_compatibility_snapshots_match_the_list_of_released_versions() -> None:
     assert {path.parent.name for path in FROZEN.glob("*/disk.json")} == {release.name for release in RELEASES}
 
 
-def test_shape_check_allows_new_keys_but_reports_removed_keys_and_changed_types(tmp_path: Path) -> None:
+def test_compatibility_check_reports_removed_json_keys_and_changed_types(tmp_path: Path) -> None:
     promises = freeze(tmp_path, "shapes", {"get": {"keys": {"term": "int", "?note": "str"}}})
     promises.check_shape("get", {"term": 1, "new": True})
     with pytest.raises(AssertionError, match=r"get\.term: is gone \[0\.1\.0, 0\.1\.1\]"):
@@ -40,7 +40,7 @@ def test_shape_check_allows_new_keys_but_reports_removed_keys_and_changed_types(
         promises.check_shape("get", {"term": "1"})
 
 
-def test_compatibility_check_fails_for_key_missing_from_snapshots_of_all_released_versions(tmp_path: Path) -> None:
+def test_compatibility_check_fails_for_a_key_that_is_not_in_any_snapshot(tmp_path: Path) -> None:
     """If unknown keys were accepted, a test with a misspelled key would pass without comparing anything."""
     with pytest.raises(AssertionError, match="no release has frozen"):
         freeze(tmp_path, "shapes", {}).check_shape("get", {})
@@ -52,7 +52,7 @@ def test_compatibility_exemption_applies_only_to_the_version_that_lists_it(tmp_p
         promises.check("values", "defaults", {"size": 2}, changed(""))
 
 
-def test_compatibility_check_allows_default_image_to_change_its_version_tag_but_not_its_name(tmp_path: Path) -> None:
+def test_compatibility_check_allows_a_new_image_tag_but_not_a_new_image_name(tmp_path: Path) -> None:
     promises = freeze(tmp_path, "values", {"defaults": {"image": "agent:0.1.0", "address": "10.0.1.0"}})
     promises.check("values", "defaults", {"image": "agent:0.2.0", "address": "10.0.1.0"}, changed(""))
     with pytest.raises(AssertionError, match="image"):
@@ -63,6 +63,6 @@ def test_compatibility_snapshot_of_released_version_cannot_be_overwritten() -> N
     assert "recorded already" in refusal(V0_1_1, FROZEN / V0_1_1.name)
 
 
-def test_compatibility_snapshot_of_released_version_cannot_be_taken_from_newer_working_tree(tmp_path: Path) -> None:
+def test_snapshot_of_a_release_cannot_be_taken_from_a_newer_working_tree(tmp_path: Path) -> None:
     require("compat", shutil.which("git"), "no git")
     assert "is not release 0.1.0" in refusal(V0_1_0, tmp_path)

@@ -40,7 +40,7 @@ def other(endpoints: str) -> Iterator[blocking.Client]:
         yield connected
 
 
-def test_held_lease_is_visible_to_other_clients_and_receives_step_down_request(
+def test_other_clients_can_see_the_holder_and_ask_it_to_step_down(
     client: blocking.Client, other: blocking.Client
 ) -> None:
     with client.lead("blocking/lead", "alice", duration="30s", timeout=30, on_lost=lambda: None) as lease:
@@ -91,7 +91,7 @@ def test_declare_and_withdraw_accept_the_current_generation(client: blocking.Cli
     assert client.withdraw("blocking/after", after=generation) > generation
 
 
-def test_connected_client_reports_status_of_all_nodes_and_sets_token_keys(client: blocking.Client) -> None:
+def test_client_can_read_node_status_and_set_token_verification_keys(client: blocking.Client) -> None:
     assert client.endpoint
     assert client.status().members_total == 3
     assert len(client.status_all(timeout=30)) == 3

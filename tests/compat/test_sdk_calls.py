@@ -31,7 +31,7 @@ async def other(endpoints: str) -> AsyncIterator[Client]:
         yield connected
 
 
-async def test_connect_accepts_every_argument_and_client_closes_on_context_exit(endpoints: str) -> None:
+async def test_connect_accepts_every_supported_argument(endpoints: str) -> None:
     async with leaderlease.connect(
         endpoints.split(","),
         tls=None,
@@ -140,7 +140,7 @@ async def test_invalid_lease_name_raises_config_error(client: Client) -> None:
         await client.try_acquire("no name", "alice")
 
 
-async def test_queries_report_lease_as_held_and_as_vacant_after_release(client: Client) -> None:
+async def test_queries_report_the_lease_as_held_until_it_is_released(client: Client) -> None:
     assert await client.get("sdk/read") is None
     async with client.lead("sdk/read", "alice") as lease:
         held = await client.get("sdk/read")
@@ -205,7 +205,7 @@ async def test_watch_reports_every_kind_of_transition(client: Client, other: Cli
         PROMISES.check_shape("sdk.Transition", fields(change))
 
 
-async def test_declare_accepts_every_argument_and_lease_uses_the_declared_settings(client: Client) -> None:
+async def test_lease_uses_the_settings_passed_to_declare(client: Client) -> None:
     await client.declare(
         "sdk/declared",
         duration="30s",
@@ -232,7 +232,7 @@ async def test_declare_accepts_every_argument_and_lease_uses_the_declared_settin
         assert lease.give_up > 0
 
 
-async def test_lease_can_be_declared_with_any_mode_or_preference_and_withdrawn(client: Client) -> None:
+async def test_lease_can_be_declared_with_any_mode_or_preference(client: Client) -> None:
     first = await client.declare("sdk/modes")
     for mode in ("Paused", "ObserveOnly"):
         assert await client.declare("sdk/modes", mode=mode) > first
@@ -258,7 +258,7 @@ async def test_generation_conflict_raises_same_errors_as_in_earlier_releases(cli
     assert await client.withdraw("sdk/after", after=first) > first
 
 
-async def test_step_down_request_marks_lease_as_ending_and_release_by_nonce_returns_its_term(
+async def test_step_down_request_sets_the_ending_event_on_the_lease(
     client: Client,
 ) -> None:
     lease = await client.acquire("sdk/ending", "alice")

@@ -29,14 +29,14 @@ def public_names() -> list[str]:
 
 
 @pytest.mark.parametrize("path", public_names())
-def test_public_name_keeps_its_members_arguments_and_defaults(path: str) -> None:
+def test_public_classes_and_functions_are_backward_compatible(path: str) -> None:
     prefix, _, name = path.rpartition(".")
     assert hasattr(MODULES[prefix], name), f"{path} is gone"
     PROMISES.check("sdk", path, sdk.describe(name, getattr(MODULES[prefix], name)), partial(sdk.lost, where=path))
 
 
 @pytest.mark.parametrize(("prefix", "module"), list(MODULES.items()), ids=list(MODULES))
-def test_quorum_api_of_client_keeps_its_methods_arguments_and_defaults(prefix: str, module: ModuleType) -> None:
+def test_quorum_api_of_the_client_is_backward_compatible(prefix: str, module: ModuleType) -> None:
     path = f"{prefix}.Client.quorum"
     # A client connects only when its block begins.
     described = sdk.describe("quorum", type(module.connect().quorum))
@@ -55,7 +55,7 @@ def test_blocking_client_takes_the_arguments_of_the_async_client() -> None:
 @pytest.mark.parametrize(
     ("method", "implied"), [("change", []), ("add", ["add"]), ("remove", ["remove"]), ("replace", ["add", "remove"])]
 )
-def test_membership_shortcut_methods_accept_same_options_as_change_method(
+def test_membership_helper_methods_accept_the_same_options_as_the_change_method(
     module: ModuleType, method: str, implied: list[str]
 ) -> None:
     expected = inspect.signature(leaderlease.connect().quorum.change).parameters.keys() - implied

@@ -35,7 +35,7 @@ def quorums(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[Rele
 
 
 @pytest.mark.parametrize(("release", "program"), PROGRAMS)
-def test_example_from_earlier_manual_succeeds_with_unchanged_output(
+def test_example_from_an_earlier_release_still_produces_the_same_output(
     release: Release, program: Path, quorums: Callable[[Release], LocalQuorum], tmp_path: Path
 ) -> None:
     ran = Shell(tmp_path, quorums(release).endpoints).python(program)

@@ -70,7 +70,7 @@ def upgrade(release: Release, tmp_path: Path) -> Iterator[Upgrade]:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_old_and_current_sdk_work_during_rolling_upgrade_and_holders_keep_their_terms(upgrade: Upgrade) -> None:
+def test_holders_keep_their_terms_during_a_rolling_upgrade(upgrade: Upgrade) -> None:
     first, _, last = upgrade.quorum.nodes
     upgrade.upgrade_next_node()
     upgrade.check_clients(sdk=upgrade.old, at=first)

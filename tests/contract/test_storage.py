@@ -97,7 +97,7 @@ def _reopen(bench: Bench, storage: Storage) -> Storage:
 
 
 def test_new_disk_is_empty_and_has_a_member_id(bench: Bench) -> None:
-    """A newly formatted disk has a member UUID, incarnation 1 and no promises (storage rule 3)."""
+    """A newly formatted disk has a member UUID, a restart counter of 1 and no promises (storage rule 3)."""
     storage = bench.open()
     assert storage.identity.member
     assert storage.identity.boot.boot_nonce
@@ -107,7 +107,7 @@ def test_new_disk_is_empty_and_has_a_member_id(bench: Bench) -> None:
     assert storage.peers() == {}
 
 
-def test_reopening_increments_incarnation_and_keeps_member_id(bench: Bench) -> None:
+def test_reopening_a_disk_increments_its_restart_counter(bench: Bench) -> None:
     """Each startup also generates a new nonce. A limited number of earlier nonces is stored (R3, H12, H24)."""
     storage = bench.open()
     identities = [storage.identity]
@@ -277,7 +277,7 @@ def test_disk_in_use_cannot_be_opened_until_closed(bench: Bench) -> None:
 
 
 def test_age_of_oldest_pending_write_is_zero_when_storage_is_idle(bench: Bench) -> None:
-    """The test covers H26, and also checks that each fsync duration is reported only once."""
+    """Each fsync duration is also reported only once (H26)."""
     storage = bench.open()
     assert storage.oldest_pending_ms() == 0.0
     done: list[int] = []

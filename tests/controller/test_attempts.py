@@ -29,7 +29,7 @@ def test_retry_delay_doubles_up_to_a_limit() -> None:
     assert is_due(known, mirror("a"), 115.0)
 
 
-def test_only_changed_content_bypasses_the_retry_delay() -> None:
+def test_failed_write_is_retried_immediately_only_if_its_content_has_changed() -> None:
     """A different resource version or timestamp does not count as changed content."""
     known = after_failure(None, mirror("a"), 0.0, attempts.REFUSED, "no")
     assert is_due(known, mirror("b"), 0.0)
@@ -48,8 +48,8 @@ def test_repeatedly_reverted_write_counts_as_failed() -> None:
     assert after_success(known, mirror("b"), 0.5 + attempts.CALM_S).reason == ""
 
 
-def test_leader_changes_and_repeated_evictions_do_not_count_as_reverted_writes() -> None:
-    """A disruption budget can delay an eviction without causing an error."""
+def test_writes_for_new_leaders_and_retried_evictions_are_not_treated_as_reverted() -> None:
+    """An eviction may have to be repeated, because a PodDisruptionBudget can delay it without causing an error."""
     for actions in ([mirror(holder) for holder in "ababab"], [Evict("shop", "a", "uid")] * 6):
         known = None
         for action in actions:
@@ -67,7 +67,7 @@ def test_conflict_is_reported_only_if_it_keeps_happening() -> None:
     assert (known.reason, is_due(known, status("1"), 0.0)) == (attempts.UNDONE, False)
 
 
-def test_stale_plan_does_not_cause_event_or_role_label_to_be_written_twice() -> None:
+def test_same_event_or_role_label_is_not_written_twice() -> None:
     """The label is written again only if a newer version of the pod lacks it."""
     post, label = Post({"metadata": {"name": "one"}}), Label(pod(), "leader")
     assert not is_due(after_success(None, post, 0.0), post, 1.0)

@@ -12,7 +12,7 @@ from kubernetes.aio.config import incluster_config
 from leaderlease.controller.kube import apiserver
 
 
-async def test_requests_use_cached_token_while_reading_token_file_hangs(
+async def test_cached_token_is_used_when_a_read_of_the_token_file_hangs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     token, ca = tmp_path / "token", tmp_path / "ca.crt"

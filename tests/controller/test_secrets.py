@@ -62,7 +62,7 @@ async def test_proxy_errors_do_not_leak_credentials(tmp_path: Path, fault: str) 
     assert BASIC not in shown
 
 
-async def test_watches_send_credentials_of_the_server_url_as_a_header(tmp_path: Path) -> None:
+async def test_watch_requests_send_credentials_in_a_header_instead_of_the_url(tmp_path: Path) -> None:
     """kopf logs the URL of each failed request."""
     heads: list[bytes] = []
     async with answering(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", heads) as port:

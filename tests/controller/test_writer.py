@@ -47,7 +47,7 @@ def post(name: str, uid: str = "uid-old") -> Post:
     return Post({"metadata": {"namespace": "shop", "name": name}, "regarding": {"uid": uid}})
 
 
-async def test_failure_is_reported_until_write_is_no_longer_planned() -> None:
+async def test_write_failure_is_cleared_when_the_write_is_no_longer_needed() -> None:
     """An unexpected exception is also recorded as a failure and must not propagate."""
     server = Server()
     server.errors = {"a": ApiError(403, "quota"), "b": KeyError("bug")}
@@ -60,8 +60,8 @@ async def test_failure_is_reported_until_write_is_no_longer_planned() -> None:
     assert (server.failed(), server.writer.next_s(SUBJECT), server.writer.failing()) == ([], None, set())
 
 
-async def test_most_recent_rejected_events_are_retried() -> None:
-    """The writer retries the Events even though they are no longer part of any plan."""
+async def test_writer_retries_only_the_newest_events_when_too_many_are_rejected() -> None:
+    """The Events are retried even though the latest reconciliation no longer requests them."""
     server, names = Server(), [f"event-{number}" for number in range(EVENTS_MAX + 2)]
     server.errors = dict.fromkeys(names, ApiError(403, "policy"))
     for name in names:
@@ -91,7 +91,7 @@ async def test_concurrent_slow_writes_are_limited_per_kind_and_namespace(monkeyp
     assert server.failed() == []
 
 
-async def test_failed_required_write_stops_subsequent_writes() -> None:
+async def test_remaining_writes_are_skipped_when_a_required_write_fails() -> None:
     """A failure to post an Event does not block later writes.
 
     A write's failure is cleared once a reconciliation no longer requests that write.
@@ -116,7 +116,7 @@ async def test_terminating_namespace_suppresses_events_only_for_its_own_objects(
     assert (server.asked, server.failed()) == (["first", "third"], [])
 
 
-async def test_event_is_retried_after_api_server_outage_without_reporting_failure() -> None:
+async def test_event_is_silently_retried_after_an_api_server_outage() -> None:
     server = Server()
     server.errors = {"event": ApiError(0, "connection refused")}
     await server.writer.write(SUBJECT, post("event"))

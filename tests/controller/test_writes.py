@@ -14,7 +14,7 @@ NEVER_REQUESTED = {("endpointslices/restricted", "create")}
 """OpenShift checks this permission when an EndpointSlice is written."""
 
 
-def test_failure_matrix_covers_every_write_allowed_by_operator_roles() -> None:
+def test_write_failure_tests_cover_every_write_that_rbac_allows_the_operator() -> None:
     """A new kind of write needs a new permission. If this test fails, add the write to ``support/writes.py``."""
     objects = [one for one in yaml.safe_load_all(MANIFEST.read_text()) if one and one["kind"].endswith("Role")]
     roles = [one for one in objects if one["metadata"]["labels"].get("app.kubernetes.io/component") == "operator"]
@@ -28,7 +28,7 @@ def test_failure_matrix_covers_every_write_allowed_by_operator_roles() -> None:
     assert allowed - NEVER_REQUESTED == {(row.resource, verb) for row in ROWS for verb in row.verbs}
 
 
-def test_failure_matrix_covers_every_api_server_action() -> None:
+def test_write_failure_tests_cover_every_type_of_api_server_action() -> None:
     """Comparing action types also detects a new write that needs no new RBAC permission."""
     actions = set(typing.get_args(Action)) - set(typing.get_args(QuorumAction))
     assert {one.__name__ for one in actions} == {name for row in ROWS for name in row.actions}

@@ -92,7 +92,7 @@ def test_member_is_replaced_after_its_data_directory_is_removed(quorum: LocalQuo
     until(healed, lambda: healed in output(printed("cli.md", "quorum status")))
 
 
-def test_documented_compact_command_reports_no_vacant_leases_left(quorum: LocalQuorum) -> None:
+def test_documented_compact_command_removes_vacant_leases(quorum: LocalQuorum) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.acquire("shop/once", "alice", duration="never").release()
     assert re.match(r"vacant leases: 1 before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])

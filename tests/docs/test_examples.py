@@ -68,10 +68,13 @@ def test_billing_example_releases_lease_on_step_down_request_or_sigterm(start: S
 
 
 @pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
-def test_server_example_drains_requests_before_releasing_lease_and_forwards_new_requests(
+def test_example_server_finishes_in_flight_requests_before_it_releases_the_lease(
     start: Start, tmp_path: Path, how: str
 ) -> None:
-    """The first request blocks until the test writes to a pipe. The second server stands in for the Service."""
+    """The first request blocks until the test writes to a pipe.
+
+    New requests are forwarded to a second server, which stands in for the Service.
+    """
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     path = f"Path({str(pipe)!r})"

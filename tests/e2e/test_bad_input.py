@@ -72,7 +72,7 @@ def answer(space: str, name: str) -> dict[str, Any]:
     return dict(json.loads(text)) if text.startswith("{") else {}
 
 
-def test_pod_reports_missing_lease_and_leads_once_it_is_created(space: str) -> None:
+def test_pod_becomes_leader_once_its_missing_lease_is_created(space: str) -> None:
     """Both `kubectl describe pod` and the sidecar's response name the missing LeaderLease."""
     kube.apply(pod(space, "typo", "biling"))
     text = kube.until("an Event tells", lambda: described(space, "typo", "LeaseNotFound"), 60)

@@ -31,7 +31,7 @@ def test_member_volume_is_pinned_to_its_host(installed: None) -> None:
         assert term["matchExpressions"][0]["values"] == [pod["spec"]["nodeName"]]
 
 
-def test_movable_volume_binds_immediately_and_is_deleted_with_its_claim(space: str) -> None:
+def test_volume_without_node_affinity_is_bound_and_then_deleted_with_its_claim(space: str) -> None:
     size = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     spec = {"storageClassName": kube.MOVABLE, **size}
     metadata = {"name": "data", "namespace": space}

@@ -50,7 +50,9 @@ def seen(prometheus: Prometheus, metric: str, count: int) -> list[dict[str, Any]
     return prometheus.query(f"count(count by (pod) ({metric})) >= {count}")
 
 
-def test_operator_and_certificate_dashboard_queries_return_data(watched: Prometheus, report: Report) -> None:
+def test_dashboard_queries_for_operator_and_certificate_metrics_return_data(
+    watched: Prometheus, report: Report
+) -> None:
     """The queries run after an election, a failover and a change to the LeaderLease."""
     queries = {
         f"{title}: {query}": query

@@ -97,7 +97,7 @@ def test_runbook_commands_exit_with_expected_codes(first_steps: int) -> None:
     assert not failed, "\n\n".join(failed)
 
 
-def test_documented_upgrade_and_cluster_uid_commands_succeed(first_steps: int) -> None:
+def test_documented_commands_for_upgrading_and_reading_the_cluster_uid_succeed(first_steps: int) -> None:
     """Tools that render the chart themselves need the cluster UID."""
     assert kube.get("leaderquorum", "default")["spec"]["clusterUID"] in type_in(
         shown("install.md", "{.spec.clusterUID}")

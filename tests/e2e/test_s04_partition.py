@@ -14,9 +14,7 @@ CUT_S = 10.0
 REJOIN_S = 10.0
 
 
-def test_partitioned_leader_stops_before_successor_starts_and_rejoins_as_standby(
-    deploy: Deploy, report: Report
-) -> None:
+def test_partitioned_leader_stops_before_its_successor_starts(deploy: Deploy, report: Report) -> None:
     app = deploy(3.0)
     leader = app.leader()
     with kube.partitioned(leader.node) as began:

@@ -30,7 +30,7 @@ def test_leader_keeps_lease_during_rolling_restart_of_quorum(deploy: Deploy, rep
     app.assert_uninterrupted(leader, began)
 
 
-def test_application_rollout_hands_lease_over_once_to_new_pod(deploy: Deploy, report: Report) -> None:
+def test_leader_changes_only_once_during_an_application_rollout(deploy: Deploy, report: Report) -> None:
     """The time without a leader is recorded in the report but not asserted."""
     app = deploy(3.0)
     paused = [roll_out(app) for _ in range(ROLL_OUTS)]

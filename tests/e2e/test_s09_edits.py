@@ -35,7 +35,7 @@ def assert_nobody_follows(app: App, leader: Line) -> None:
     assert app.journal.terms(gone) == []
 
 
-def test_changes_to_duration_candidates_and_mode_take_effect(deploy: Deploy, report: Report) -> None:
+def test_edits_to_the_leaderlease_spec_take_effect(deploy: Deploy, report: Report) -> None:
     """A new duration applies from the next grant.
 
     The holder steps down when it is no longer an allowed candidate, but keeps the lease when the lease is paused.
@@ -69,9 +69,7 @@ def test_changes_to_duration_candidates_and_mode_take_effect(deploy: Deploy, rep
     report.add("9 edits", **figures)
 
 
-def test_elections_stop_when_lease_is_deleted_and_resume_with_higher_term_when_it_is_recreated(
-    deploy: Deploy, report: Report
-) -> None:
+def test_elections_resume_with_a_higher_term_when_a_deleted_lease_is_recreated(deploy: Deploy, report: Report) -> None:
     app = deploy(1.0)
     leader, body, began = app.leader(), app.leaderlease(), boottime_ms()
     kube.kubectl("delete", "ll", app.name, "-n", app.namespace, f"--timeout={DELETION_S:g}s")

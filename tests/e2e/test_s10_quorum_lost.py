@@ -22,7 +22,7 @@ WINDOW_S = 10
 RECOVERY_S = 60.0
 
 
-def test_majority_loss_stops_leader_and_fires_alert_until_nodes_return(
+def test_leader_stops_and_an_alert_fires_when_a_majority_of_nodes_is_lost(
     deploy: Deploy, report: Report, tmp_path: Path
 ) -> None:
     """The holder stops at its own deadline. When the nodes return, a leader is elected without manual intervention."""

@@ -16,9 +16,7 @@ FAILBACK_S = 20.0
 """Allows for pod startup, admission by the operator, the nodes' check each second, and a grace period of 2 s."""
 
 
-def test_higher_priority_pod_takes_over_lease_and_another_pod_leads_after_its_deletion(
-    deploy: Deploy, report: Report
-) -> None:
+def test_pod_with_higher_priority_takes_over_the_lease(deploy: Deploy, report: Report) -> None:
     app = deploy(3.0, annotations={PRIORITY: "1"}, spec={"preference": {"policy": "Priority"}})
     leader, began = app.leader(), boottime_ms()
     template = copy.deepcopy(kube.get("deployment", app.name, "-n", app.namespace)["spec"]["template"])

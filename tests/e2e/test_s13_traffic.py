@@ -36,7 +36,7 @@ def test_service_routes_to_new_leader_after_rollout_of_slow_starting_application
 
 
 @pytest.mark.alone
-def test_all_leader_services_move_to_new_holders_after_host_loss(space: str, report: Report) -> None:
+def test_every_service_routes_to_its_new_leader_after_a_host_is_lost(space: str, report: Report) -> None:
     """The operator must update every EndpointSlice, regardless of its other pending writes."""
     kube.apply(*_leases(space))
     kube.apply(*_holders(space))

@@ -41,7 +41,7 @@ def test_examples_without_sidecar_elect_leader_and_fail_over(space: str, file: s
     kube.until("the next one leads", lambda: holder(space, lease) not in ("", first))
 
 
-def test_manifests_injected_by_cli_elect_leader(space: str, tmp_path: Path) -> None:
+def test_leader_is_elected_when_the_sidecar_is_injected_with_the_cli(space: str, tmp_path: Path) -> None:
     """The test runs the commands from the manual's section "Without the webhook" in a kustomization directory."""
     (tmp_path / "billing.yaml").write_bytes((EXAMPLES / "billing.yaml").read_bytes())
     (tmp_path / "kustomization.yaml").write_text("resources: [billing.yaml]\n")

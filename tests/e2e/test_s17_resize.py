@@ -100,8 +100,8 @@ def test_kubectl_scale_resizes_quorum_without_restarting_existing_nodes(report: 
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("leader_stays")
-def test_reapplying_unchanged_helm_values_keeps_scaled_quorum_size() -> None:
-    """Neither a Helm upgrade nor a manifest rendered without cluster access undoes ``kubectl scale``."""
+def test_reapplying_the_same_helm_values_does_not_undo_kubectl_scale() -> None:
+    """The test covers both a Helm upgrade and a manifest that was rendered without cluster access."""
     resize(5)
     before, epoch = pods(), quorum()["status"]["epoch"]
     given = {**kube.values(), "quorum": {"clusterUID": quorum()["spec"]["clusterUID"]}}
@@ -171,7 +171,7 @@ def test_manual_scaling_of_statefulset_is_reverted(deploy: Deploy) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("leader_stays")
-def test_resize_from_three_to_one_to_five_takes_three_membership_changes() -> None:
+def test_resizing_from_three_nodes_to_one_and_then_five_takes_three_membership_changes() -> None:
     epoch = quorum()["status"]["epoch"]
     resize(1)
     resize(5)

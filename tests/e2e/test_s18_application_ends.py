@@ -62,7 +62,7 @@ def test_successor_starts_only_after_deleted_leader_finishes_its_job(
 
 
 @repeated(5)
-def test_lease_and_traffic_fail_over_when_application_with_probe_is_killed(
+def test_lease_and_traffic_move_to_another_pod_when_the_application_is_killed(
     work: Work, report: Report, trials: int
 ) -> None:
     """The application only needs a readiness probe for this failover. No annotation is required."""
@@ -149,7 +149,7 @@ def test_lease_fails_over_when_application_is_killed_after_sidecar_restart(work:
 
 
 @pytest.mark.nightly
-def test_lease_moves_from_pod_with_dead_application_to_new_ready_pod(work: Work) -> None:
+def test_new_pod_takes_over_the_lease_from_a_pod_whose_application_has_died(work: Work) -> None:
     """The pod whose application was killed is elected first, because it is the only candidate at that time.
 
     The lease is too long to expire during the test.

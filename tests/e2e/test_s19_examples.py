@@ -86,7 +86,7 @@ def drain(space: str) -> None:
         pytest.param(drain, 5, marks=[*NIGHTLY, ALONE]),
     ],
 )
-def test_leader_service_recovers_after_rollout_transfer_or_drain(
+def test_service_recovers_after_a_rollout_a_lease_transfer_or_a_node_drain(
     space: str, tmp_path: Path, report: Report, event: Callable[[str], None], trials: int
 ) -> None:
     """The number of failed requests is recorded in the report but not asserted."""

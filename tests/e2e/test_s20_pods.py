@@ -27,7 +27,7 @@ def test_slow_starting_leader_hands_over_to_ready_pod(work: Work) -> None:
     assert (job.pod, job.term) == ("quick", 2)
 
 
-def test_relabeled_leader_loses_lease_and_traffic(work: Work) -> None:
+def test_leader_loses_the_lease_when_its_pod_labels_no_longer_match(work: Work) -> None:
     """If the injection label is removed, the pod also loses its role label."""
     work.declare(leaderService=SERVICE)
     job = work.start(work.template())
@@ -60,7 +60,7 @@ def test_pod_copies_created_by_kubectl_debug_start_but_never_become_leader(work:
 
 
 @pytest.mark.parametrize("port", [4040, pytest.param(4041, marks=pytest.mark.nightly)])
-def test_application_on_sidecar_port_is_rejected_until_sidecar_port_is_changed(work: Work, port: int) -> None:
+def test_pod_is_rejected_if_its_application_uses_the_same_port_as_the_sidecar(work: Work, port: int) -> None:
     """The error message names the annotation that changes the sidecar's port."""
     work.declare(leaderService={**SERVICE, "ports": [{"name": "http", "port": 80, "targetPort": port}]})
     container = {

@@ -36,7 +36,7 @@ def test_atomic_upgrade_to_a_missing_image_fails_and_rolls_back() -> None:
     assert any("leaderlease-node-2 cannot start (ErrImageNeverPull)" in one["message"] for one in found)
 
 
-def test_canary_upgrade_and_rollout_status_wait_until_updated_nodes_are_ready(report: Report) -> None:
+def test_helm_and_kubectl_wait_until_upgraded_nodes_are_ready(report: Report) -> None:
     before = pod_uids()
     canary_s = kube.upgrade("--set=node.logLevel=warning,node.updateStrategy.partition=2")
     assert (counts(), pod_uids()[:2]) == ((1, 3), before[:2])

@@ -112,7 +112,9 @@ def volumes_of_root(folder: Path) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("tool", ["helm", "kubectl"])
-def test_status_suggests_working_fix_when_volume_ignores_fsgroup(tool: str, tmp_path: Path, report: Report) -> None:
+def test_command_suggested_in_the_status_fixes_a_volume_that_ignores_fsgroup(
+    tool: str, tmp_path: Path, report: Report
+) -> None:
     def advice() -> str:
         conditions = status().get("conditions") or ()
         return next((one["message"] for one in conditions if one["reason"] == "VolumeNotWritable"), "")

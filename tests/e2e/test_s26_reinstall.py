@@ -95,16 +95,14 @@ def forgets(space: str) -> Iterator[None]:
     kube.install()
 
 
-def test_reinstall_without_volumes_recovers_automatically_with_higher_terms(deploy: Deploy, report: Report) -> None:
+def test_quorum_recovers_automatically_when_reinstalled_without_its_volumes(deploy: Deploy, report: Report) -> None:
     app, before = deploy(3.0), events("QuorumReinstalled")
     assert reinstall(app, delete_claims, report, "without claims") == 1
     assert len(events("QuorumReinstalled") - before) == 1
 
 
 @pytest.mark.nightly
-def test_repeated_reinstalls_increment_recovery_era_only_when_volumes_are_deleted(
-    deploy: Deploy, report: Report
-) -> None:
+def test_reinstall_triggers_disaster_recovery_only_if_the_volumes_were_deleted(deploy: Deploy, report: Report) -> None:
     """Running sidecars receive the new CA. No Event wrongly reports a lost member, a replacement or a resize."""
     app, before = deploy(3.0), [events(reason) for reason in FALSE_REPORTS]
     for _ in range(2):
@@ -115,7 +113,7 @@ def test_repeated_reinstalls_increment_recovery_era_only_when_volumes_are_delete
 
 
 @pytest.mark.nightly
-def test_reinstall_with_different_node_count_reaches_requested_size(deploy: Deploy, report: Report) -> None:
+def test_quorum_is_resized_when_reinstalled_with_a_different_node_count(deploy: Deploy, report: Report) -> None:
     """The operator first starts pods for all previous members, because their disks may form a majority."""
     app = deploy(3.0)
     for remove, replicas, eras in ((delete_claims, 5, 1), (kube.uninstall, 1, 0), (delete_claims, 5, 1)):
@@ -127,9 +125,7 @@ def test_reinstall_with_different_node_count_reaches_requested_size(deploy: Depl
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
-def test_first_election_after_reinstall_waits_for_longest_lease_duration_declared_with_cli(
-    deploy: Deploy, report: Report
-) -> None:
+def test_first_election_after_a_reinstall_waits_for_the_longest_lease_duration(deploy: Deploy, report: Report) -> None:
     app, longest_s = deploy(3.0), 50
     in_node("declare", "jobs/long", "--duration", f"{longest_s}s")
     kube.until("it is recorded", lambda: f'"longestGrantMs":{longest_s}000' in str(kube.get("leaderquorums")))
@@ -156,12 +152,12 @@ def test_terms_keep_increasing_after_reinstall_under_different_helm_release_name
 
 
 @pytest.mark.nightly
-def test_recovery_request_is_rejected_while_healthy_and_accepted_after_disk_loss(
+def test_recovery_request_is_rejected_for_a_healthy_quorum_but_accepted_after_disk_loss(
     deploy: Deploy, report: Report
 ) -> None:
     """A rejected recovery request never takes effect later, and the commands suggested in the status work.
 
-    Lease declarations survive the recovery. Confirming that permanent locks have ended restarts no node.
+    Lease declarations survive the recovery. No node restarts when the administrator unblocks permanent locks.
     """
     app, refusals = deploy(3.0), events("GiveUpRefused")
     in_node("declare", "jobs/migration", "--duration", "never")

@@ -66,8 +66,8 @@ def test_same_seed_generates_same_inputs(target: str) -> None:
     assert all(0 < len(data) <= INPUT_BYTES_MAX for data in samples)
 
 
-def test_exhausted_fuzz_input_reads_as_zero() -> None:
-    """Reading zeros past the end makes every byte string a valid fuzz input, and makes shorter inputs simpler."""
+def test_reading_past_the_end_of_the_fuzz_input_returns_zeros() -> None:
+    """This behavior makes every byte string a valid fuzz input, and makes shorter inputs simpler."""
     source = Source(b"\x03")
     assert (source.whole(1, 10), source.whole(5, 9), source.take(4), source.text(3), source.chance(2)) == (
         4,

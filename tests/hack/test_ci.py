@@ -57,7 +57,7 @@ def test_ci_fails_if_any_test_suite_fails(tmp_path: Path, level: str) -> None:
     assert _run_ci(tmp_path, failing=level)[0] == 1
 
 
-def test_nightly_run_continues_after_one_make_target_fails_and_exits_nonzero(tmp_path: Path) -> None:
+def test_nightly_run_reports_a_failed_target_but_still_runs_the_others(tmp_path: Path) -> None:
     code, targets = _run_ci(tmp_path, "nightly", failing="nightly-sim")
     assert code == 1
     assert {"nightly-sim", "nightly-cluster"} <= targets

@@ -62,7 +62,7 @@ def test_cleanup_removes_nothing_when_record_of_created_resources_is_corrupt(tmp
     assert (tmp_path / ledger.RECORD).exists()
 
 
-def test_cleanup_keeps_nonempty_mount_point_and_symlink_target(tmp_path: Path) -> None:
+def test_cleanup_does_not_follow_symlinks_or_remove_nonempty_mount_points(tmp_path: Path) -> None:
     folder, used, unused = tmp_path / "cluster", tmp_path / "used", tmp_path / "unused"
     ledger.begin(folder)
     for point in (used, unused):
@@ -81,7 +81,7 @@ def test_port_in_use_is_rejected() -> None:
             network.require_free_port("127.0.0.1", port)
 
 
-def test_fault_injection_requires_complete_cluster_and_valid_node_name(tmp_path: Path) -> None:
+def test_killing_a_node_fails_if_the_cluster_is_not_up_or_the_node_is_unknown(tmp_path: Path) -> None:
     folder = tmp_path / "cluster"
     assert "no cluster is up" in _drive(folder, "node", "kill", "node-1").stderr
     ledger.begin(folder)
@@ -116,7 +116,9 @@ def test_tool_installation_is_retried_after_failure_and_cached_after_success(
     assert programs.cached("tool", "2.0", Path.mkdir) != folder
 
 
-def test_missing_conda_error_suggests_installing_micromamba(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_suggests_installing_micromamba_when_conda_is_missing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv(programs.CACHE_VARIABLE, str(tmp_path))
     monkeypatch.setenv("PATH", str(tmp_path))
     done = _drive(tmp_path / "cluster", "with-helm", "true")

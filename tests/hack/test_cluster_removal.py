@@ -101,7 +101,7 @@ def _remains(entries: list[tuple[str, str]]) -> list[tuple[str, str]]:
     return [(kind, name) for kind, name in entries if ledger.KINDS[kind].exists(name)]
 
 
-def test_down_command_restores_machine_after_cluster_startup_is_killed(machine: Machine) -> None:
+def test_down_command_cleans_up_after_cluster_startup_is_killed(machine: Machine) -> None:
     before = machine.network()
     with machine.start("up") as up:
         try:
@@ -155,7 +155,7 @@ def test_cluster_startup_rejects_address_conflict_and_creates_nothing(machine: M
     assert machine.network() == before
 
 
-def test_existing_network_namespace_is_neither_claimed_nor_removed(machine: Machine) -> None:
+def test_cluster_driver_does_not_use_or_delete_an_existing_network_namespace(machine: Machine) -> None:
     ledger.begin(machine.folder)
     with pytest.raises(ClusterError, match=f"{machine.namespace} is taken"):
         ledger.claim(machine.folder, "namespace", machine.namespace)

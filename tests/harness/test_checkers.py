@@ -151,7 +151,7 @@ def test_checker_accepts_grant_that_client_never_received() -> None:
     check_honesty([chosen(1, "a", 1), believe(2, "a", 3, 10), chosen(3, "a", 3)])
 
 
-def test_checker_accepts_new_grant_to_former_holder_only_if_late_grants_are_allowed() -> None:
+def test_checker_by_default_rejects_a_late_grant_to_a_client_that_already_held_the_lease() -> None:
     """A node that has lost contact with a client can elect it again after another node has granted it the lease."""
     history = [believe(0, "a", 1, 10), unbelieve(5, "a", 1), chosen(9, "a", 3), chosen(10, "a", 3, "node-1")]
     check_honesty(history, may_be_late=True)
@@ -167,7 +167,7 @@ def test_checker_accepts_new_grant_to_former_holder_only_if_late_grants_are_allo
         pytest.param([believe(2101, "a", 1, 3000)], id="too-late"),
     ],
 )
-def test_progress_checker_rejects_lease_not_held_in_time_after_faults(history: list[Event]) -> None:
+def test_progress_check_fails_if_a_lease_stays_vacant_too_long_after_faults_stop(history: list[Event]) -> None:
     """The faults stop at 1000 ms, so the lease must be held at some time between then and 2100 ms."""
     with pytest.raises(Violation, match="progress"):
         check_progress(history, 1000, {LEASE: 1000}, 100)

@@ -36,7 +36,7 @@ def answer(at: float, term: int = 0, until: float = 0.0) -> dict[str, object]:
     }
 
 
-def test_handover_without_overlap_passes_check(tmp_path: Path) -> None:
+def test_journal_accepts_a_handover_in_which_leaders_do_not_overlap(tmp_path: Path) -> None:
     """Pod ``a`` stops leading before pod ``b`` starts, and the gap is reported as time without a leader."""
     write(tmp_path, "a", {"kind": "start", "at": 0}, answer(10, 1, 3000), answer(30, 1, 3020), answer(50))
     write(tmp_path, "b", answer(20), answer(60, 2, 3050))
@@ -72,7 +72,7 @@ def test_new_leader_is_accepted_after_lease_of_killed_leader_expires(tmp_path: P
     Journal(tmp_path).check()
 
 
-def test_sidecar_resuming_same_term_passes_check(tmp_path: Path) -> None:
+def test_journal_accepts_a_sidecar_that_resumes_the_same_term(tmp_path: Path) -> None:
     """The sidecar is briefly unreachable and then reports the same term, so the pod held the lease throughout."""
     refused = {"kind": "answer", "at": 30, "asked": 29, "status": 0, "believes": False, "until": None, "lease": None}
     write(tmp_path, "a", answer(10, 1, 3000), refused, answer(500, 1, 3400))
@@ -87,7 +87,7 @@ def test_term_reused_by_second_pod_is_detected(tmp_path: Path) -> None:
         Journal(tmp_path).check()
 
 
-def test_incomplete_line_is_read_exactly_once_after_completion(tmp_path: Path) -> None:
+def test_partially_written_line_is_not_read_until_it_is_complete(tmp_path: Path) -> None:
     file = tmp_path / "a.jsonl"
     text = json.dumps({"pod": "a", "uid": "u", "node": "n", **answer(10, 1, 3000)}) + "\n"
     file.write_text(text[:20])

@@ -19,7 +19,7 @@ def around(*troubles: Trouble) -> Surroundings:
 @pytest.mark.parametrize(
     "pause", [Pause("app", 19_000, 19_100), Pause("other", 18_000, 20_000), Pause("app", 10_000, 12_000)]
 )
-def test_lease_loss_is_violation_if_pause_was_short_unrelated_or_long_ago(pause: Pause) -> None:
+def test_lease_loss_is_a_violation_if_the_recorded_pause_cannot_explain_it(pause: Pause) -> None:
     with pytest.raises(Violation, match="shop/a"):
         weigh([LOST], around(pause)).check()
 
@@ -35,12 +35,12 @@ def test_run_is_reported_as_not_tested_if_availability_guarantee_never_applied()
     assert "NOT TESTED" not in str(weigh([LOST], around()))
 
 
-def test_lease_counts_as_lost_at_soft_deadline_unless_holder_detected_loss_earlier() -> None:
+def test_lease_counts_as_lost_no_later_than_the_time_its_holder_must_stop_work() -> None:
     assert lost_at_ms(Timing(3_000), valid_until_ms=2_937, noticed_ms=9_000) == pytest.approx(2_337, abs=1)
     assert lost_at_ms(Timing(3_000), valid_until_ms=2_937, noticed_ms=1_000) == 1_000
 
 
-def test_node_counts_as_down_between_restarts_but_not_while_briefly_unready() -> None:
+def test_unready_node_is_counted_as_down_if_it_restarted_but_not_if_it_kept_running() -> None:
     answers = [0, 7, 0, 7, 0, 8, 8]
     readiness = Readiness("n0", iter(answers).__next__)
     for _ in answers:

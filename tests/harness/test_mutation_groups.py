@@ -14,7 +14,7 @@ SIGNAL_CALLS = ("os.kill", "raise_signal", "pthread_kill", "send_signal", "subpr
 
 
 @pytest.mark.parametrize("group", GROUPS)
-def test_functions_in_mutation_group_exist_and_do_not_send_signals(group: str) -> None:
+def test_functions_selected_for_mutation_do_not_send_signals(group: str) -> None:
     for module, places in selected([group]).items():
         for place in places:
             code = ast.unparse(functions_of(module)[place])

@@ -132,7 +132,7 @@ def test_mutation_run_passes_only_if_surviving_mutants_match_exemption_list(
     assert report([variant(example) for example in found], found, ONE_BOUNDARY) is passes
 
 
-def test_second_run_retries_only_inconclusive_mutants_and_survivors_without_exemption() -> None:
+def test_second_run_skips_mutants_that_are_already_killed_or_exempt() -> None:
     found = {"a «<|<=» b": SURVIVED, "a «+|-» b": SURVIVED, "f(«0|1»)": FAILED, "f(«1|2»)": UNDECIDED}
     left = unsettled([variant(example) for example in found], found, ONE_BOUNDARY)
     assert [one.name for one in left] == ["a «+|-» b", "f(«1|2»)"]

@@ -98,7 +98,7 @@ def test_lease_loss_is_allowed_when_network_is_slow() -> None:
     assert not judge([LOSS], Surroundings([Members(THREE)], round_trip_ms=200)).broken
 
 
-def test_availability_during_membership_change_requires_old_and_new_majorities_and_working_disks() -> None:
+def test_lease_loss_during_a_resize_is_allowed_if_a_majority_is_down_or_disks_stall() -> None:
     members = [Members(THREE, until_ms=61_000), Members(FIVE, since_ms=59_000)]
     assert judge([LOSS], Surroundings(members, [Down("a", 0), Down("d", 0)])).broken
     assert not judge([LOSS], Surroundings(members, [Down("a", 0), Down("b", 0)])).broken
@@ -118,7 +118,7 @@ def test_lease_loss_is_allowed_when_thousands_of_leases_need_new_ballots() -> No
     assert not judge([LOSS], Surroundings([Members(THREE)], troubles, leases=5_000)).broken
 
 
-def test_time_covered_by_guarantee_excludes_outage_and_one_renewal_margin() -> None:
+def test_availability_guarantee_does_not_apply_during_or_just_after_an_outage() -> None:
     kept = Holding("app", "shop/x", Timing(3_000), since_ms=0, until_ms=60_000, is_lost=False)
     verdict = judge([kept, kept], Surroundings([Members(THREE)], [Down(name, 10_100, 20_000) for name in THREE]))
     assert (verdict.broken, verdict.excused) == ((), ())

@@ -18,7 +18,7 @@ def test_readyz_returns_200_despite_warnings_and_notes():
     assert readyz(quorum="ok", query={}) == (200, "ok\n")
 
 
-def test_unready_process_lists_only_its_failed_checks():
+def test_readyz_lists_only_the_failed_checks_when_the_process_is_not_ready():
     assert readyz(quorum="lost", query={}) == (503, "quorum: lost\n")
 
 

@@ -150,7 +150,7 @@ def test_client_receives_all_responses_after_half_close(serve: Callable[..., Non
 
 
 @pytest.mark.parametrize(("spare", "status"), [(0, b"200"), (1, b"431")])
-def test_header_size_limit_applies_to_whole_and_split_requests(
+def test_header_size_limit_applies_even_if_the_request_arrives_in_pieces(
     serve: Callable[..., None], spare: int, status: bytes
 ) -> None:
     head = b"GET / HTTP/1.1\r\nHost: a\r\nX: %s\r\n\r\n"
@@ -245,7 +245,7 @@ def test_response_to_malformed_request_does_not_echo_secrets(serve: Callable[...
     assert b"hunter2" not in answer
 
 
-def test_unread_stream_is_closed_without_blocking_writer(serve: Callable[..., None]) -> None:
+def test_server_closes_a_stream_instead_of_blocking_when_the_client_does_not_read(serve: Callable[..., None]) -> None:
     writers: list[Callable[[bytes], None]] = []
 
     async def story(connect: Connect) -> None:

@@ -53,7 +53,7 @@ async def test_waiting_candidate_is_rejected_when_lease_declaration_no_longer_ad
         await lease.release()
 
 
-async def test_waiting_candidate_is_granted_newly_declared_duration(quorum: LocalQuorum) -> None:
+async def test_waiting_candidate_gets_the_new_duration_after_the_lease_is_redeclared(quorum: LocalQuorum) -> None:
     async with (
         leaderlease.connect(quorum.endpoints[0]) as first,
         leaderlease.connect(quorum.endpoints[1]) as second,

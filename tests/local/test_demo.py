@@ -19,7 +19,7 @@ Start = Callable[..., Any]
 WAIT_S = 40.0
 
 
-def test_piped_demo_prints_every_step_in_plain_text_and_cleans_up(command: Start) -> None:
+def test_demo_prints_every_step_in_plain_text_when_its_output_is_piped(command: Start) -> None:
     # Parallel tests can pause the demo for longer than a 1 s lease allows. CI runs the default duration separately.
     demo = command("demo", "--duration", "3s")
     assert demo.process.wait(WAIT_S) == 0, demo.output
@@ -36,7 +36,7 @@ def test_piped_demo_prints_every_step_in_plain_text_and_cleans_up(command: Start
     demo.leaves_nothing()
 
 
-def test_demo_accepts_a_first_term_above_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_demo_succeeds_when_the_first_term_is_greater_than_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """Competing candidates can consume a term without any of them being granted the lease."""
 
     class UsedQuorum(LocalQuorum):

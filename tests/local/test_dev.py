@@ -57,7 +57,7 @@ def test_terms_and_ports_survive_restart_with_same_data_directory(
     second.leaves_nothing()
 
 
-def test_dev_restarts_killed_node_and_cleans_up_on_sigterm(command: Start, first_port: int) -> None:
+def test_dev_command_restarts_a_killed_node(command: Start, first_port: int) -> None:
     dev = command("dev", "--port", str(first_port))
     dev.said(said.DEV_IS_READY)
     nodes = [pid for pid in dev.processes() if b"node-1" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")]
@@ -70,7 +70,7 @@ def test_dev_restarts_killed_node_and_cleans_up_on_sigterm(command: Start, first
     dev.leaves_nothing()
 
 
-def test_dev_and_its_nodes_survive_sighup(command: Start, first_port: int) -> None:
+def test_dev_command_and_its_nodes_survive_sighup(command: Start, first_port: int) -> None:
     dev = command("dev", "--nodes", "1", "--port", str(first_port))
     dev.said(said.DEV_IS_READY)
     before = dev.processes()
@@ -98,7 +98,7 @@ def test_dev_exits_when_its_terminal_closes(tmp_path: Path, first_port: int) -> 
 
 
 @pytest.mark.nightly
-def test_dev_serves_and_shuts_down_while_its_output_pipe_is_full(tmp_path: Path, first_port: int) -> None:
+def test_dev_command_keeps_working_when_its_output_pipe_is_full(tmp_path: Path, first_port: int) -> None:
     with contextlib.closing(Pipe()) as pipe:
         words = [*DEV, str(first_port), "--data", str(tmp_path)]
         with subprocess.Popen(words, stdout=pipe.inlet, stderr=pipe.inlet) as dev:
@@ -132,7 +132,7 @@ def test_nodes_do_not_import_modules_from_working_directory(tmp_path: Path, monk
         assert _term(quorum.nodes[0].client_port) == 1
 
 
-def test_port_in_use_exits_2_and_names_port_and_option(command: Start, first_port: int) -> None:
+def test_dev_command_exits_with_code_2_when_a_port_is_in_use(command: Start, first_port: int) -> None:
     with socket.create_server(("127.0.0.1", first_port + 11)):
         dev = command("dev", "--port", str(first_port))
         assert dev.process.wait(20) == 2

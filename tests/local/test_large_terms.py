@@ -17,7 +17,7 @@ START = 1 << 40
 OLD_TERM = START + 5_000_000_001
 
 
-def test_documented_command_increases_next_term_without_starting_a_new_recovery_era(
+def test_documented_command_raises_the_next_term_above_a_given_number(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options = ("--era", "1", "--longest-grant", "0")

@@ -83,7 +83,7 @@ async def test_removed_member_exits_with_code_79(quorum: LocalQuorum) -> None:
             await client.quorum.remove("node-0")
 
 
-def test_removed_member_rejoins_as_learner_with_replace_damaged_flag(quorum: LocalQuorum) -> None:
+def test_removed_member_rejoins_as_a_learner_if_the_replace_damaged_flag_is_set(quorum: LocalQuorum) -> None:
     """The node rejoins with a new UUID and does not vote."""
     with blocking.connect(quorum.endpoints[1:]) as client:
         before = {node.uuid for node in client.quorum.members().nodes}

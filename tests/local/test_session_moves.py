@@ -9,8 +9,8 @@ from leaderlease.local.quorum import LocalQuorum
 LEASE = "shop/billing"
 
 
-async def test_holder_keeps_lease_after_failover_to_node_that_denied_a_candidate(tmp_path: Path) -> None:
-    """A node has denied another candidate for the remaining lease time. This must not delay the holder's renewal."""
+async def test_holder_keeps_its_lease_when_it_reconnects_to_a_node_with_a_waiting_candidate(tmp_path: Path) -> None:
+    """The node has just denied the lease to another candidate. This must not delay the holder's renewal."""
     with LocalQuorum(tmp_path) as quorum:
         first, second, third = quorum.endpoints
         async with leaderlease.connect([first, second, third]) as holder, leaderlease.connect([second]) as other:

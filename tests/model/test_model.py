@@ -74,7 +74,7 @@ def test_tlc_finds_expected_violation_when_rule_is_disabled(name: str, results: 
 @pytest.mark.nightly
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", SPARE)
-def test_invariants_still_hold_when_a_protocol_rule_not_needed_for_safety_is_disabled(
+def test_safety_invariants_still_hold_when_a_nonessential_rule_is_disabled(
     name: str, results: dict[str, Future[Result]]
 ) -> None:
     """``SPARE`` lists the rule clauses that safety should not depend on. This test fails if that changes."""

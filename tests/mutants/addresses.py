@@ -12,8 +12,8 @@ DIVIDED = "node/engine/members/test_divided_members.py::test_"
 ROUTES = "client/transport/test_routes.py::test_"
 ERAS = ("client/core/test_eras.py",)
 REDIAL = (f"{PEERS}missing_member_is_dialed_at_each_address_at_least_every_two_seconds",)
-FOUND = (f"{PEERS}member_is_reached_at_configured_stored_or_announced_address",)
-TLS = (f"{ROUTES}token_is_sent_to_learned_endpoint_only_after_tls_verification",)
+FOUND = (f"{PEERS}member_can_be_reached_at_its_configured_stored_or_advertised_address",)
+TLS = (f"{ROUTES}token_is_sent_to_a_discovered_endpoint_only_after_tls_verification",)
 
 ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("the address in --peers is not dialled", NO_RULE, "addresses_to_dial",
@@ -27,7 +27,7 @@ ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = 
      (f"{PEERS}members_reconnect_after_swapping_addresses",)),
     ("a connected member is dialled in search of another", NO_RULE, "PeerLink._call",
      " and not self._is_redundant(connection)", "",
-     (f"{PEERS}dialing_missing_member_does_not_disconnect_member_at_same_address",)),
+     (f"{PEERS}dialing_an_absent_member_does_not_disconnect_another_member_at_that_address",)),
     ("a call for another member replaces a connection", NO_RULE, "Peers.on_hello",
      "if self._is_misdialled(hello):", "if False:",
      (f"{PEERS}connection_meant_for_another_member_does_not_replace_existing_one",)),
@@ -39,17 +39,17 @@ ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = 
      "for one in found if", "for one in () if", REDIAL),
     ("a node announces every address", NO_RULE, "own_endpoint",
      "peer_host if _is_unspecified(host) else host", "host",
-     (f"{PEERS}node_announces_dialable_address_instead_of_wildcard",)),
+     (f"{PEERS}node_advertises_a_reachable_address_instead_of_the_wildcard_address",)),
     ("a loopback address is announced to other machines", NO_RULE, "endpoint_for_remote",
      "is_local or not is_loopback(endpoint.address)", "True",
-     (f"{PEERS}loopback_address_is_not_announced_to_remote_hosts",)),
+     (f"{PEERS}loopback_address_is_not_advertised_to_remote_hosts",)),
     ("a node of an earlier release gets endpoints", NO_RULE, "Peers._announce_on",
-     " >= ENDPOINTS_LEVEL", " >= 0", (f"{PEERS}node_announces_endpoints_of_current_members_to_clients",)),
+     " >= ENDPOINTS_LEVEL", " >= 0", (f"{PEERS}node_sends_clients_the_endpoints_of_the_current_members",)),
     ("a client of an earlier release gets endpoints", NO_RULE, "Server._announce_on",
      " >= ENDPOINTS_LEVEL", " >= 0", (f"{DIVIDED}endpoints_are_sent_only_to_clients_whose_protocol_supports_them",)),
     ("a removed node sends its caller away", NO_RULE, "Server.leave",
      "if not is_member:", "if False:",
-     (f"{DIVIDED}removed_node_stays_connected_to_client_that_requested_removal_until_result_is_sent",)),
+     (f"{DIVIDED}removed_node_reports_the_result_of_its_removal_before_redirecting_the_caller",)),
     ("learners do not connect to each other", NO_RULE, "Peers.on_message",
      "self.connect(learner)", "pass", (f"{PEERS}learners_added_together_connect_to_each_other",)),
     ("members that cannot reach each other are chosen", NO_RULE, "MemberChanges._prepare",
@@ -60,15 +60,15 @@ ADDRESSES: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = 
      (f"{DIVIDED}member_removal_is_rejected_if_remaining_members_cannot_reach_each_other",)),
     ("a member without a report counts as disconnected", NO_RULE, "why_divided",
      "(reached := reaches.get(one.uuid)) is not None", "(reached := reaches.get(one.uuid) or ()) is not None",
-     (f"{DIVIDED}older_members_without_reachability_reports_do_not_block_membership_change",)),
+     (f"{DIVIDED}membership_change_proceeds_if_older_members_do_not_report_reachability",)),
     ("a client learns no endpoints", NO_RULE, "Session._handle",
      "self._learns and not", "False and not",
-     (f"{ROUTES}holder_fails_over_to_learned_endpoint_but_sends_no_token_without_tls",)),
+     (f"{ROUTES}token_is_not_sent_to_a_discovered_endpoint_without_tls",)),
     ("a client for one node moves to another", NO_RULE, "Session._handle",
-     "self._learns and not", "not", (f"{ROUTES}client_pinned_to_one_node_ignores_announced_endpoints",)),
+     "self._learns and not", "not", (f"{ROUTES}client_pinned_to_one_node_ignores_the_endpoints_of_other_members",)),
     ("a learned endpoint gets the token without TLS", NO_RULE, "Route.may_get_token",
      "has_tls or not self.is_learned", "True",
-     (f"{ROUTES}holder_fails_over_to_learned_endpoint_but_sends_no_token_without_tls",)),
+     (f"{ROUTES}token_is_not_sent_to_a_discovered_endpoint_without_tls",)),
     ("the certificate of a learned address is not compared", NO_RULE, "Routes._routes_to",
      "not self._compares_names or not _is_address(endpoint.host)", "True", TLS),
     ("a client learns any number of endpoints", NO_RULE, "Routes.learn",

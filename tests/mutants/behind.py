@@ -10,8 +10,8 @@ def _test(name: str) -> tuple[str, ...]:
     return (f"client/transport/test_members_behind.py::test_{name}",)
 
 
-BALLOTS = _test("renewal_by_new_ballot_does_not_wait_for_a_hung_member")
-LEAVES = _test("holder_fails_over_early_from_hung_node_if_leases_need_new_ballots")
+BALLOTS = _test("hung_member_does_not_block_a_renewal_that_needs_a_new_ballot")
+LEAVES = _test("holder_leaves_a_hung_node_in_time_when_another_node_has_just_restarted")
 LACKS = _test("holder_keeps_lease_after_failover_to_node_that_has_no_record_of_it")
 
 BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
@@ -21,7 +21,7 @@ BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      _test("slightly_slow_member_does_not_trigger_new_ballots")),
     ("a divided round stops listening", "S12", "Renewals._turn_to_ballots",
      " if not ask.session.tenures and not ask.session.waits", "",
-     _test("renewal_succeeds_through_slow_member_when_new_ballots_fail")),
+     _test("late_reply_from_a_slow_member_still_renews_the_lease")),
     ("a divided resume waits for a hung member", "S12", "Renewals._turn_to_ballots",
      "not ask.session.tenures and not ask.session.waits", "False", LEAVES),
     ("a preempted holder waits for a hung member", "S12", "Driver._after_step",
@@ -36,9 +36,9 @@ BEHIND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      _test("holder_keeps_lease_when_its_node_cannot_reach_a_majority_to_renew_it")),
     ("a stalled node starts no ballot for a holder", "S12", "start_attempt",
      "context.is_stalled and not candidate.held_term", "context.is_stalled",
-     _test("node_with_stalled_disk_completes_new_ballot_through_other_members")),
+     _test("holder_keeps_its_lease_after_failing_over_to_a_node_with_a_stalled_disk")),
     ("a newly connected holder is not sent away", "S11", "Session.send_away", "is_listening or ", "",
      _test("newly_connected_holder_is_redirected_when_node_has_no_majority")),
     ("a holder skips the nodes that failed in its last search", "S11", "Dialing.found", "self._failed.clear()", "pass",
-     _test("node_that_refused_connection_is_retried_in_next_failover")),
+     _test("failover_retries_a_node_that_refused_an_earlier_connection")),
 )  # fmt: skip

@@ -6,7 +6,7 @@ EXPLORE: Final = "node/lifecycle/test_explore.py::test_"
 
 
 def _short(scenario: str) -> str:
-    return f"{EXPLORE}short_admin_action_sequences_cause_only_documented_violations[{scenario}]"
+    return f"{EXPLORE}short_sequences_of_admin_actions_cause_no_undocumented_safety_violations[{scenario}]"
 
 
 def _refused(sequence: str) -> str:
@@ -59,7 +59,7 @@ _MUTANTS: Final = (
      _refused("earlier-era")),
     ("a node reports ready for an era that its mark bars", "F4", "is_ready",
      " and facts.settings.era > facts.latest_era",
-     "", _directed("wiped_former_member_is_not_ready_to_bootstrap_unless_recovery_is_requested")),
+     "", _directed("wiped_member_may_bootstrap_again_only_if_recovery_is_requested")),
     ("a restart forgets the mark", "F4", "note_own_disk", "mark=facts.mark",
      "mark=replace(facts, memory=type(facts.memory)()).mark", _short("learner")),
     ("--known-clusters bars no era", "F4", "Facts.latest_era", "max(self.mark, self.listed)", "self.mark",
@@ -93,7 +93,7 @@ _MUTANTS: Final = (
      "max(one.mark, one.listed)", "one.listed", _short("chart-later")),
     ("a node without --era refuses the era of its disk", "F7", "decide",
      "facts.settings.era > configuration.era", "facts.settings.era != configuration.era",
-     f"{EXPLORE}bootstrap_and_recovery_form_quorum_without_extra_steps"),
+     f"{EXPLORE}bootstrap_and_recovery_each_create_exactly_one_quorum"),
     ("the record ends with its installation", "F7", "observe", "if record is None:",
      "if record is None or record.installation != site.installation:", _short("chart-in-the-dark")),
     ("founders need no permit", "F7", "_as_founder", "if settings.await_permit and", "if False and",
@@ -111,7 +111,7 @@ _MUTANTS: Final = (
      " and _first(facts.memory.locks_flag_era, era) == era", "", _short("locks")),
     ("a node ignores peers' reports of a leftover --locks-ended", "F8", "hear",
      "if peer.locks_flag_era is not None:", "if False:",
-     f"{EXPLORE}leftover_locks_ended_flag_does_not_unblock_locks_after_next_recovery"),
+     f"{EXPLORE}flag_left_over_from_an_earlier_recovery_does_not_unblock_permanent_locks"),
     ("a founder drops the permanent locks of its disk", "F9", "_survives", "value.is_permanent", "False",
      _short("locks")),
     ("a founder drops the declarations of its disk", "F9", "_survives", "key.startswith(SPEC) or ", "",
@@ -119,7 +119,7 @@ _MUTANTS: Final = (
     ("the oldest declaration survives", "F9", "merge", "key=_order", "key=_order, reverse=True",
      _short("declarations")),
     ("a late founder does not enter the cluster that lists it", "F1", "_as_listed_member", "if not found:", "if True:",
-     _directed("empty_node_listed_in_existing_cluster_copies_state_from_member")),
+     _directed("empty_node_copies_state_from_a_peer_if_it_is_one_of_the_initial_members")),
     ("a restored blank disk enters the cluster that lists it", "F5", "_as_listed_member", " or facts.is_barred", "",
      _directed("node_restored_from_empty_snapshot_does_not_rejoin_under_old_identity")),
     ("a node copies from a stopped member", "F5", "_members", " and peer.state != STOPPED", "",
@@ -129,7 +129,7 @@ _MUTANTS: Final = (
      _directed("node_does_not_copy_state_from_stopped_or_outdated_member")),
     ("a member votes although it asks for a later era", "F1", "decide",
      "facts.settings.era > configuration.era", "False",
-     _directed("restarted_member_resumes_after_dialing_each_peer_once_unless_recovery_is_requested")),
+     _directed("restarted_member_tries_to_contact_each_peer_before_it_resumes_voting")),
     ("a node that asks for a later era joins an earlier one", "F1", "_as_blank", "latest.era < settings.era", "False",
      _directed("empty_node_joins_using_newest_configuration")),
     ("a learner continues the copy of another cluster", "F1", "_as_blank",
@@ -144,21 +144,21 @@ _MUTANTS: Final = (
     ("founders need not have the same --era", "F3", "obstacle", "if not is_same:", "if False:",
      _directed("bootstrap_waits_for_peer_with_mismatched_settings")),
     ("a name alone makes a voter a founder", "F3", "_is_founder", "address == peer.address", "True",
-     _directed("recovery_is_blocked_when_node_with_same_name_still_votes_at_old_address")),
+     _directed("recovery_is_blocked_if_a_member_is_still_voting_at_its_old_address")),
     ("a founder without --cluster ignores members", "F3", "hear", "peer.mark > NO_ERA", "False",
-     _directed("empty_node_without_cluster_uid_does_not_bootstrap_after_contacting_member")),
+     _directed("empty_node_without_cluster_uid_does_not_bootstrap_once_it_has_found_a_cluster")),
     ("a founder forgets the members of the disk that it has set aside", "F3", "addresses_to_dial",
      ", *facts.memory.addresses", "", _directed("starting_node_dials_former_members_and_addresses_learned_from_peers")),
     ("a damaged disk of an unknown era is given up", "F4", "asks_to_found", "if facts.disk.is_damaged:", "if False:",
-     _directed("bootstrap_sets_corrupt_disk_aside_only_in_recovery_with_evidence_of_previous_cluster")),
+     _directed("bootstrap_moves_corrupt_data_aside_only_when_recovering_a_known_cluster")),
     ("a voter that is behind stops the disk that replaced a member", "F5", "_expects_another_disk",
      " or theirs.epoch < mine.epoch", "",
-     _directed("node_considers_itself_replaced_only_if_an_up_to_date_voter_reports_the_replacement")),
+     _directed("node_considers_itself_replaced_only_if_an_up_to_date_member_reports_it")),
     ("a removed member stops before the next ones have copied", "F5", "_expects_another_disk", ", *theirs.before", ",",
-     _directed("node_considers_itself_replaced_only_if_an_up_to_date_voter_reports_the_replacement")),
+     _directed("node_considers_itself_replaced_only_if_an_up_to_date_member_reports_it")),
     ("founders accept any permit", "F7", "_as_founder",
      "facts.permit != Permit(settings.era, tuple(sorted(identities)))", "facts.permit is None",
-     _directed("bootstrap_waits_until_operator_grants_permission_for_same_era_and_members")),
+     _directed("bootstrap_waits_for_a_matching_permit_from_the_operator")),
     ("the first era adopts the registers of another cluster", "F9", "_as_founder", "settings.era > 0", "True",
      _directed("first_bootstrap_does_not_reuse_leftover_registers")),
 )  # fmt: skip

@@ -18,8 +18,8 @@ def _node(name: str) -> tuple[str, ...]:
 
 
 PAUSE = _links("holder_stays_on_same_node_and_keeps_leases_when_all_nodes_pause")
-ONE_REQUEST = _links("one_resume_request_renews_all_leases_while_old_connection_stays_open")
-IN_PARTS = _links("leases_move_to_new_node_in_batches_while_the_rest_stay_renewed")
+ONE_REQUEST = _links("holder_renews_all_leases_in_one_request_to_another_node_when_its_node_hangs")
+IN_PARTS = _links("holder_keeps_all_leases_while_moving_them_to_another_node_in_batches")
 SENT_AWAY = _links("holder_stays_connected_after_goaway_while_other_nodes_are_down")
 EARLIER = _links("resume_request_is_not_sent_to_older_nodes")
 ONLY_THE_HOLDER = _node("resume_request_with_wrong_name_nonce_or_term_does_not_renew_lease")
@@ -43,15 +43,15 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a node stays trusted after a failed keepalive", "S11", "SessionCore._on_kept_alive",
      "self.trust.is_confirmed = False",
      "pass",
-     _links("holder_switches_nodes_when_renewal_fails_without_goaway")),
+     _links("holder_leaves_a_partitioned_node_even_if_the_node_sends_no_goaway")),
     ("a late keepalive gets the full timeout", "S11", "Trust.late_ms",
      "max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)", "waited_ms",
-     _links("keepalive_sent_late_has_shorter_timeout")),
+     _links("briefly_paused_holder_still_fails_over_in_time_to_keep_its_lease")),
     ("the delay between dials ignores the remaining validity", "S11", "Dialing.next",
      "_holders(wait_ms)", "100",
-     _links("holder_reaches_last_of_many_endpoints_before_losing_lease")),
+     _links("holder_reaches_the_last_of_many_endpoints_in_time_to_keep_its_lease")),
     ("a load balancer is dialed once", "S11", "Dialing._connection_limit", "SAME_ENDPOINT_MAX if", "1 if",
-     _links("load_balancer_is_redialed_while_earlier_connections_hang")),
+     _links("holder_reconnects_through_a_load_balancer_until_a_node_responds")),
     ("a holder's next round of dials waits for hung attempts", "S11", "Dialing.next",
      " or (is_holder and self._failed)", "", _links("refused_connection_is_retried_while_another_attempt_hangs")),
     ("a holder uses the short hello timeout", "S11", "SessionCore.hello_timeout_ms",
@@ -62,25 +62,25 @@ MOVING: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "self._resume(now)", "self._resumes.stop()", IN_PARTS),
     ("a lease that needs a ballot waits for its turn", "S11", "SessionCore._on_resumed",
      "self._send_acquire(campaign, now)", "pass",
-     _links("failover_batch_limit_does_not_apply_to_leases_that_need_a_new_ballot")),
+     _links("leases_that_need_a_new_ballot_fail_over_without_waiting_for_a_batch")),
     ("a node of an earlier release is asked to resume", "S11", "SessionCore._on_hello",
      " if hello.level >= wire.RESUME_LEVEL else {}", "", EARLIER),
     ("a spare of an earlier release is asked to resume", "S11", "Link.can_resume",
      " and self.hello.level >= wire.RESUME_LEVEL", "", EARLIER),
     ("a holder dials although it has a reserve", "S11", "Links._search",
      "if asked and not self._is_searching:", "if False:",
-     _reserve("holder_fails_over_to_reserve_connection_and_later_opens_a_new_one")),
+     _reserve("holder_opens_a_new_reserve_connection_after_using_one_to_fail_over")),
     ("a silent reserve is kept", "S11", "Links._keep_reserve", "if link.is_probed:", "if False:",
-     _reserve("reserve_connection_is_kept_alive_and_replaced_when_unresponsive")),
+     _reserve("reserve_connection_is_replaced_when_it_stops_responding")),
     ("the reserve is at the current node", "S11", "Links._keep_reserve", " and one.hello.member != member", "",
      _reserve("unusable_reserve_connection_is_closed_and_retried_with_backoff")),
     ("a spare of another cluster is used", "R8a", "Links._handle_spare_message",
      "self.core.why_unusable(message)", '""', _links("resume_request_is_not_sent_to_node_of_another_cluster")),
     ("a resumed lease counts from the answer", "R6c H16", "SessionCore.count",
      "asked.seq, asked.basis, now",
-     "asked.seq, now, now", _links("r6_validity_of_resumed_lease_starts_when_request_is_sent")),
+     "asked.seq, now, now", _links("r6_validity_after_failover_counts_from_when_the_renewal_was_sent")),
     ("a lease that failed to resume is extended", "R6b H34", "Resumes.answered",
-     " if campaign.name not in names", "", _links("r6_lease_that_node_cannot_resume_is_not_extended")),
+     " if campaign.name not in names", "", _links("r6_lease_is_not_extended_if_the_node_cannot_resume_it")),
     ("a node resumes another nonce", "S11", "_duration_held", "value.holder.nonce == nonce and ", "", ONLY_THE_HOLDER),
     ("a node resumes another term", "S11", "_duration_held", "value.term == term and ", "", ONLY_THE_HOLDER),
     ("a node resumes an expired lease", "S11", "_duration_held",

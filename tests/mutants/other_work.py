@@ -21,11 +21,11 @@ _OTHER_WORK: Final = (
     ("a holder loses its place at the head", "Candidates.ranked", "not entry.candidate.held_term and ", "",
      f"{CANDIDATES}holder_is_second_in_queue_when_another_candidate_is_pinned_to_front"),
     ("a turn has no message limit", "TurnBudget._work", "self._messages < self._messages_max", "True",
-     f"{INBOX}s10_clients_share_one_message_budget_per_loop_iteration"),
+     f"{INBOX}s10_message_limit_per_event_loop_iteration_is_shared_by_all_clients"),
     ("a turn has no time limit", "TurnBudget._work", "now_us - began_us < TURN_US", "True",
      f"{INBOX}s10_request_handling_yields_when_time_budget_is_used_up"),
     ("a keepalive overtakes a cancel", "Inbox.put", "self._barriers or ", "",
-     f"{INBOX}s10_keepalive_is_handled_before_queued_requests_except_cancellations"),
+     f"{INBOX}s10_keepalive_skips_the_request_queue_unless_a_cancellation_is_queued"),
     ("a renewal waits behind other messages", "Inbox.put", "kind in _URGENT or ", "",
      f"{INBOX}s10_renewal_is_handled_before_queued_peer_messages"),
     ("the end of a connection drops its release", "Inbox.end", "self._others.append", "self._others.appendleft",
@@ -51,12 +51,12 @@ _OTHER_WORK: Final = (
     ("a late request reaches the next holder", "Transfers._deliver.on_read", "term not in (0, value.term)", "False",
      f"{PRESENCE}s13_step_down_request_for_earlier_term_is_rejected"),
     ("a waiting request applies to a later term", "Transfers._deliver.on_read", "request._replace(term=value.term)",
-     "request", f"{PRESENCE}s13_step_down_request_for_disconnected_holder_is_not_sent_to_next_holder"),
+     "request", f"{PRESENCE}s13_new_holder_does_not_receive_a_step_down_request_meant_for_its_predecessor"),
     ("a successor's name from a member is not sanitised", "Transfers.on_step_down", "plain_name(message.successor)",
      "message.successor", f"{RELAYED}successor_name_in_step_down_request_is_sanitized[line]"),
     ("a successor's name from a node is not sanitised", "Lease.successor",
      "plain_line(self._campaign.successor[:IDENTITY_CHARS_MAX])", "self._campaign.successor",
-     f"{CLEANUP}successor_name_from_older_node_is_escaped_and_truncated"),
+     f"{CLEANUP}client_sanitizes_the_successor_name_sent_by_a_node"),
 )  # fmt: skip
 
 OTHER_WORK: Final = tuple((name, NO_RULE, place, old, new, (test,)) for name, place, old, new, test in _OTHER_WORK)

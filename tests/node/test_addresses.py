@@ -72,7 +72,7 @@ async def listening(*ends: End) -> AsyncIterator[None]:
         await until_async(lambda: not any(end.peers._accepted for end in ends))
 
 
-def test_last_used_address_is_dialed_first_and_other_nodes_addresses_are_skipped() -> None:
+def test_last_used_address_of_a_peer_is_dialed_first() -> None:
     known = {"announced": "announced:1", "configured": "configured:1", "stored": "stored:1"}
     assert addresses_to_dial(**known, last_used="stored:1", taken=()) == ["stored:1", "announced:1", "configured:1"]
     assert addresses_to_dial(**known, last_used="", taken={"stored:1"}) == ["announced:1", "configured:1"]
@@ -91,20 +91,20 @@ def test_last_used_address_is_dialed_first_and_other_nodes_addresses_are_skipped
         ("0.0.0.0:7400", "0.0.0.0:7401", 0, ""),
     ],
 )
-def test_node_announces_dialable_address_instead_of_wildcard(
+def test_node_advertises_a_reachable_address_instead_of_the_wildcard_address(
     listen: str, peer: str, bound_port: int, announced: str
 ) -> None:
     assert own_endpoint("a", listen_client=listen, peer_address=peer, bound_port=bound_port).address == announced
 
 
-def test_loopback_address_is_not_announced_to_remote_hosts() -> None:
+def test_loopback_address_is_not_advertised_to_remote_hosts() -> None:
     loopback, other = MemberEndpoint("a", "127.0.0.1:7400"), MemberEndpoint("a", "10.0.0.1:7400")
     assert [endpoint_for_remote(one, is_local=True) for one in (loopback, other)] == [loopback, other]
     assert [endpoint_for_remote(one, is_local=False) for one in (loopback, other)] == [MemberEndpoint("a"), other]
 
 
 @pytest.mark.parametrize("right", ["configured", "stored", "announced"])
-async def test_member_is_reached_at_configured_stored_or_announced_address(right: str) -> None:
+async def test_member_can_be_reached_at_its_configured_stored_or_advertised_address(right: str) -> None:
     at_a, at_b, nowhere = addresses(3)
     stored = {"a": at_a, "b": at_b if right == "stored" else nowhere}
     a, b = End("a", at_a, stored, b=at_b if right == "configured" else nowhere), End("b", at_b, stored)
@@ -126,7 +126,7 @@ async def test_members_reconnect_after_swapping_addresses() -> None:
         await until_async(lambda: all(end.reaches(*now.keys() - {end.peers.member}) for end in ends), 10)
 
 
-async def test_dialing_missing_member_does_not_disconnect_member_at_same_address() -> None:
+async def test_dialing_an_absent_member_does_not_disconnect_another_member_at_that_address() -> None:
     """One address uses ``localhost`` and the other an IP, so only connecting reveals that both lead to one node."""
     at_a, at_b = addresses(2)
     stored = {"a": at_a, "b": at_b, "c": at_b.replace("127.0.0.1", "localhost")}
@@ -209,7 +209,7 @@ async def test_missing_member_is_dialed_at_each_address_at_least_every_two_secon
     assert max(map(len, dialled.values())) < 150, "the retries must back off"
 
 
-async def test_node_announces_endpoints_of_current_members_to_clients() -> None:
+async def test_node_sends_clients_the_endpoints_of_the_current_members() -> None:
     stored = dict(zip("abc", addresses(3), strict=True))
     a, b, c = (End(name, stored[name], stored, level) for name, level in (("a", LEVEL), ("b", LEVEL), ("c", 2)))
     own, others = MemberEndpoint("a", "a:7400"), MemberEndpoint("b", "b:7400")

@@ -48,7 +48,7 @@ async def test_stalled_reader_is_disconnected_when_write_buffer_exceeds_limit(mo
         await until_async(lambda: reader.connection._transport is owner.connection._transport is None)
 
 
-async def test_connection_closes_without_sending_when_node_loses_ownership_of_its_disk() -> None:
+async def test_connection_discards_queued_messages_when_node_loses_ownership_of_its_disk() -> None:
     """Another process may already be running as this member, so queued messages must not be sent (R9)."""
     loop = asyncio.get_running_loop()
     answers = [True]

@@ -53,10 +53,13 @@ def test_connection_limit_is_derived_from_open_file_limit(
     assert limits == [soft_after, hard]
 
 
-async def test_connections_over_limit_are_first_rejected_with_error_then_dropped(
+async def test_connections_over_the_limit_are_rejected_or_dropped(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Dropped connections use no file descriptor, and the node logs a single warning for all of them."""
+    """The first few excess connections receive an error, and the rest are dropped.
+
+    Dropped connections use no file descriptor, and the node logs a single warning for all of them.
+    """
     monkeypatch.setattr(node_server, "TOLD_MAX", 2)
     caplog.set_level(logging.WARNING, "leaderlease.server")
     node = Cluster()[1]

@@ -123,7 +123,7 @@ async def test_no_handshake_is_started_for_silent_or_disconnected_clients(port: 
     assert len(port.begun) == 1
 
 
-async def test_waiting_clients_are_limited_and_disconnected_when_port_closes(
+async def test_waiting_client_is_disconnected_if_the_queue_is_full_or_the_port_closes(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(handshakes, "WAITING_MAX", 1)

@@ -63,7 +63,7 @@ STRANGERS = pytest.mark.parametrize(
 
 
 @STRANGERS
-async def test_h28_outbound_connection_rejects_unexpected_peer(hello: Hello) -> None:
+async def test_h28_node_rejects_an_unexpected_peer_on_an_outbound_connection(hello: Hello) -> None:
     """The peer belongs to another cluster, is unknown, is not the dialed member, or has a clone of this node's disk.
 
     Covers rule R8.
@@ -76,8 +76,11 @@ async def test_h28_outbound_connection_rejects_unexpected_peer(hello: Hello) -> 
     assert (link.is_up, end.changes, end.heard, end.remembered()) == (False, [], [], {})
 
 
-async def test_h24_outbound_handshake_persists_peer_incarnation_and_marks_link_as_up() -> None:
-    """A lost connection is reported once, and a later hello with an older incarnation is rejected (R8)."""
+async def test_h24_link_to_a_peer_is_up_only_after_a_valid_handshake() -> None:
+    """The node stores the peer's restart counter and rejects a later handshake with a lower counter (R8).
+
+    A lost connection is reported only once.
+    """
     end = End()
     link = end.peers.links["b"]
     connection = link.connection = Connection(asyncio.get_running_loop(), PEER, link)
@@ -98,8 +101,8 @@ async def test_h24_outbound_handshake_persists_peer_incarnation_and_marks_link_a
 
 
 @pytest.mark.parametrize("hello", [hello_of("b", cluster="another"), hello_of("z"), hello_of("a")])
-async def test_h28_inbound_connection_rejects_unexpected_peer(hello: Hello) -> None:
-    """The peer's messages are ignored and its incarnation is not stored (R8)."""
+async def test_h28_node_rejects_an_unexpected_peer_on_an_inbound_connection(hello: Hello) -> None:
+    """The node ignores the peer's messages and does not store the peer's restart counter (R8)."""
     end = End()
     connection = end.peers.accept()
     end.peers.on_hello(connection, hello)
@@ -107,8 +110,8 @@ async def test_h28_inbound_connection_rejects_unexpected_peer(hello: Hello) -> N
     assert (connection.member, end.heard, end.remembered(), end.peers.is_asked()) == ("", [], {}, False)
 
 
-async def test_h24_inbound_peer_incarnation_is_persisted_and_replies_use_latest_connection() -> None:
-    """Closing an earlier connection from the same peer has no effect (R8)."""
+async def test_h24_node_replies_on_the_newer_connection_when_a_peer_connects_twice() -> None:
+    """Closing the older connection has no effect. The node also stores the peer's restart counter (R8)."""
     end = End()
     first, second = end.peers.accept(), end.peers.accept()
     for connection in (first, second):
@@ -147,8 +150,8 @@ async def test_h24_member_with_cloned_disk_is_quarantined() -> None:
 
 
 @pytest.mark.parametrize("is_dialled", [False, True], ids=["it dials", "it is dialled"])
-async def test_h24_previous_incarnation_is_ignored_once_a_newer_one_connects(is_dialled: bool) -> None:
-    """A clone of a running node's disk starts as the next incarnation, so it looks like a normal restart (R8)."""
+async def test_h24_node_ignores_old_connections_of_a_peer_that_has_restarted(is_dialled: bool) -> None:
+    """A node started from a clone of a running peer's disk cannot be distinguished from a restarted peer (R8)."""
     end = End()
     link, dialled_us, again = end.peers.links["b"], end.peers.accept(), end.peers.accept()
     dialled = link.connection = Connection(asyncio.get_running_loop(), PEER, link)

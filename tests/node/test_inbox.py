@@ -85,7 +85,7 @@ class Served:
         await until_async(lambda: len(self.handled) >= count)
 
 
-async def test_s10_clients_share_one_message_budget_per_loop_iteration() -> None:
+async def test_s10_message_limit_per_event_loop_iteration_is_shared_by_all_clients() -> None:
     served, other = Served(), wire.StatusRequest(1)
     for _ in range(3):
         served.client().read(*FLOOD)
@@ -104,7 +104,7 @@ async def test_s10_request_handling_yields_when_time_budget_is_used_up() -> None
     assert served.handled == FLOOD[: TURN_US // 1_000]
 
 
-async def test_s10_keepalive_is_handled_before_queued_requests_except_cancellations() -> None:
+async def test_s10_keepalive_skips_the_request_queue_unless_a_cancellation_is_queued() -> None:
     served = Served()
     client, later = served.client(), [wire.CancelRequest(1, True), wire.KeepAlive(2), wire.KeepAlive(3)]
     client.read(*FLOOD)
@@ -115,13 +115,13 @@ async def test_s10_keepalive_is_handled_before_queued_requests_except_cancellati
     assert served.handled[-4:] == [FLOOD[-1], *later]
 
 
-async def test_s11_resume_request_is_handled_before_all_queued_requests() -> None:
+async def test_s11_request_to_resume_leases_is_handled_before_queued_requests() -> None:
     served, resume = Served(), wire.ResumeRequest(1, ((NAME, ALICE.nonce, 1),))
     served.client().read(*FLOOD, wire.CancelRequest(1, True), resume)
     assert served.handled[0] == resume
 
 
-async def test_excess_keepalives_are_dropped_and_the_rest_are_throttled_by_lease_count() -> None:
+async def test_node_drops_the_oldest_keepalives_when_a_client_sends_too_many() -> None:
     served = Served()
     client = served.client()
     client.read(wire.StatusRequest(1))
@@ -142,7 +142,7 @@ async def test_s9_queued_release_request_is_handled_after_client_disconnects() -
     assert served.handled == [*FLOOD, release]
 
 
-async def test_reading_pauses_while_backlog_exceeds_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_node_stops_reading_from_a_client_while_its_backlog_is_too_large(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_inbox, "BACKLOG_BYTES_MAX", 1_000)
     served = Served()
     flooding, quiet = served.client(), served.client()

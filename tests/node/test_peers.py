@@ -86,7 +86,7 @@ async def part(ends: list[End], *copies: Peers) -> None:
     await until_async(lambda: not any(peers._accepted for peers in everybody))
 
 
-async def test_member_with_stale_address_is_reached_at_its_source_address() -> None:
+async def test_peers_connect_to_a_member_even_if_its_configured_address_is_outdated() -> None:
     """The peers learn the member's real address from its incoming connections (rule 4)."""
     ends = await members(old="c")
     try:
@@ -97,7 +97,7 @@ async def test_member_with_stale_address_is_reached_at_its_source_address() -> N
         await part(ends)
 
 
-async def test_unreachable_peer_is_logged_as_warning_only_after_startup_period(
+async def test_node_warns_about_an_unreachable_peer_only_after_the_startup_period(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On first startup, each member briefly closes its port while it initializes its disk."""
@@ -148,7 +148,7 @@ async def test_node_reports_inbound_connection_only_after_a_peer_connects() -> N
         await part(ends)
 
 
-async def test_h24_inbound_connection_from_clone_also_disconnects_original() -> None:
+async def test_h24_member_is_disconnected_when_its_clone_connects_to_the_cluster() -> None:
     """The peers cannot determine which copy of the disk is genuine, so they reject both (R8)."""
     ends = await members()
     a, b, c = ends
@@ -168,7 +168,7 @@ async def test_h24_inbound_connection_from_clone_also_disconnects_original() -> 
         await part(ends, copy)
 
 
-async def test_h24_outbound_connection_to_clone_also_disconnects_original() -> None:
+async def test_h24_node_disconnects_a_peer_after_finding_a_clone_at_its_address() -> None:
     """The original connects first, and then the clone answers at the member's address (R8)."""
     ends = await members()
     a, b, _ = ends
@@ -185,7 +185,7 @@ async def test_h24_outbound_connection_to_clone_also_disconnects_original() -> N
         await part(ends, copy)
 
 
-async def test_lost_member_is_not_dialed_while_its_replacement_uses_its_address() -> None:
+async def test_node_does_not_dial_a_lost_member_whose_replacement_has_the_same_address() -> None:
     """A node keeps only the latest connection from each peer, so dialing would interrupt the replacement's catch-up."""
     ends = await members()
     a, _, c = ends
@@ -219,7 +219,7 @@ async def test_node_that_missed_an_epoch_connects_to_new_and_previous_members() 
         await part(ends, late)
 
 
-async def test_learner_is_remembered_across_membership_change_and_link_failure() -> None:
+async def test_node_remembers_a_learner_after_a_membership_change_and_a_link_failure() -> None:
     """The learner's connection stays open, so the learner would not send another hello if the node forgot it."""
     ends = await members()
     a, _, c = ends

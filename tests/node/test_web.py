@@ -54,7 +54,7 @@ def read(quorum: LocalQuorum, path: str) -> Any:
     return json.loads(fetch(quorum, path)[1])
 
 
-def test_healthy_node_passes_health_checks_and_lists_each_one_in_verbose_mode(quorum: LocalQuorum) -> None:
+def test_healthy_node_passes_all_liveness_and_readiness_checks(quorum: LocalQuorum) -> None:
     assert fetch(quorum, "/livez") == (200, "ok\n")
     assert fetch(quorum, "/readyz") == (200, "ok\n")
     status, body = fetch(quorum, "/readyz?verbose")
@@ -135,7 +135,7 @@ async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -
         ("/v2", 404, "'/v2'"),
     ],
 )
-def test_error_response_names_unknown_or_invalid_resource(
+def test_request_for_an_unknown_or_invalid_resource_returns_a_descriptive_error(
     quorum: LocalQuorum, path: str, status: int, what: str
 ) -> None:
     found, body = fetch(quorum, path)
@@ -163,7 +163,7 @@ def test_lease_endpoint_rejects_write_methods(quorum: LocalQuorum) -> None:
         ("127.0.0.1", "application/json", {"remove": ["node-1"], "dry_run": True}, 200, '"epoch":1'),
     ],
 )
-def test_membership_change_requires_loopback_host_and_valid_json_request(
+def test_membership_endpoint_rejects_requests_with_invalid_headers_or_body(
     quorum: LocalQuorum, host: str, kind: str, body: dict[str, Any], status: int, what: str
 ) -> None:
     """The checks on the Host and Content-Type headers prevent a web page from sending this request."""

@@ -85,7 +85,7 @@ def _holder(number: int) -> Holder:
 
 
 @pytest.mark.process
-def test_metrics_docs_match_node_and_sidecar_scrapes(plant: Any) -> None:
+def test_documented_metrics_match_those_exported_by_node_and_sidecar(plant: Any) -> None:
     """Names, types and labels are compared. The certificate metrics need TLS and have a separate test."""
     page = _page()
     needs_tls = {name for name in page["Node"] if "_certificate_" in name}
@@ -93,7 +93,7 @@ def test_metrics_docs_match_node_and_sidecar_scrapes(plant: Any) -> None:
     assert not _disagreements(page["Sidecar"], _scraped(plant.sidecar), set())
 
 
-def test_metrics_docs_match_operator_metrics() -> None:
+def test_documented_metrics_match_those_exported_by_the_operator() -> None:
     """The comparison includes the gauges that the operator computes at scrape time."""
     metrics = Metrics()
     folder = ROOT / "operator/leaderlease/controller"
@@ -118,7 +118,7 @@ def test_metrics_pass_promtool_check(plant: Any) -> None:
         assert not complaints
 
 
-def test_metrics_report_lost_member_and_its_replacement_learner() -> None:
+def test_metrics_report_a_lost_member_and_the_learner_that_replaces_it() -> None:
     """A member is reported as lost only while a learner has the same name.
 
     The learner is reported as behind until it has finished copying the data.
@@ -138,7 +138,7 @@ def test_metrics_report_lost_member_and_its_replacement_learner() -> None:
     assert read() == [1, 1, 0]
 
 
-def test_withdrawn_leases_do_not_count_toward_limit_on_per_lease_metrics(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_withdrawn_leases_do_not_count_toward_the_time_series_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """Withdrawn leases get no time series, even if their names sort first."""
     cluster = Cluster(1)
     node = cluster[1]
@@ -227,7 +227,7 @@ def test_metrics_report_leaderless_lease_with_waiting_candidate() -> None:
     assert 'leaderlease_peer_disconnects_total{peer="2"} 1.0' in text
 
 
-def test_metric_for_lost_terms_reports_expiry_but_not_voluntary_release() -> None:
+def test_metrics_count_a_lease_as_lost_when_it_expires_but_not_when_it_is_released() -> None:
     """A periodic job that releases its lease after every run must not look like a failing holder."""
     cluster = Cluster()
     taken = 'leaderlease_term_taken{lease="lock",namespace="shop"}'
@@ -247,7 +247,7 @@ def test_metric_for_lost_terms_reports_expiry_but_not_voluntary_release() -> Non
     assert f"{taken} {HISTORY_MAX + 1}.0" in _served(cluster[1])
 
 
-def test_metric_for_lost_terms_is_correct_after_minimum_term_is_increased() -> None:
+def test_metrics_report_the_last_lost_term_correctly_when_term_numbers_are_skipped() -> None:
     cluster = Cluster()
     client, successor = cluster[1].client(), cluster[1].client()
     client.acquire(_holder(1), duration_ms=60_000)

@@ -82,7 +82,7 @@ def test_metrics_record_failover(plant: Any) -> None:
 
 
 @pytest.mark.process
-def test_alert_test_cases_use_only_labels_of_real_series(plant: Any) -> None:
+def test_labels_used_in_alert_test_cases_exist_in_the_real_metrics(plant: Any) -> None:
     for series in {series for case in CASES for series in case.series}:
         name, labels = series.split("{", 1)
         if _why_empty({name}):

@@ -70,7 +70,7 @@ def test_every_alert_fires_only_for_expected_series(tmp_path: Path) -> None:
     _promtool("test", "rules", str(file))
 
 
-def test_every_alert_and_severity_has_a_test_case() -> None:
+def test_every_alert_has_a_test_case_for_each_of_its_severities() -> None:
     """Each alert needs input series that trigger it and input series that do not."""
     known = {(PREFIX + case.alert, severity) for case in CASES for severity in case.severities}
     assert known == {(rule["alert"], rule["labels"]["severity"]) for rule in ALERTS}

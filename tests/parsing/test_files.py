@@ -64,10 +64,8 @@ def test_token_is_independent_of_file_encoding(tmp_path: Path, how: str) -> None
 
 
 @pytest.mark.parametrize(("content", "token"), [(b"", ""), (b"\n", ""), (b"a b\n", "a b"), (b"\xff", "\ufffd")])
-def test_empty_or_malformed_token_is_passed_through_for_node_to_validate(
-    tmp_path: Path, content: bytes, token: str
-) -> None:
-    """A node without authentication accepts a sidecar whose token file is empty."""
+def test_read_token_does_not_reject_an_empty_or_malformed_token(tmp_path: Path, content: bytes, token: str) -> None:
+    """Only nodes validate tokens. A node without authentication accepts a sidecar whose token file is empty."""
     (tmp_path / "token").write_bytes(content)
     assert read_token(tmp_path / "token") == token
 
@@ -75,7 +73,7 @@ def test_empty_or_malformed_token_is_passed_through_for_node_to_validate(
 @pytest.mark.parametrize(
     "content", [b"-----BEGIN EC PRIVATE KEY-----\n", b"x" * (TOKEN_BYTES_MAX + 1)], ids=["key", "large"]
 )
-def test_private_key_or_oversized_token_file_raises_os_error(tmp_path: Path, content: bytes) -> None:
+def test_token_file_is_rejected_if_it_is_too_large_or_contains_a_private_key(tmp_path: Path, content: bytes) -> None:
     """The file content is never sent to a node. Clients treat ``OSError`` as transient and retry."""
     (tmp_path / "token").write_bytes(content)
     with raises(OSError, "must contain a token"):

@@ -30,7 +30,7 @@ def test_valid_lease_name_is_split_into_namespace_and_name(name: str) -> None:
     ["", "/", "a", "a/", "/b", "a/b/c", "A/b", "a/B", "-a/b", "a/b-", "a_b/c", "a/b_c", f"{'a' * 64}/b",
      f"a/{'b' * 64}", "a/b\n", "a\n/b", "ä/b", "a/b.c", " a/b"],
 )  # fmt: skip
-def test_invalid_lease_name_is_rejected_with_format_and_example(name: str) -> None:
+def test_error_for_invalid_lease_name_shows_the_expected_format_and_an_example(name: str) -> None:
     with raises(ConfigError, repr(name), "namespace/name", "63", "shop/billing"):
         parse_name(name)
 

@@ -61,7 +61,7 @@ def _with(*keys: str) -> Acceptor:
 # --- promises and the disk --------------------------------------------------------------------------------------
 
 
-def test_r4_persisted_promise_includes_accepted_ballot_and_value() -> None:
+def test_r4_persisting_a_promise_does_not_erase_the_accepted_value() -> None:
     """Each record replaces the previous one on disk, so a promise must not omit the accepted value (R4, R5)."""
     acceptor = _with(KEY)
     (persist, *_) = acceptor.handle("4", Prepare(1, KEY, ballot_of(24), ALICE.nonce), 1)
@@ -71,7 +71,9 @@ def test_r4_persisted_promise_includes_accepted_ballot_and_value() -> None:
 
 
 @pytest.mark.parametrize(("counter", "is_volatile"), [(99, True), (100, True), (101, False)])
-def test_r5_promise_requires_disk_write_only_if_ballot_is_above_reserved_range(counter: int, is_volatile: bool) -> None:
+def test_r5_promise_is_written_to_disk_only_for_a_ballot_above_the_reserved_range(
+    counter: int, is_volatile: bool
+) -> None:
     """The acceptor reserves ballot counters on disk up to a ceiling, so promises up to that ceiling need no fsync.
 
     A promise for a higher ballot is persisted before the reply is sent (H5).
@@ -85,7 +87,7 @@ def test_r5_promise_requires_disk_write_only_if_ballot_is_above_reserved_range(c
 
 
 def test_r5_highest_reserved_ballot_never_decreases() -> None:
-    """The completion of an earlier disk write, which reserved a lower ballot range, may be reported late."""
+    """An earlier disk write with a lower reservation may be reported as complete after a later write."""
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.persisted(Ceiling(100), 0)
     acceptor.persisted(Ceiling(50), 0)
@@ -132,7 +134,7 @@ def test_new_register_has_no_promise_value_or_digest() -> None:
     ],
     ids=["below the promise", "above the promise", "same counter as the promise", "different value"],
 )
-def test_r2_acceptor_rejects_renewal_or_requests_value_if_ballot_is_unknown(
+def test_r2_acceptor_does_not_renew_a_lease_under_a_ballot_it_has_not_accepted(
     number: int, value: Value, expected: Renewed
 ) -> None:
     """A ballot below the promised ballot is rejected. For a higher ballot, the acceptor replies with NEED_VALUE."""
@@ -224,7 +226,7 @@ def test_live_registers_exclude_expired_and_vacant_leases() -> None:
     assert list(acceptor.live(1_001)) == []
 
 
-def test_remaining_time_is_zero_when_vacant_or_expired_and_none_when_permanent() -> None:
+def test_remaining_time_is_zero_for_a_free_lease_and_none_for_a_permanent_lock() -> None:
     acceptor = _with("l/a")
     _accept(acceptor, "l/b", 22, Value(1, ALICE, None))
     _accept(acceptor, "l/c", 33, Value(1, None, 1_000))

@@ -16,7 +16,7 @@ def test_r2_every_failed_item_in_renewal_batch_is_reported() -> None:
     assert Acceptor(1, records, 0, 0).renew(Renew(1, 7, "3", 1, items), 0) == Renewed(7, (1, 2, 4, 5), (0, 3))
 
 
-def test_k3_plan_for_new_epoch_includes_registers_from_every_member_that_was_read() -> None:
+def test_k3_new_epoch_merges_the_registers_copied_from_different_members() -> None:
     own, copies = holding(), {"l/a": Copy(), "l/b": Copy()}
     for key, copy in copies.items():
         copy.take(copy_page(holding(key), CopyRequest(1, 0), 0), own, 0)
@@ -24,7 +24,7 @@ def test_k3_plan_for_new_epoch_includes_registers_from_every_member_that_was_rea
     assert planned.copies == {key: Copied(key, BALLOT, VALUE) for key in copies}
 
 
-def test_k3_starting_an_epoch_applies_remaining_copied_entries_after_one_removes_a_register() -> None:
+def test_k3_acceptor_can_both_delete_and_add_registers_when_it_starts_an_epoch() -> None:
     acceptor = holding("l/a", "l/c")
     acceptor.open(2, {"l/a": Copied("l/a", ZERO, None), "l/b": Copied("l/b", BALLOT, VALUE)}, 0)
     assert (sorted(acceptor.registers), acceptor.digest) == (["l/b", "l/c"], holding("l/b", "l/c").digest)

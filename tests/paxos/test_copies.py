@@ -33,20 +33,20 @@ def test_page_is_full_once_keys_and_bodies_exceed_byte_limit(excess: int, is_ful
     assert (page.entries, page.is_end) == ((entries[:3], False) if is_full else (entries, True))
 
 
-def test_only_first_page_is_flagged_as_start_of_data_when_copying_from_empty_peer() -> None:
+def test_only_the_first_page_from_an_empty_peer_is_marked_as_the_start() -> None:
     copy, source, own = Copy(), holding(), holding()
     assert [_read_page(copy, source, own).is_from_start for _ in range(2)] == [True, False]
 
 
 @pytest.mark.parametrize("is_compacting", [False, True])
-def test_k9_copying_registers_from_peer_records_whether_peer_is_compacting(is_compacting: bool) -> None:
+def test_k9_member_learns_whether_the_peer_it_copies_from_is_compacting(is_compacting: bool) -> None:
     copy, source = Copy(), holding()
     source.open(2, {}, 0, is_compacting=is_compacting)
     _read_page(copy, source, holding())
     assert copy.is_compacting is is_compacting
 
 
-def test_progress_of_copying_registers_is_updated_after_each_page() -> None:
+def test_copy_progress_is_updated_after_each_page() -> None:
     count = COPY_PAGE_MAX + 1
     copy, source, own = Copy(), holding(*(f"l/{number}" for number in range(count))), holding()
     assert (copy.registers, copy.has_ended) == (0, False)
@@ -56,7 +56,7 @@ def test_progress_of_copying_registers_is_updated_after_each_page() -> None:
     assert (copy.registers, copy.has_ended, copy.is_first_pass) == (count, True, False)
 
 
-def test_local_registers_that_peer_lacks_are_detected_in_batches() -> None:
+def test_local_registers_are_compared_with_those_of_a_peer_in_batches() -> None:
     keys = ["l/a", "l/b", "l/c"]
     copy, own = Copy(), Acceptor(1, [Record(key, BALLOT, BALLOT, VALUE) for key in keys], 0, 0)
     _read_page(copy, holding(), own)
@@ -64,7 +64,7 @@ def test_local_registers_that_peer_lacks_are_detected_in_batches() -> None:
     assert (copy.compare(own, 2), list(copy.differing)) == (True, keys)
 
 
-def test_register_no_longer_differs_from_peer_after_same_value_is_accepted_locally() -> None:
+def test_comparison_with_a_peer_finds_no_difference_once_both_have_the_same_value() -> None:
     copy, own = Copy(), holding()
     _read_page(copy, holding(KEY), own)
     assert list(copy.differing) == [KEY]
@@ -73,7 +73,7 @@ def test_register_no_longer_differs_from_peer_after_same_value_is_accepted_local
     assert not copy.differing
 
 
-def test_register_deleted_on_peer_is_removed_from_data_copied_from_that_peer() -> None:
+def test_copied_register_is_discarded_when_the_peer_deletes_the_original() -> None:
     copy, source, own = Copy(), holding(KEY), holding(KEY)
     _read_page(copy, source, own)
     source.open(2, {KEY: Copied(KEY, ZERO, None)}, 0)
@@ -81,7 +81,7 @@ def test_register_deleted_on_peer_is_removed_from_data_copied_from_that_peer() -
     assert (copy.entries, list(copy.differing)) == ({}, [KEY])
 
 
-def test_k4_only_missing_values_and_ballots_are_written_before_new_epoch_starts() -> None:
+def test_k4_copied_registers_are_written_to_disk_only_if_they_are_new_or_changed() -> None:
     copies = [
         Copied("l/gone", ZERO, None),
         Copied("l/same", BALLOT, VALUE),

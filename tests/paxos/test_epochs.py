@@ -13,7 +13,7 @@ from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, SECOND, VALUE, changed_
 from support.core import BOB, KEY
 
 
-def test_k2_acceptor_persists_next_configuration_when_it_stops_voting_in_epoch() -> None:
+def test_k2_acceptor_persists_the_next_configuration_when_it_closes_an_epoch() -> None:
     value = Value(2, holder=None, duration_ms=None, body=encode_configuration(SECOND))
     assert holding().seal(SECOND) == [Persist(Record("m/sealed", ZERO, ZERO, value))]
 
@@ -45,7 +45,7 @@ def test_k6_starting_an_epoch_resets_reserved_ballot_range() -> None:
     assert acceptor.ceiling == 0
 
 
-def test_k3_starting_an_epoch_reports_only_changed_registers() -> None:
+def test_k3_acceptor_reports_which_registers_changed_when_it_starts_an_epoch() -> None:
     acceptor, newer = holding("l/same", "l/newer", "l/gone"), Value(2, BOB)
     cursor = acceptor.changes.last
     copies = [Copied("l/same", BALLOT, VALUE), Copied("l/newer", HIGHER, newer), Copied("l/gone", ZERO, None)]
@@ -53,7 +53,7 @@ def test_k3_starting_an_epoch_reports_only_changed_registers() -> None:
     assert changed_since(acceptor, cursor) == ["l/newer", "l/gone"]
 
 
-def test_k4_epoch_change_reactivates_locally_expired_lease_that_is_still_held_on_peer() -> None:
+def test_k4_epoch_change_restores_an_expired_lease_if_a_peer_still_considers_it_held() -> None:
     acceptor = holding(KEY)
     acceptor.expire(KEY, 5_000)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE)}, 5_000)
@@ -61,7 +61,7 @@ def test_k4_epoch_change_reactivates_locally_expired_lease_that_is_still_held_on
     assert acceptor.registers[KEY].remaining_ms(5_000) == EXPIRY_MS
 
 
-def test_k4_lease_copied_from_peer_as_released_cannot_be_renewed_in_new_epoch() -> None:
+def test_k4_lease_cannot_be_renewed_in_the_new_epoch_if_a_peer_reported_its_release() -> None:
     acceptor = holding(KEY)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE, released=True)}, 0)
     assert acceptor.is_vacant(KEY)
@@ -77,7 +77,7 @@ def test_k4_timer_of_released_lease_is_not_restored_in_new_epoch() -> None:
     assert not renews(acceptor, KEY, 0)
 
 
-def test_k9_lease_that_expired_on_all_old_members_is_dropped_and_cannot_be_renewed() -> None:
+def test_k9_compaction_drops_a_lease_that_has_expired_on_all_members() -> None:
     acceptor = holding(KEY)
     acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE, is_vacant=True)}, 10, is_compacting=True)
     assert not renews(acceptor, KEY, 10)

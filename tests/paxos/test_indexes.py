@@ -29,7 +29,7 @@ def test_k9_lease_renewed_exactly_at_expiry_is_not_vacant() -> None:
 
 
 @pytest.mark.parametrize(("limit", "held"), [(2, 1), (1, 2)])
-def test_s10_counting_held_leases_checks_expiry_timers_only_if_there_are_few_leases(
+def test_s10_count_of_held_leases_is_exact_only_when_there_are_few_leases(
     limit: int, held: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.paxos.table.COUNTED_MAX", limit)
@@ -46,7 +46,7 @@ def test_k4_release_after_expiry_is_recorded_in_change_log() -> None:
     assert changed_since(acceptor, cursor) == [KEY]
 
 
-def test_k9_highest_term_ignores_non_lease_registers() -> None:
+def test_k9_highest_term_is_computed_from_lease_registers_only() -> None:
     acceptor = holding()
     accept(acceptor, MEMBER_KEY, BALLOT, Value(9))
     assert acceptor.term_max == 0
@@ -62,7 +62,7 @@ def test_lease_releases_are_persisted_in_bounded_batches() -> None:
     assert [[record.key for record in acceptor.notes(2)] for _ in range(3)] == [keys[:2], keys[2:], []]
 
 
-def test_acceptor_buffers_limited_number_of_releases_that_arrive_before_their_accept_message() -> None:
+def test_acceptor_limits_how_many_out_of_order_releases_it_buffers() -> None:
     acceptor = holding(KEY)
     ballots = [Ballot(2 + number, "3", 1) for number in range(RELEASED_EARLY_MAX + 1)]
     for ballot in ballots:
@@ -82,16 +82,14 @@ def test_each_key_is_listed_once_and_in_order_during_and_after_a_compaction() ->
     assert list(acceptor.keys_after("")) == ["l/again", "l/held"]
 
 
-def test_caught_up_member_gets_empty_page_and_same_cursor() -> None:
+def test_sync_returns_an_empty_page_to_a_member_that_is_up_to_date() -> None:
     acceptor = holding(KEY)
     last = acceptor.changes.last
     assert acceptor.sync("2", SyncRequest(1, 7, "", 10, last)) == [Respond("2", SyncPage(7, (), "", last, last))]
 
 
 @pytest.mark.parametrize(("superseded", "kept"), [(3 + STALE_MAX, 3 + STALE_MAX), (4 + STALE_MAX, 0)])
-def test_superseded_change_log_entries_are_pruned_only_when_their_number_exceeds_threshold(
-    superseded: int, kept: int
-) -> None:
+def test_change_log_is_pruned_only_when_it_has_too_many_stale_entries(superseded: int, kept: int) -> None:
     """Pruning reads all entries, so it must be rare."""
     changes = Changes(0)
     changes.restart("abc")
@@ -102,9 +100,7 @@ def test_superseded_change_log_entries_are_pruned_only_when_their_number_exceeds
 
 
 @pytest.mark.parametrize(("periods", "pruned"), [(2, 0), (3, PRUNED_MAX)])
-def test_s10_change_log_pruning_scans_one_batch_per_period_even_if_no_entry_is_superseded(
-    periods: int, pruned: int
-) -> None:
+def test_s10_change_log_is_pruned_one_batch_at_a_time(periods: int, pruned: int) -> None:
     keys = [*map(str, range(3 * PRUNED_MAX)), KEY]
     superseded = len(keys) + STALE_MAX + 1 + periods * PRUNE_PERIOD
     changes = Changes(0)
@@ -135,7 +131,7 @@ def test_s7_lease_released_before_its_write_completes_cannot_be_renewed() -> Non
     assert not renews(acceptor, KEY, 0)
 
 
-def test_s7_releasing_lease_does_not_affect_pending_write_with_different_ballot() -> None:
+def test_s7_release_does_not_apply_to_a_higher_ballot_that_is_still_being_written() -> None:
     acceptor = holding(KEY)
     acceptor.handle("3", Accept(1, KEY, HIGHER, VALUE), 0)
     release(acceptor, KEY)

@@ -74,5 +74,5 @@ def test_out_of_range_values_are_rejected(value: Value, what: tuple[str, ...]) -
         check_value(value)
 
 
-def test_lease_value_has_holders_nonce_when_held_and_empty_nonce_when_vacant() -> None:
+def test_lease_nonce_is_that_of_the_holder_or_empty_if_there_is_no_holder() -> None:
     assert (Value(1).nonce, Value(1, ALICE).nonce) == ("", ALICE.nonce)

@@ -61,7 +61,7 @@ def test_members_are_found_by_uuid_and_by_name() -> None:
     assert second.member("a") is None
 
 
-def test_configuration_encoding_is_backward_compatible_without_minimum_term() -> None:
+def test_configuration_keeps_its_old_encoding_if_no_minimum_term_is_set() -> None:
     """Peers compare the encoded configuration during each handshake and store it in the membership register (R8)."""
     first = first_configuration("c", {"a": ONE})
     assert msgspec.msgpack.decode(encode_configuration(first)) == ["c", 1, [["a", *ONE]], []]
@@ -75,6 +75,6 @@ def test_next_configuration_rejects_empty_member_list_and_duplicate_names(member
         first_configuration("c", {"a": ONE}).next(members)
 
 
-def test_terms_of_new_era_start_above_those_of_earlier_eras() -> None:
+def test_recreated_quorum_starts_its_terms_above_all_earlier_terms() -> None:
     configuration = first_configuration("cluster", {"1": ("node-1", "")}, era=3)
     assert (configuration.era, configuration.floor) == (3, 3 << 40)

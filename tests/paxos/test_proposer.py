@@ -79,7 +79,7 @@ def _live(attempt: Attempt, member: str, number: int, who: Holder) -> list[tuple
         (Write(b"x", after=1), None, None),
     ],
 )
-def test_r7_decide_returns_expected_value_for_each_intent(
+def test_r7_proposer_chooses_the_correct_value_for_each_kind_of_request(
     intent: Intent, seen: Value | None, expected: Decision | None
 ) -> None:
     """Each case checks the holder, term and duration, and whether the request succeeds (H13, H18, H19, H20)."""
@@ -100,7 +100,7 @@ def test_digest_is_empty_until_value_is_proposed() -> None:
     assert attempt.digest == digest(Value(1, BOB, 1_000))
 
 
-def test_r1_promise_from_a_member_overrides_its_report_that_lease_is_held() -> None:
+def test_r1_promise_overrides_an_earlier_rejection_from_the_same_member() -> None:
     """A promise shows that the member no longer considers the lease held, so the proposer need not wait for expiry."""
     attempt = _attempt("12345")
     _live(attempt, "2", 13, ALICE)
@@ -112,7 +112,7 @@ def test_r1_promise_from_a_member_overrides_its_report_that_lease_is_held() -> N
 
 
 @pytest.mark.parametrize("what", ["ballot", "member"])
-def test_r6_reply_that_lease_is_held_is_ignored_if_for_other_ballot_or_from_non_member(what: str) -> None:
+def test_r6_proposer_ignores_rejections_for_other_ballots_or_from_non_members(what: str) -> None:
     """Only replies to the current ballot from current members are counted (R6, R8)."""
     attempt = _attempt()
     ballot = ballot_of(43) if what == "ballot" else attempt.ballot
@@ -121,10 +121,10 @@ def test_r6_reply_that_lease_is_held_is_ignored_if_for_other_ballot_or_from_non_
     assert (attempt.guarded, attempt.reported) == ({}, {})
 
 
-def test_r1_duplicate_reply_that_lease_is_held_is_not_treated_as_final() -> None:
-    """A ``Guarded`` reply (the lease is held) is final only after the member has been told of the newer holder.
+def test_r1_duplicate_rejection_does_not_make_the_proposer_give_up() -> None:
+    """A ``Guarded`` reply (the lease is held) is final only if the member has seen evidence of the newer holder.
 
-    In this test, the member sends its duplicate reply before the proposer tells it.
+    In this test, the duplicate reply arrives before the proposer sends that evidence.
     """
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
@@ -138,8 +138,8 @@ def test_r1_duplicate_reply_that_lease_is_held_is_not_treated_as_final() -> None
     assert attempt.outcome is None, "member 2 may still promise"
 
 
-def test_r1_proposer_resends_prepare_once_for_each_outdated_lease_holder_that_a_member_names() -> None:
-    """The resent Prepare has the newest holder's ballot, which shows the member that its own holder is outdated."""
+def test_r1_prepare_is_resent_once_for_each_outdated_holder_that_a_member_reports() -> None:
+    """The resent Prepare includes the newest holder's ballot to show that the reported holder has been replaced."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
     (first,) = _live(attempt, "3", 35, CHARLIE)
@@ -161,15 +161,13 @@ def test_r1_proposer_resends_prepare_once_for_each_outdated_lease_holder_that_a_
 
 
 @pytest.mark.parametrize(("current", "outdated"), ["12", "21"])
-def test_r1_proposer_resends_prepare_only_to_member_that_names_outdated_lease_holder(
-    current: str, outdated: str
-) -> None:
+def test_r1_prepare_is_resent_only_to_the_member_that_reported_an_outdated_holder(current: str, outdated: str) -> None:
     attempt = _attempt()
     _live(attempt, current, 24, CHARLIE)
     assert [member for member, _ in _live(attempt, outdated, 13, ALICE)] == [outdated]
 
 
-def test_ballot_is_preempted_when_some_members_send_nack_and_others_report_lease_as_held() -> None:
+def test_nack_preempts_the_ballot_even_if_another_member_reports_the_lease_as_held() -> None:
     """Another proposer has a higher ballot, so waiting for the lease to expire would not be enough."""
     attempt = _attempt("123")
     _live(attempt, "2", 13, ALICE)
@@ -249,7 +247,9 @@ def test_accept_is_sent_to_all_members_and_resent_only_if_unacknowledged() -> No
     ("counter", "expected"),
     [(0, 8), (7, 8), (8, 9), (7 + COUNTER_JUMP_MAX, 8 + COUNTER_JUMP_MAX), (8 + COUNTER_JUMP_MAX, 8)],
 )
-def test_r3_next_ballot_exceeds_observed_ballot_unless_jump_is_too_large(counter: int, expected: int) -> None:
+def test_r3_proposer_outbids_a_competing_ballot_unless_that_ballot_is_implausibly_high(
+    counter: int, expected: int
+) -> None:
     """The counter never decreases, and a jump of exactly ``COUNTER_JUMP_MAX`` is allowed (H12)."""
     proposer = Proposer("1", 3)
     proposer.counter = 7
@@ -270,7 +270,7 @@ def test_proposer_does_not_wait_for_disconnected_member_after_nack() -> None:
 @pytest.mark.parametrize(
     ("promised", "accepted", "expected"), [("1", "", False), ("12", "", True), ("123", "1", False), ("123", "12", True)]
 )
-def test_s12_ballot_depends_on_remaining_members_once_a_majority_has_replied_with_one_rejection(
+def test_s12_proposer_detects_when_it_needs_votes_from_members_that_have_not_replied(
     promised: str, accepted: str, expected: bool
 ) -> None:
     attempt = _attempt("12345", intent=Acquire(BOB, 1_000))
@@ -282,14 +282,14 @@ def test_s12_ballot_depends_on_remaining_members_once_a_majority_has_replied_wit
     assert attempt.needs_silent_members() is expected
 
 
-def test_r1_prepare_is_not_resent_when_members_report_same_holder_under_different_ballots() -> None:
+def test_r1_prepare_is_not_resent_when_members_agree_on_the_holder() -> None:
     attempt = _attempt()
     _live(attempt, "1", 11, ALICE)
     assert _live(attempt, "2", 22, ALICE) == []
     assert attempt.outcome is Outcome.LIVE
 
 
-def test_ballot_without_majority_of_promises_cannot_be_saved_for_later() -> None:
+def test_saving_a_ballot_for_later_use_requires_promises_from_a_majority() -> None:
     attempt = _attempt()
     _promise(attempt, "1")
     with pytest.raises(InvariantViolated):

@@ -53,34 +53,34 @@ def _learner() -> Acceptor:
 
 
 @pytest.mark.parametrize(("own_ms", "other_ms", "end_ms"), [(100, 400, 1_402), (400, 100, 1_401)])
-def test_new_epoch_uses_longer_remaining_lease_time_reported_by_two_old_members(
+def test_new_epoch_uses_the_later_lease_expiry_when_two_members_disagree(
     own_ms: int, other_ms: int, end_ms: int
 ) -> None:
     own = _renewed_at(own_ms)
     assert _open(own, [_read(_renewed_at(other_ms), own, 500)], 600) == end_ms - 600
 
 
-def test_new_member_measures_remaining_time_from_receipt_on_its_own_clock() -> None:
+def test_new_member_counts_down_a_copied_lease_timer_from_the_moment_it_arrives() -> None:
     own, copies = _learner(), [Copy(), Copy()]
     for copy, renewed_ms in zip(copies, (100, 400), strict=True):
         copy.take(copy_page(_renewed_at(renewed_ms), copy.request(1, 2), 500), own, 70_000)
     assert _open(own, copies, 70_300) == 902 - 300
 
 
-def test_copied_remaining_time_includes_lock_delay() -> None:
+def test_lease_timer_copied_from_a_peer_includes_the_lock_delay() -> None:
     own = _learner()
     records = [Record(KEY, BALLOT, BALLOT, Value(1, ALICE, 1_000, lock_delay_ms=5_000))]
     assert _open(own, [_read(_sealed(Acceptor(1, records, 0, 0)), own, 2_000) for _ in "12"], 2_000) == 4_002
 
 
-def test_new_epoch_uses_median_remaining_lease_time_reported_by_three_old_members() -> None:
+def test_new_epoch_uses_the_median_lease_expiry_when_three_members_disagree() -> None:
     own = _renewed_at(100)
     copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
     assert _open(own, copies, 900) == 402
 
 
-def test_new_epoch_uses_longest_remaining_lease_time_if_three_of_five_members_report() -> None:
-    """The majority for the last renewal consisted of one reporting member and the two members that did not report."""
+def test_new_epoch_uses_the_latest_lease_expiry_when_only_three_of_five_members_reply() -> None:
+    """The last renewal may have reached only one of these three members, plus the two that did not reply."""
     five = first_configuration("cluster", {uuid: (f"node-{uuid}", "") for uuid in "12345"})
     own = _renewed_at(100)
     copies = [_read(_renewed_at(renewed_ms), own, 900) for renewed_ms in (900, 300)]
@@ -88,7 +88,7 @@ def test_new_epoch_uses_longest_remaining_lease_time_if_three_of_five_members_re
 
 
 @pytest.mark.parametrize(("later_ms", "is_disputed"), [(DISPUTE_MS - 1, False), (DISPUTE_MS, True)])
-def test_lease_timer_is_marked_disputed_only_if_reported_times_differ_by_at_least_threshold(
+def test_small_difference_in_lease_expiry_between_members_is_not_treated_as_a_conflict(
     later_ms: int, is_disputed: bool
 ) -> None:
     own = _renewed_at(0)
@@ -96,19 +96,21 @@ def test_lease_timer_is_marked_disputed_only_if_reported_times_differ_by_at_leas
 
 
 @pytest.mark.parametrize(("left_ms", "is_disputed"), [(DISPUTE_MS, False), (DISPUTE_MS + 1, True)])
-def test_timer_that_expires_soon_is_not_marked_disputed(left_ms: int, is_disputed: bool) -> None:
+def test_differing_timers_are_not_treated_as_a_conflict_if_the_lease_expires_soon(
+    left_ms: int, is_disputed: bool
+) -> None:
     own = _renewed_at(0)
     copies = [_read(_renewed_at(500), own, 500)]
     assert plan(own, SECOND, copies, 1_502 - left_ms, is_source=True).is_disputed is is_disputed
 
 
-def test_timer_of_lease_released_on_one_old_member_is_not_marked_disputed() -> None:
+def test_differing_timers_are_not_treated_as_a_conflict_if_the_lease_was_released() -> None:
     own, other = _renewed_at(0), _renewed_at(0)
     release(other, KEY)
     assert not plan(own, SECOND, [_read(other, own, 500)], 500, is_source=True).is_disputed
 
 
-def test_lease_copied_early_uses_remaining_time_reported_after_old_epoch_closes() -> None:
+def test_new_member_honors_a_renewal_made_after_it_copied_the_lease() -> None:
     own, sources_, copies = _learner(), [holding(KEY), holding(KEY)], [Copy(), Copy()]
     for copy, source in zip(copies, sources_, strict=True):
         _page(copy, source, own, 100)
@@ -117,7 +119,7 @@ def test_lease_copied_early_uses_remaining_time_reported_after_old_epoch_closes(
     assert _open(own, copies, 900) == 902
 
 
-def test_old_member_counts_toward_majority_for_epoch_change_only_after_reporting_lease_timers() -> None:
+def test_epoch_change_waits_until_a_majority_has_reported_its_lease_timers() -> None:
     """The first request for registers is sent before the peer stops voting in the old epoch, but is handled later."""
     own, source, copy = _sealed(holding(KEY)), _renewed_at(0), Copy()
     _page(copy, source, own, epoch=0)
@@ -126,7 +128,7 @@ def test_old_member_counts_toward_majority_for_epoch_change_only_after_reporting
     assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == (("1", "2"), False)
 
 
-def test_member_copies_remaining_lease_times_from_peer_again_at_next_membership_change() -> None:
+def test_lease_timers_are_copied_again_for_each_membership_change() -> None:
     """The peer renews the lease between the two membership changes, so the time that was copied first is outdated."""
     own, source, copy = _learner(), holding(KEY), Copy()
     source.open(2, {}, 0)
@@ -142,7 +144,7 @@ def test_member_copies_remaining_lease_times_from_peer_again_at_next_membership_
     assert (copy.below, copy.reported.ends_ms) == (0, {KEY: 1_702})
 
 
-def test_no_timer_is_skipped_when_leases_are_released_between_pages() -> None:
+def test_no_timer_is_skipped_when_leases_are_released_during_a_paginated_copy() -> None:
     keys = [f"l/{number}" for number in range(2 * TIMERS_PAGE_MAX + 10)]
     own, source, copy = _learner(), _sealed(holding(*keys)), Copy()
     pages = [_page(copy, source, own)]
@@ -169,7 +171,7 @@ def test_lease_that_expired_on_all_old_members_stays_vacant_in_new_epoch(is_noti
 
 @pytest.mark.parametrize("is_new", [False, True])
 @pytest.mark.parametrize(("is_vacant", "left_ms"), [(False, EXPIRY_MS), (True, 0)])
-def test_held_lease_gets_full_duration_in_new_epoch_if_old_member_reports_no_timers(
+def test_held_lease_restarts_at_its_full_duration_if_a_peer_sends_no_timers(
     is_new: bool, is_vacant: bool, left_ms: int
 ) -> None:
     own, old, copy = _learner() if is_new else _renewed_at(0), _renewed_at(0), Copy()
@@ -179,13 +181,13 @@ def test_held_lease_gets_full_duration_in_new_epoch_if_old_member_reports_no_tim
     assert _open(own, [copy, _read(_renewed_at(0), own, 5_000)] if is_new else [copy], 5_000) == left_ms
 
 
-def test_new_epoch_preserves_timer_from_earlier_ballot_of_same_holder() -> None:
+def test_epoch_change_keeps_the_lease_timer_when_the_same_holder_has_a_newer_ballot() -> None:
     own, other = _renewed_at(900), holding(KEY)
     accept(other, KEY, HIGHER)
     assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 801
 
 
-def test_timer_of_previous_holder_does_not_reactivate_expired_lease_of_next_holder() -> None:
+def test_epoch_change_discards_the_lease_timer_of_a_previous_holder() -> None:
     own, other = _renewed_at(900), holding(KEY)
     accept(other, KEY, HIGHER, Value(2, BOB, 1_000))
     assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 0
@@ -203,8 +205,8 @@ def test_permanent_lock_stays_permanent_in_new_epoch(is_new: bool) -> None:
 
 
 @pytest.mark.parametrize("is_new", [False, True])
-def test_timer_copied_from_peer_in_new_epoch_starts_only_when_local_member_enters_that_epoch(is_new: bool) -> None:
-    """The peer may keep renewing the lease while the local member writes the copied registers to disk."""
+def test_lagging_member_starts_a_copied_timer_only_when_it_enters_the_new_epoch(is_new: bool) -> None:
+    """The peer is already in the new epoch and may renew the lease while the lagging member writes to disk."""
     own, source = _learner() if is_new else _renewed_at(0), holding(KEY)
     source.open(2, {}, 0)
     assert _open(own, [_read(source, own, 400)], 9_000) == 602
@@ -212,10 +214,13 @@ def test_timer_copied_from_peer_in_new_epoch_starts_only_when_local_member_enter
 
 @pytest.mark.parametrize("is_compacting", [False, True])
 @pytest.mark.parametrize("is_expired_locally", [False, True])
-def test_expired_lease_stays_expired_when_copied_from_peer_that_is_already_in_new_epoch(
+def test_lagging_member_does_not_revive_an_expired_lease_when_it_catches_up(
     is_compacting: bool, is_expired_locally: bool
 ) -> None:
-    """A peer that is compacting sends no timer for the expired lease, and does not mark the lease as vacant."""
+    """The member copies the lease from a peer that is already in the new epoch.
+
+    A peer that is compacting sends no timer for the expired lease, and does not mark the lease as vacant.
+    """
     own, source = _renewed_at(0), holding(KEY)
     source.open(2, {}, 0, is_compacting=is_compacting)
     source.carry_timers({KEY: EXPIRY_MS}, 0)
@@ -225,7 +230,7 @@ def test_expired_lease_stays_expired_when_copied_from_peer_that_is_already_in_ne
     assert _open(own, [_read(source, own, 5_000)], 5_000) == 0
 
 
-def test_new_epoch_discards_old_promise_of_expired_lease() -> None:
+def test_epoch_change_discards_a_promise_made_for_an_expired_lease() -> None:
     own = _sealed(Acceptor(1, [Record(KEY, HIGHER, BALLOT, VALUE)], 0, 0))
     own.expire(KEY, 5_000)
     assert _open(own, [], 5_000) == 0
@@ -233,7 +238,7 @@ def test_new_epoch_discards_old_promise_of_expired_lease() -> None:
 
 
 @pytest.mark.parametrize(("cluster", "is_sealed"), [(FIRST.cluster, True), ("the next era", False)])
-def test_record_of_closed_epoch_is_ignored_if_it_belongs_to_another_cluster(cluster: str, is_sealed: bool) -> None:
+def test_acceptor_ignores_a_stored_epoch_change_that_belongs_to_another_cluster(cluster: str, is_sealed: bool) -> None:
     own = first_configuration(cluster, {"1": ("node-1", "")})
     acceptor = Acceptor(own.epoch, [seal_record(SECOND)], 0, 0, cluster=own.cluster)
     assert (acceptor.is_sealed, acceptor.next is not None) == (is_sealed, is_sealed)

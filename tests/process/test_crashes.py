@@ -45,7 +45,7 @@ def test_holder_keeps_lease_and_term_when_nodes_are_killed_one_at_a_time(quorum:
     assert quorum.verify("crash/nodes", term)
 
 
-def test_successor_is_elected_only_after_killed_holders_lease_expires(quorum: Quorum) -> None:
+def test_killed_holder_is_replaced_only_after_its_lease_expires(quorum: Quorum) -> None:
     alice = quorum.hold("crash/holder")
     term = alice.wait(Kind.BELIEVE).term
     bob = quorum.hold("crash/holder", at=1)
@@ -56,7 +56,7 @@ def test_successor_is_elected_only_after_killed_holders_lease_expires(quorum: Qu
     assert not quorum.verify("crash/holder", term)
 
 
-def test_holder_paused_past_expiry_detects_loss_on_resume(quorum: Quorum) -> None:
+def test_paused_holder_detects_that_its_lease_has_expired_when_it_resumes(quorum: Quorum) -> None:
     """The holder detects the loss without receiving any message.
 
     Its old term is rejected both by ``verify`` and by a resource that checks fencing tokens.

@@ -29,9 +29,7 @@ def _stalled_s(node: Node) -> float:
 
 
 @pytest.mark.parametrize("stall_s", [6, pytest.param(20, marks=pytest.mark.nightly)])
-def test_nodes_stay_ready_and_renew_leases_with_one_node_down_and_stalled_disks(
-    own_quorum: Quorum, stall_s: int
-) -> None:
+def test_two_remaining_nodes_keep_renewing_leases_while_their_disks_stall(own_quorum: Quorum, stall_s: int) -> None:
     quorum, left = own_quorum, own_quorum.nodes[:2]
     quorum.start()
     holder = quorum.hold("disk/stall", "--duration", "3s")
@@ -92,7 +90,7 @@ def _rebooted(folder: Path) -> tuple[str, ...]:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("options", "wait_s"), [((), 50.5), (("--disk-timeout", "5s"), 10.5)])
-def test_nodes_pass_liveness_probe_during_startup_delay_after_power_loss(
+def test_nodes_pass_liveness_checks_while_waiting_to_start_after_a_power_loss(
     own_quorum: Quorum, options: tuple[str, ...], wait_s: float
 ) -> None:
     """The startup delay depends on the previous disk timeout and does not count toward ``--bootstrap-timeout``."""

@@ -130,7 +130,7 @@ def test_node_with_wiped_disk_exits_instead_of_voting(own_quorum: Quorum) -> Non
     assert quorum.verify("disk/emptied", term)
 
 
-def test_node_restored_from_backup_taken_two_restarts_ago_is_rejected(own_quorum: Quorum) -> None:
+def test_restored_node_is_rejected_if_its_backup_predates_its_last_two_restarts(own_quorum: Quorum) -> None:
     """The restored disk lacks the promises made since the backup, so the peers reject the node (H24)."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
@@ -145,8 +145,8 @@ def test_node_restored_from_backup_taken_two_restarts_ago_is_rejected(own_quorum
     check_refused(quorum, node)
 
 
-def test_node_restored_from_backup_taken_before_last_restart_is_rejected(own_quorum: Quorum) -> None:
-    """The peers see the same incarnation number as before, but with a different boot nonce (H24)."""
+def test_restored_node_is_rejected_if_its_backup_predates_its_last_restart(own_quorum: Quorum) -> None:
+    """The peers see the same restart counter as before, but with a different boot nonce (H24)."""
     quorum, node = own_quorum, own_quorum.nodes[2]
     quorum.start()
     copy = quorum.folder / "copy"

@@ -76,7 +76,7 @@ def test_holders_keep_leases_when_all_nodes_pause_briefly(three: Row, sessions: 
 def test_holders_keep_leases_when_two_of_five_nodes_are_partitioned(
     five: Row, is_every_order: bool, are_holders_cut: bool
 ) -> None:
-    """The small variant uses one endpoint list for each possible placement of the two partitioned nodes."""
+    """The smaller test case covers every position that the two partitioned nodes can have in an endpoint list."""
     orders = [
         order
         for order in itertools.permutations(range(5))

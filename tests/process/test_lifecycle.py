@@ -120,7 +120,7 @@ def test_node_with_leftover_bootstrap_flag_rejoins_instead_of_creating_second_qu
 
 
 @pytest.mark.nightly
-def test_warning_about_bootstrap_flag_clears_after_node_restarts_with_join_flag(site: Site) -> None:
+def test_bootstrap_warning_disappears_when_the_node_restarts_with_the_join_flag(site: Site) -> None:
     nodes = site.nodes[:2]
     found(site, nodes[:1])
     site.boot(nodes[1:], nodes, "--join")
@@ -169,7 +169,7 @@ def test_old_nodes_that_return_after_recovery_do_not_vote(site: Site) -> None:
 
 
 @pytest.mark.nightly
-def test_two_disks_restored_from_snapshots_do_not_vote_until_recovery(site: Site) -> None:
+def test_two_nodes_restored_from_snapshots_do_not_vote_until_the_quorum_is_recovered(site: Site) -> None:
     nodes = site.nodes[:3]
     holder = found(site, nodes)
     take_snapshots(nodes[:2])
@@ -194,7 +194,7 @@ def test_two_disks_restored_from_snapshots_do_not_vote_until_recovery(site: Site
 
 @pytest.mark.nightly
 def test_recovery_works_when_all_disks_are_restored_twice_from_same_snapshot(site: Site) -> None:
-    """After the second restore, the disks have no record of the first recovery (era 1).
+    """After the second restore, the disks have no record of the first recovery.
 
     That recovery can be inferred only from the highest term that was granted.
     """
@@ -214,7 +214,7 @@ def test_recovery_works_when_all_disks_are_restored_twice_from_same_snapshot(sit
 
 
 @pytest.mark.nightly
-def test_recovered_nodes_restart_without_era_flag_and_can_be_recovered_again(site: Site) -> None:
+def test_recovered_quorum_can_be_restarted_and_then_recovered_again(site: Site) -> None:
     nodes = site.nodes[:3]
     holder = found(site, nodes)
     lose_disks(nodes[1:])

@@ -34,7 +34,7 @@ def paused_ms(witness: Witness, name: str) -> float:
     return sum(one.until_ms - one.since_ms for one in witness.troubles if isinstance(one, Pause) and one.who == name)
 
 
-def test_waiting_for_cpu_counts_as_pause_but_sleeping_does_not(processes: list[Process]) -> None:
+def test_process_counts_as_paused_while_it_waits_for_a_cpu_but_not_while_it_sleeps(processes: list[Process]) -> None:
     asleep = processes[-1]
     until("all run", lambda: all(process.output for process in processes))
     until(

@@ -16,7 +16,7 @@ from support.nodes import KEY, Cluster, declare, holding, of_kind
 @pytest.mark.parametrize("cause", ["cancelled", "paused"])
 @pytest.mark.parametrize("late", [(Accepted,), (Accepted, Chosen), (Accepted, Accept, Chosen)], ids=len)
 @pytest.mark.parametrize("is_early", [True, False], ids=["before", "after"])
-def test_s5_abandoned_attempt_does_not_release_grant_made_by_another_node(
+def test_s5_abandoning_a_request_does_not_release_a_lease_that_another_node_granted(
     duration_ms: int | None, cause: str, late: tuple[type, ...], is_early: bool
 ) -> None:
     """Node 3 abandons its attempt before or after node 2 grants the lease, then learns that its own ballot won."""
@@ -49,7 +49,7 @@ def test_s5_abandoned_attempt_does_not_release_grant_made_by_another_node(
 
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
-def test_s5_lease_won_by_abandoned_attempt_becomes_free(duration_ms: int | None) -> None:
+def test_s5_lease_becomes_free_if_the_winning_candidate_has_canceled_its_request(duration_ms: int | None) -> None:
     """The candidate cancels its request and never retries. A timed lease expires, and a permanent lock is revoked."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[2].client("bob")
@@ -64,7 +64,7 @@ def test_s5_lease_won_by_abandoned_attempt_becomes_free(duration_ms: int | None)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s5_disconnect_while_switching_nodes_does_not_revoke_permanent_lock() -> None:
+def test_s5_holder_keeps_its_permanent_lock_if_it_disconnects_while_switching_nodes() -> None:
     """The holder still relies on the lock, which it acquired before it started switching to node 2."""
     cluster = Cluster()
     holding(cluster, duration_ms=None).cut()
@@ -81,7 +81,7 @@ def test_s5_disconnect_while_switching_nodes_does_not_revoke_permanent_lock() ->
 
 
 @pytest.mark.parametrize("cause", ["cancelled", "paused"])
-def test_s5_candidate_that_leaves_during_liveness_probe_is_not_granted_lease(cause: str) -> None:
+def test_s5_late_keepalive_does_not_elect_a_candidate_that_is_no_longer_eligible(cause: str) -> None:
     """After phase 1, the node waits for a keepalive from the candidate.
 
     The keepalive arrives only after the candidate has cancelled its request or elections have been paused.

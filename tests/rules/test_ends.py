@@ -51,7 +51,7 @@ def _stopped_release() -> Cluster:
 
 
 def test_revocation_does_not_wait_for_blocked_release_request() -> None:
-    """Node 1 treats a new candidate as the holder, which blocks the previous holder's release but not a revocation."""
+    """Node 1 treats a new candidate as the holder. This blocks the previous holder's release, but not a revocation."""
     cluster = _stopped_release()
     operator = cluster[1].client("operator")
     operator.tell(RevokeRequest(1, NAME, 2))
@@ -80,7 +80,7 @@ def test_blocked_release_requests_do_not_starve_candidate() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attempt() -> None:
+def test_candidate_is_elected_even_if_its_first_proposal_reached_only_one_node() -> None:
     """Only node 1 has accepted the candidate's value, and node 3 is permanently down.
 
     Node 1 treats the candidate as the holder and rejects a Prepare without a nonce, so the retry must include the
@@ -100,7 +100,7 @@ def test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attemp
 
 
 @pytest.mark.parametrize("duration_ms", [60_000, None], ids=["ends", "never"])
-def test_s5_request_cancelled_during_lookup_of_lease_declaration_is_not_granted(duration_ms: int | None) -> None:
+def test_s5_client_can_cancel_its_request_while_the_node_is_looking_up_the_lease(duration_ms: int | None) -> None:
     cluster = Cluster()
     alice = cluster[1].client("alice")
     cluster.holds = of_kind(Peek)
@@ -143,8 +143,8 @@ def test_s7_holder_learns_of_revoked_permanent_lock_after_partition_heals() -> N
     assert len(alice.got(Lost)) == 1
 
 
-def test_s7_retried_revocation_succeeds_when_it_finds_its_own_earlier_write() -> None:
-    """The first ballot was accepted, but the replies were lost."""
+def test_s7_revocation_succeeds_even_if_the_replies_to_its_first_ballot_are_lost() -> None:
+    """The first ballot was accepted, so the retry finds that the lock is already revoked."""
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     operator = cluster[2].client("operator")
@@ -176,7 +176,7 @@ def test_s9_releasing_lease_cancels_grant_in_progress_on_another_node() -> None:
     assert bob.got(Granted), "the lease must not stay granted to Alice"
 
 
-def test_s9_release_request_without_majority_completes_after_partition_heals() -> None:
+def test_s9_release_requested_during_a_partition_completes_after_the_partition_heals() -> None:
     """The holder requests the release and exits while the nodes are partitioned. Its lock must still become free."""
     cluster = Cluster()
     holding(cluster, duration_ms=None).cut()
@@ -191,7 +191,7 @@ def test_s9_release_request_without_majority_completes_after_partition_heals() -
     assert not any(cluster[n].is_live() for n in (1, 2, 3))
 
 
-def test_s7_releasing_lease_also_releases_duplicate_grant_made_by_another_node() -> None:
+def test_s7_one_release_frees_a_lease_that_the_holder_acquired_through_two_nodes() -> None:
     """The holder also requested the lease through node 2. Node 1 learns of node 2's ballot only after the release."""
     cluster = Cluster()
     alice, gone = holding(cluster), cluster[2].client("alice, before")

@@ -124,7 +124,7 @@ def test_last_remaining_member_honors_renewals_that_it_missed() -> None:
     assert end_ms <= cluster[3].register().expires_ms < end_ms + ROUNDING_MS
 
 
-def test_member_that_enters_epoch_late_keeps_original_expiry_time() -> None:
+def test_lease_expires_on_time_on_a_member_that_enters_the_new_epoch_late() -> None:
     cluster = Cluster()
     holding(cluster, 1, 10_000).cut()
     end_ms = cluster[1].register().expires_ms
@@ -153,7 +153,7 @@ def test_one_restarted_member_does_not_revive_expired_lease_in_new_epoch(change:
     assert _guards(cluster) == ""
 
 
-def test_epoch_change_waits_only_briefly_for_third_member_when_two_disagree_on_lease_expiry() -> None:
+def test_epoch_change_waits_only_briefly_for_a_third_member_to_break_a_tie() -> None:
     cluster = Cluster()
     holding(cluster, 1, 15_000).cut()
     cluster.run(16_000)
@@ -168,7 +168,7 @@ def test_epoch_change_waits_only_briefly_for_third_member_when_two_disagree_on_l
     assert (cluster[1].driver.epoch, cluster[1].is_live()) == (2, True)
 
 
-def test_epoch_change_is_not_delayed_when_copying_lease_timers_takes_several_messages(
+def test_copying_several_pages_of_lease_timers_does_not_delay_an_epoch_change(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(timers, "TIMERS_PAGE_MAX", 2)
@@ -185,7 +185,7 @@ def test_epoch_change_is_not_delayed_when_copying_lease_timers_takes_several_mes
 
 
 @CHANGES
-def test_epoch_change_preserves_holder_and_prepares_new_ballot_for_waiting_candidate(change: Change) -> None:
+def test_node_prepares_a_new_ballot_for_a_waiting_candidate_after_an_epoch_change(change: Change) -> None:
     cluster = Cluster()
     alice, bob = holding(cluster, 1, 3_000), cluster[2].client("bob")
     cluster[2].ping()
@@ -222,7 +222,7 @@ def test_statistics_of_removed_member_are_dropped() -> None:
     assert cluster[1].driver.stats.peers.keys() == {"2"}
 
 
-def test_node_votes_even_if_its_disk_records_that_it_stopped_voting_in_previous_cluster() -> None:
+def test_leftover_state_from_a_previous_cluster_does_not_stop_a_node_from_voting() -> None:
     cluster = Cluster()
     given_up = first_configuration("the previous era", {uuid: (uuid, "") for uuid in "789"})
     cluster[3].disk.records[SEAL_KEY] = seal_record(given_up.next(given_up.members))
@@ -254,7 +254,7 @@ def _reconnect_3(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("chosen", [None, Spec(1_000, identities=("alice",))])
 @pytest.mark.parametrize("unchosen", [None, Spec(1_000, identities=("bob",))])
-def test_uncommitted_change_to_lease_declaration_is_discarded_in_new_epoch(
+def test_epoch_change_discards_an_uncommitted_update_to_a_lease_declaration(
     chosen: Spec | None, unchosen: Spec | None
 ) -> None:
     cluster = Cluster()
@@ -268,7 +268,7 @@ def test_uncommitted_change_to_lease_declaration_is_discarded_in_new_epoch(
 
 
 @pytest.mark.parametrize("chosen", ["", "the chosen issuer"])
-def test_uncommitted_keys_for_verifying_tokens_are_discarded_in_new_epoch(chosen: str) -> None:
+def test_epoch_change_discards_uncommitted_token_verification_keys(chosen: str) -> None:
     public = json.loads(ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key()))
     jwks = json.dumps({"keys": [{**public, "kid": "k1"}]}).encode()
     cluster = Cluster()

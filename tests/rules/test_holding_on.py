@@ -98,7 +98,7 @@ def test_s1_holder_is_notified_when_another_client_releases_its_lease(member: in
 # --- S2: a holder's own new ballot does not interrupt its renewals -----------------------------------------------
 
 
-def test_s2_continuous_polling_does_not_disrupt_renewals() -> None:
+def test_s2_holder_keeps_its_lease_while_another_client_repeatedly_tries_to_acquire_it() -> None:
     cluster = Cluster()
     alice, poll = holding(cluster, duration_ms=1_000), cluster[1].client("poll")
     for number in range(3_000):
@@ -113,7 +113,7 @@ def test_s2_continuous_polling_does_not_disrupt_renewals() -> None:
 
 
 def test_s2_holder_keeps_lease_when_one_node_restarts_with_slow_disks() -> None:
-    """The restarted node requires a new ballot, which takes longer than the lease duration.
+    """The restarted node requires a new ballot, and completing that ballot takes longer than the lease duration.
 
     Meanwhile, the other nodes keep renewing under the current ballot.
     """
@@ -131,8 +131,11 @@ def test_s2_holder_keeps_lease_when_one_node_restarts_with_slow_disks() -> None:
 # --- S4: a majority determines the holder ---
 
 
-def test_s4_holder_that_missed_its_grant_recovers_lease_while_elections_are_paused() -> None:
-    """The retried request contains no term, so the node needs a quorum read to recognize the client as the holder."""
+def test_s4_holder_can_reclaim_its_lease_while_elections_are_paused() -> None:
+    """The client missed the reply that granted the lease, so its retried request contains no term.
+
+    The node needs a quorum read to recognize the client as the holder.
+    """
     cluster = Cluster()
     declare(cluster, Spec(60_000))
     cluster.loses = of_kind(Accept, target="3")
@@ -184,7 +187,7 @@ def test_s4_holder_switches_nodes_without_waiting_for_disk() -> None:
 
 
 @DURATIONS
-def test_s5_lease_won_for_cancelled_candidate_is_released(duration_ms: int | None) -> None:
+def test_s5_lease_is_released_if_the_candidate_cancels_while_it_is_being_elected(duration_ms: int | None) -> None:
     """The candidate cancels and disconnects while its ballot is in progress."""
     cluster = Cluster()
     gone, bob = cluster[1].client("alice"), cluster[2].client("bob")
@@ -201,7 +204,7 @@ def test_s5_lease_won_for_cancelled_candidate_is_released(duration_ms: int | Non
 
 
 @DURATIONS
-def test_s5_cancel_arriving_after_grant_releases_lease(duration_ms: int | None) -> None:
+def test_s5_lease_is_released_if_a_cancellation_arrives_after_the_grant(duration_ms: int | None) -> None:
     """A client that has cancelled never uses the grant, even though the node has already sent it."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[2].client("bob")
@@ -216,7 +219,7 @@ def test_s5_cancel_arriving_after_grant_releases_lease(duration_ms: int | None) 
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s5_silent_candidate_is_probed_and_skipped_until_it_responds() -> None:
+def test_s5_unresponsive_candidate_is_skipped_until_it_responds_again() -> None:
     """The first candidate stops responding while its connection stays open, as after a power failure."""
     cluster = Cluster()
     alice, bob, charlie = holding(cluster), cluster[1].client("bob"), cluster[1].client("charlie")
@@ -302,7 +305,7 @@ def test_s8_conditional_lease_declaration_is_rejected_after_concurrent_change() 
     assert ends == [(1, ""), (0, "refused")]
 
 
-def test_s5_partially_accepted_lock_of_cancelled_candidate_does_not_block_others() -> None:
+def test_s5_canceled_lock_request_does_not_block_other_candidates() -> None:
     """Only node 1 has accepted the lock and node 3 is down, so other proposers cannot get a majority of promises."""
     cluster = Cluster()
     cluster.crash(3)
@@ -318,7 +321,7 @@ def test_s5_partially_accepted_lock_of_cancelled_candidate_does_not_block_others
     assert len(bob.got(Granted)) == 1
 
 
-def test_lease_acquired_at_another_node_is_renewed_under_original_ballot() -> None:
+def test_lease_is_renewed_under_its_original_ballot_after_the_holder_switches_nodes() -> None:
     """A ``Renew`` message covers only one proposer's ballots, so a lease from another node needs a separate message."""
     cluster = Cluster()
     holding(cluster).cut()
@@ -335,7 +338,7 @@ def test_lease_acquired_at_another_node_is_renewed_under_original_ballot() -> No
     assert [answer.failed for answer in again.got(KeptAlive)] == [()]
 
 
-def test_cancel_does_not_affect_same_request_number_in_another_session() -> None:
+def test_canceling_a_request_does_not_affect_another_session_that_uses_the_same_id() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     one, two = cluster[1].client("one"), cluster[1].client("two")
@@ -350,7 +353,7 @@ def test_cancel_does_not_affect_same_request_number_in_another_session() -> None
     assert cluster[1].holder(KEY) == "two"
 
 
-def test_s4_node_switch_completes_only_after_majority_renews_lease() -> None:
+def test_s4_holder_resumes_its_lease_on_a_new_node_only_after_a_majority_renews_it() -> None:
     """The new node's local value may be stale, so every grant needs its own round with a majority (H17)."""
     cluster = Cluster()
     holding(cluster, duration_ms=3_000).cut()
@@ -364,7 +367,7 @@ def test_s4_node_switch_completes_only_after_majority_renews_lease() -> None:
     assert [granted.term for granted in again.got(Granted)] == [1]
 
 
-def test_s4_holder_can_switch_to_node_with_stale_prepared_ballot() -> None:
+def test_s4_holder_can_switch_to_a_node_that_still_considers_the_lease_vacant() -> None:
     """Node 1 ran phase 1 while the lease was vacant and does not know that node 2 has since granted the lease."""
     cluster = Cluster()
     holding(cluster).release(ALICE)
@@ -381,7 +384,7 @@ def test_s4_holder_can_switch_to_node_with_stale_prepared_ballot() -> None:
 
 @pytest.mark.parametrize("duration_ms", [60_000, None])
 @pytest.mark.parametrize("is_old_first", [True, False])
-def test_s4_request_on_abandoned_connection_does_not_displace_reconnected_client(
+def test_s4_reconnected_candidate_is_granted_the_lease_on_its_new_connection(
     duration_ms: int | None, is_old_first: bool
 ) -> None:
     """The client has reconnected, and the node has not yet detected that the first connection is closed."""
@@ -408,7 +411,7 @@ def _asks(client: Client, request: int, duration_ms: int | None, held_term: int 
 
 @DURATIONS
 @pytest.mark.parametrize("held_term", [0, 1])
-def test_s4_late_request_on_abandoned_connection_does_not_take_over_lease(
+def test_s4_delayed_request_does_not_move_the_lease_back_to_an_old_connection(
     duration_ms: int | None, held_term: int
 ) -> None:
     """The first request is delayed by the network or a quorum read, and is queued after the second request succeeds."""
@@ -422,7 +425,9 @@ def test_s4_late_request_on_abandoned_connection_does_not_take_over_lease(
 
 
 @pytest.mark.parametrize(("connection", "number"), [(0, 3), (2, 1)], ids=["an older connection", "a new process"])
-def test_s4_newer_request_from_holder_moves_lease_to_that_connection(connection: int, number: int) -> None:
+def test_s4_holder_can_move_its_lease_to_another_connection_by_requesting_it_again(
+    connection: int, number: int
+) -> None:
     """A client can return to a connection that it has kept open, and a new process numbers its requests from 1."""
     cluster = Cluster()
     clients = [cluster[1].client("bob") for _ in range(3)]
@@ -431,7 +436,7 @@ def test_s4_newer_request_from_holder_moves_lease_to_that_connection(connection:
     assert [grant.term for grant in clients[connection].got(Granted)] == [1]
 
 
-def test_s4_expired_lease_is_granted_to_candidate_that_connected_earlier_than_holder() -> None:
+def test_s4_candidate_gets_an_expired_lease_even_if_it_connected_before_the_holder() -> None:
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[1].client("bob")
     _asks(bob, 2, 3_000)

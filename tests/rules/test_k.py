@@ -89,7 +89,7 @@ def test_k1_one_of_two_concurrent_membership_changes_is_rejected() -> None:
 
 
 def test_k1_second_proposer_learns_configuration_already_chosen() -> None:
-    """The first proposer crashes before announcing the result, so the second must read it from the register."""
+    """The first proposer crashes before broadcasting the result, so the second must read it from the register."""
     cluster = Cluster()
     first, second = (cluster.configuration.next(cluster.configuration.members[:size]) for size in (1, 2))
     cluster.loses = of_kind(Moved)
@@ -106,7 +106,7 @@ def test_k1_second_proposer_learns_configuration_already_chosen() -> None:
 # --- K2 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k2_acceptor_rejects_requests_for_epoch_in_which_it_has_stopped_voting() -> None:
+def test_k2_acceptor_rejects_requests_for_an_epoch_that_it_has_closed() -> None:
     """The acceptor rejects ballots, renewals and reads immediately, and continues to do so after a restart."""
     acceptor = _holding()
     (persist,) = acceptor.seal(SECOND)
@@ -128,7 +128,7 @@ def test_k2_acceptor_rejects_requests_for_epoch_in_which_it_has_stopped_voting()
         assert sealed.renew(renew, 0) == Renewed(5, epoch=2)
 
 
-def test_k2_configuration_accepted_by_minority_does_not_stop_voting_in_current_epoch() -> None:
+def test_k2_member_keeps_voting_if_only_a_minority_accepted_the_next_configuration() -> None:
     """Members keep granting leases until a majority confirms that the new configuration is chosen."""
     cluster = Cluster()
     ballot = Ballot(9, "1", 1)
@@ -150,10 +150,11 @@ def test_k2_configuration_accepted_by_minority_does_not_stop_voting_in_current_e
 # --- K3 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k3_state_is_copied_from_majority_of_old_epoch_or_one_member_of_new_epoch() -> None:
-    """A member of the old epoch counts toward the majority only after it has stopped voting.
+def test_k3_state_transfer_needs_a_majority_of_old_members_or_one_up_to_date_member() -> None:
+    """A member is up to date if it has entered the new epoch.
 
-    All its registers must also have been read. A member that never entered the old epoch does not count.
+    A member of the old epoch counts toward the majority only after it has stopped voting and all its registers have
+    been read. A member that never entered the old epoch does not count.
     """
     sealed, open_ = _copy(1), _copy(1, is_sealed=False)
     half = _copy(1)
@@ -165,7 +166,7 @@ def test_k3_state_is_copied_from_majority_of_old_epoch_or_one_member_of_new_epoc
     assert sources(SECOND, {"1": sealed, "4": _copy(2, is_sealed=False)}) == ("4",)
 
 
-def test_k3_copied_value_with_highest_ballot_replaces_local_value() -> None:
+def test_k3_state_transfer_replaces_the_local_value_with_the_newest_value_from_peers() -> None:
     """If the local value were kept, an unchosen value from an earlier epoch could override a value chosen later."""
     older, newer = Copied(KEY, ballot_of(13), VALUE), Copied(KEY, ballot_of(23), OTHER)
     assert merged([older, newer]) == merged([newer, older]) == newer
@@ -177,7 +178,7 @@ def test_k3_copied_value_with_highest_ballot_replaces_local_value() -> None:
     assert "l/b" not in acceptor.registers
 
 
-def test_k3_register_modified_during_state_transfer_is_overwritten_by_copied_value() -> None:
+def test_k3_state_transfer_overwrites_a_concurrent_local_change() -> None:
     """The member accepts a newer value after comparing its registers with a peer's, so it must compare them again."""
     source, acceptor, copy = _holding(), _holding(), Copy()
     copy.take(copy_page(source, CopyRequest(1, -1), 0), acceptor, 0)
@@ -191,7 +192,7 @@ def test_k3_register_modified_during_state_transfer_is_overwritten_by_copied_val
 # --- K4 and K5 ----------------------------------------------------------------------------------------------------
 
 
-def test_k4_lease_copied_without_remaining_time_is_held_for_full_duration() -> None:
+def test_k4_lease_is_held_for_its_full_duration_if_it_is_copied_without_a_timer() -> None:
     """The timer restarts even if the value is unchanged, but a released lease stays released."""
     acceptor = _holding()
     _seal(acceptor)
@@ -218,7 +219,7 @@ def test_k4_lease_released_during_membership_change_stays_released() -> None:
         assert acceptor.registers[KEY].is_live(0) == is_live
 
 
-def test_k4_timer_of_unchanged_lease_is_copied_from_members_of_old_epoch() -> None:
+def test_k4_epoch_change_updates_the_lease_timer_even_if_the_value_is_unchanged() -> None:
     """The local timer expires while the copied state is written to disk. The old epoch's promise is discarded (K5)."""
     acceptor = _holding([Record(KEY, ballot_of(45), ballot_of(13), VALUE)])
     _seal(acceptor)
@@ -260,7 +261,7 @@ def test_k5_promise_from_earlier_epoch_does_not_block_renewal() -> None:
 
 
 @pytest.mark.parametrize("first", ["1", "3"])
-def test_k5_only_one_of_two_partially_accepted_leases_is_granted_in_new_epoch(first: str) -> None:
+def test_k5_only_one_candidate_wins_when_an_epoch_change_interrupts_an_election(first: str) -> None:
     """Two candidates compete for term 1, and the members enter the new epoch with different values.
 
     Two members store the grant to Alice, and the third stores the grant to Bob under a higher ballot.
@@ -333,8 +334,8 @@ def test_k7_replies_from_previous_epoch_are_ignored() -> None:
 # --- K8 -----------------------------------------------------------------------------------------------------------
 
 
-def test_k8_removed_member_only_reports_new_membership_and_cannot_rejoin() -> None:
-    """Node 2 was down during the change, so it still sends a Prepare to the removed node 3."""
+def test_k8_removed_member_can_neither_vote_nor_rejoin() -> None:
+    """Node 2 was down when node 3 was removed, and still sends it a Prepare. Node 3 replies with the new membership."""
     cluster = Cluster()
     alice = holding(cluster, 3)
     cluster.add_learner(4)

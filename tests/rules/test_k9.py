@@ -61,7 +61,7 @@ def test_k9_vacant_lease_is_dropped_and_its_term_is_not_reused(end: str) -> None
     assert _terms_for_bob(cluster) == [2]
 
 
-def test_k9_ballot_prepared_in_advance_does_not_reuse_term_after_compaction() -> None:
+def test_k9_term_is_not_reused_after_compaction_even_if_phase_1_runs_in_advance() -> None:
     """Phase 1 finds no value after the compaction, so the new term must be derived from the cluster's minimum term."""
     cluster = Cluster()
     _released(cluster)
@@ -99,8 +99,11 @@ def test_k9_compaction_keeps_lease_that_has_expired_on_only_one_node() -> None:
 
 
 @pytest.mark.parametrize("by", ["renewal", "repeated accept"])
-def test_k9_compaction_keeps_lease_renewed_after_being_copied_as_expired(by: str) -> None:
-    """Of the members that supply the state for the new epoch, only member 2 has received the holder's last renewal."""
+def test_k9_compaction_keeps_a_lease_that_expired_but_was_then_renewed(by: str) -> None:
+    """The lease is renewed after its expired state has been copied.
+
+    Of the members that supply the state for the new epoch, only member 2 has received that renewal.
+    """
     cluster = Cluster()
     alice = holding(cluster, 1, 3_000)
     cluster.run(3_000)
@@ -121,7 +124,7 @@ def test_k9_compaction_keeps_lease_renewed_after_being_copied_as_expired(by: str
 
 
 @pytest.mark.parametrize(("promised_for", "is_renewed"), [(ALICE, True), (BOB, False)])
-def test_k9_late_renewal_during_compaction_keeps_lease_unless_another_candidate_got_promise(
+def test_k9_expired_lease_can_be_renewed_during_compaction_unless_it_is_promised_to_a_rival(
     promised_for: Holder, is_renewed: bool
 ) -> None:
     acceptor = acceptors.holding(KEY)
@@ -133,7 +136,7 @@ def test_k9_late_renewal_during_compaction_keeps_lease_unless_another_candidate_
     assert acceptor.drop([KEY], floor=1) == ([] if is_renewed else [KEY])
 
 
-def test_k9_compaction_keeps_released_lock_if_member_of_old_epoch_reports_it_as_held() -> None:
+def test_k9_compaction_keeps_a_released_lock_if_one_member_missed_the_release() -> None:
     """If the record of the release were deleted, a member with the older value would restore the lock."""
     locked, ended = Copied(KEY, ballot_of(13), Value(1, ALICE, None)), Copied(KEY, ballot_of(23), Value(1), False, True)
     acceptor = Acceptor(1, [], 0, 0)
@@ -141,7 +144,7 @@ def test_k9_compaction_keeps_released_lock_if_member_of_old_epoch_reports_it_as_
     assert acceptor.drop([KEY], 1) == []
 
 
-def test_k9_compaction_keeps_lease_with_term_above_new_minimum_term() -> None:
+def test_k9_compaction_keeps_a_lease_whose_term_exceeds_the_new_minimum() -> None:
     """A lease's term can exceed the new minimum term if the lease was granted after the compaction was proposed."""
     assert _compacting(term=6).drop([KEY], 5) == []
     assert _compacting(term=5).drop([KEY], 5) == [KEY]
@@ -155,7 +158,7 @@ def test_k9_compaction_keeps_promise_made_in_new_epoch(is_durable: bool) -> None
     assert acceptor.drop([KEY], 1) == []
 
 
-def test_k9_member_does_not_remove_leases_after_it_stops_voting_in_epoch() -> None:
+def test_k9_member_does_not_delete_leases_once_it_has_stopped_voting() -> None:
     """Once a member has stopped voting in an epoch, other members copy its registers, so none may be removed."""
     first = Cluster().configuration
     acceptor = _compacting(term=1)
@@ -163,7 +166,7 @@ def test_k9_member_does_not_remove_leases_after_it_stops_voting_in_epoch() -> No
     assert acceptor.drop([KEY], 1) == []
 
 
-def test_k9_member_copying_state_from_one_node_compacts_only_if_that_node_is_compacting() -> None:
+def test_k9_member_compacts_only_if_the_peer_it_copies_from_is_still_compacting() -> None:
     """A node that has finished compacting reports its own lease timers, not those of the old epoch's majority."""
     first, source = Cluster().configuration, Copy()
     for source.is_compacting in (False, True):
@@ -171,7 +174,7 @@ def test_k9_member_copying_state_from_one_node_compacts_only_if_that_node_is_com
         assert planned.is_compacting == source.is_compacting
 
 
-def test_k9_member_removal_does_not_drop_expired_lease() -> None:
+def test_k9_removing_a_member_does_not_delete_expired_leases() -> None:
     cluster = Cluster()
     holding(cluster, 1, 3_000)
     cluster.run(3_100)
@@ -217,7 +220,7 @@ def test_k9_learner_discards_compacted_lease_and_does_not_reuse_its_term() -> No
     assert _terms_for_bob(cluster, 4) == [2]
 
 
-def test_k9_watcher_of_compacted_lease_is_notified_of_vacancy_and_next_holder() -> None:
+def test_k9_watcher_is_still_notified_of_changes_after_the_lease_is_compacted() -> None:
     """After a compaction, terms continue from the minimum term. Watchers must not see this as a gap in the history."""
     cluster = Cluster()
     _released(cluster)

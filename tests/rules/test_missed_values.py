@@ -46,7 +46,7 @@ def _learn(acceptor: Acceptor, learned: Learned, now_ms: int = 0) -> Record:
     return record
 
 
-def test_restarted_member_stores_and_reports_missed_permanent_lock() -> None:
+def test_member_learns_of_a_permanent_lock_that_was_granted_while_it_was_down() -> None:
     cluster = _with_3_down()
     holding(cluster, 1, None).cut()
     _return_3(cluster)
@@ -59,7 +59,7 @@ def test_restarted_member_stores_and_reports_missed_permanent_lock() -> None:
     assert [one.holder for one in watcher.got(Transition)] == [ALICE]
 
 
-def test_restarted_member_stores_missed_release_of_permanent_lock() -> None:
+def test_member_learns_that_a_permanent_lock_was_released_while_it_was_down() -> None:
     cluster = Cluster()
     alice = holding(cluster, 1, None)
     cluster.crash(3)
@@ -70,7 +70,7 @@ def test_restarted_member_stores_missed_release_of_permanent_lock() -> None:
 
 
 @pytest.mark.parametrize("spec", [Spec(5_000), None])
-def test_restarted_member_stores_missed_change_to_lease_declaration(spec: Spec | None) -> None:
+def test_member_learns_that_a_lease_declaration_changed_while_it_was_down(spec: Spec | None) -> None:
     cluster = _with_3_down()
     declare(cluster, spec)
     _return_3(cluster)
@@ -78,7 +78,7 @@ def test_restarted_member_stores_missed_change_to_lease_declaration(spec: Spec |
 
 
 @pytest.mark.parametrize("end", ["held", "expired", "released"])
-def test_restarted_member_stores_missed_lease_with_remaining_time(end: str) -> None:
+def test_member_learns_the_remaining_time_of_a_lease_granted_while_it_was_down(end: str) -> None:
     cluster = _with_3_down()
     alice = holding(cluster, 1, 10_000)
     if end == "released":
@@ -91,7 +91,7 @@ def test_restarted_member_stores_missed_lease_with_remaining_time(end: str) -> N
     assert mine.is_released == cluster[3].disk.records[KEY].released == (end == "released")
 
 
-def test_value_accepted_only_by_minority_is_not_stored() -> None:
+def test_restarted_member_does_not_copy_a_value_that_only_a_minority_accepted() -> None:
     """Storing the value would make it appear chosen, although a higher ballot could still choose another value."""
     cluster = _with_3_down()
     cluster.loses = of_kind(Accept, target="2")
@@ -121,31 +121,31 @@ def test_read_repair_limits_concurrency_and_prioritizes_permanent_locks() -> Non
     assert cluster[3].driver.acceptor.digest == cluster[1].driver.acceptor.digest
 
 
-def test_storing_missed_value_preserves_higher_promise_and_does_not_allow_renewal() -> None:
+def test_read_repair_does_not_lower_the_promised_ballot() -> None:
     acceptor = Acceptor(1, [Record(KEY, PROMISED, Ballot(0, "1", 1), Value(0))], 0, 0)
     assert _learn(acceptor, Learned(KEY, BALLOT, VALUE, 500)) == Record(KEY, PROMISED, BALLOT, VALUE)
     assert (acceptor.registers[KEY].promised, renews(acceptor, KEY, 0)) == (PROMISED, False)
 
 
-def test_previous_holder_cannot_renew_lease_while_missed_value_is_being_written() -> None:
+def test_previous_holder_cannot_renew_while_read_repair_is_storing_the_new_holder() -> None:
     acceptor = acceptors.holding(KEY)
     assert acceptor.learn(Learned(KEY, HIGHER, Value(2, BOB))) is not None
     assert not renews(acceptor, KEY, 0)
 
 
-def test_storing_missed_value_does_not_shorten_lease_timer_of_same_holder() -> None:
+def test_read_repair_does_not_shorten_the_lease_timer_if_the_holder_is_unchanged() -> None:
     acceptor = acceptors.holding(KEY)
     _learn(acceptor, Learned(KEY, HIGHER, VALUE, 10))
     assert acceptor.registers[KEY].remaining_ms(0) == EXPIRY_MS
 
 
-def test_missed_value_does_not_inherit_lease_timer_of_previous_holder() -> None:
+def test_read_repair_replaces_the_lease_timer_if_the_holder_has_changed() -> None:
     acceptor = acceptors.holding(KEY)
     _learn(acceptor, Learned(KEY, HIGHER, Value(2, BOB), 10))
     assert acceptor.registers[KEY].remaining_ms(0) == 10
 
 
-def test_acceptor_ignores_missed_value_when_stale_or_outside_open_epoch_or_during_write() -> None:
+def test_acceptor_ignores_a_read_repair_that_is_stale_or_unsafe_to_apply() -> None:
     acceptor, sealed, writing = (acceptors.holding(KEY) for _ in range(3))
     sealed.seal(SECOND)
     writing.handle("2", Accept(1, KEY, PROMISED, VALUE), 0)

@@ -29,7 +29,7 @@ def _take_over_under_way(cluster: Cluster) -> Client:
     return alice
 
 
-def test_h23_lease_stays_held_if_holder_disconnects_during_ballot_change() -> None:
+def test_h23_lease_stays_held_if_the_holder_disconnects_while_a_new_ballot_is_in_progress() -> None:
     """The disconnected client still considers itself the holder, so others must wait for the expiry (R6, H17)."""
     cluster = Cluster()
     alice = _take_over_under_way(cluster)
@@ -45,7 +45,7 @@ def test_h23_lease_stays_held_if_holder_disconnects_during_ballot_change() -> No
     assert bob.got(Granted)[0].term == 2
 
 
-def test_h23_lease_stays_held_if_ballot_change_is_preempted_by_another_node() -> None:
+def test_h23_lease_stays_held_if_the_holder_switches_nodes_while_a_new_ballot_is_in_progress() -> None:
     """The holder has switched to node 2 by the time node 1 finishes re-proposing the lease under a higher ballot."""
     cluster = Cluster()
     _take_over_under_way(cluster)
@@ -63,7 +63,7 @@ def test_h23_lease_stays_held_if_ballot_change_is_preempted_by_another_node() ->
     assert not bob.got(Granted)
 
 
-def test_h23_release_during_ballot_change_frees_lease() -> None:
+def test_h23_holder_can_release_its_lease_while_a_new_ballot_is_in_progress() -> None:
     """The holder releases the lease while its node moves to a higher ballot. The release must cover both ballots."""
     cluster = Cluster()
     alice = _take_over_under_way(cluster)
@@ -133,7 +133,7 @@ def test_lease_is_released_when_candidate_cancels_during_phase_2() -> None:
     assert [cluster[n].is_live() for n in (1, 2, 3)] == [False] * 3
 
 
-def test_h12_out_of_range_ballot_does_not_advance_ballot_counter_of_proposer() -> None:
+def test_h12_proposer_does_not_advance_its_counter_for_an_out_of_range_ballot() -> None:
     cluster = Cluster()
     poison = Ballot(1 << 62, "2", 1)
     for message in (
@@ -151,7 +151,7 @@ def test_h12_out_of_range_ballot_does_not_advance_ballot_counter_of_proposer() -
 
 
 def test_h16_renewal_attempt_numbers_are_not_reused_after_restart() -> None:
-    """If numbers were reused, a reply sent before the restart could confirm a renewal started after the restart."""
+    """If numbers were reused, a reply sent before the restart could count toward a renewal started afterward."""
     cluster = Cluster()
     attempts: list[int] = []
 
@@ -262,7 +262,7 @@ def test_r8_renewal_fails_when_majority_is_in_another_epoch() -> None:
     assert answers(alice) == [(seq, 1, (NAME,))]
 
 
-def test_holder_keeps_lease_when_node_that_missed_renewals_prepares_ballot() -> None:
+def test_holder_keeps_its_lease_when_a_lagging_node_starts_phase_1() -> None:
     """Node 3 misses the renewals and runs phase 1 without a candidate.
 
     The other nodes reject its Prepare because they still consider the lease held.
@@ -298,7 +298,7 @@ def test_waiting_candidate_is_granted_lease_after_quorum_recovers() -> None:
     assert bob.got(Granted)
 
 
-def test_h21_late_read_does_not_overwrite_newer_lease_declaration() -> None:
+def test_h21_delayed_lookup_result_does_not_overwrite_a_newer_lease_declaration() -> None:
     cluster = Cluster()
     outcomes: list[object] = []
     first, second = Spec(1_000), Spec(2_000)
@@ -321,7 +321,7 @@ def test_h21_late_read_does_not_overwrite_newer_lease_declaration() -> None:
     assert cluster[1].sessions.declarations.declared[NAME] == second
 
 
-def test_watch_reports_resync_after_missed_term() -> None:
+def test_watcher_receives_a_resync_event_when_its_node_misses_a_term() -> None:
     """Node 3 learns of terms 1 and 3 but misses term 2 (H21)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -340,7 +340,7 @@ def test_watch_reports_resync_after_missed_term() -> None:
     assert [(transition.kind, transition.term) for transition in seen] == [("state", 1), ("resync", 3)]
 
 
-def test_restarted_node_limits_sync_requests_for_missed_value() -> None:
+def test_restarted_node_does_not_flood_its_peers_with_sync_requests() -> None:
     """A restarted node rejects ballots in the range that it had reserved, so a sync may make no progress.
 
     The node must then back off.
@@ -359,7 +359,7 @@ def test_restarted_node_limits_sync_requests_for_missed_value() -> None:
     assert len(pages) < 60
 
 
-def test_h30_synced_lease_is_considered_held_for_full_duration_unless_released() -> None:
+def test_h30_member_restarts_the_timer_of_a_held_lease_that_it_copies_from_a_peer() -> None:
     """The restarted member cannot know when the lease was last renewed, but does learn whether it was released."""
     cluster = Cluster(5)
     cluster.crash(5)

@@ -67,7 +67,7 @@ def test_h15_accept_for_new_holder_succeeds_while_old_lease_timer_is_running() -
     assert acceptor.persisted(persist.record, 1) == [Respond("4", Accepted(KEY, ballot_of(24)))]
 
 
-def test_h8_prepare_is_rejected_if_holder_renews_lease_after_it_was_read_as_expired() -> None:
+def test_h8_holder_can_still_renew_its_lease_after_another_node_sees_it_as_expired() -> None:
     """A read (a ``Peek`` message) that finds the lease expired does not reserve the lease for the reader."""
     world = World(3)
     alice = world.acquire(1, ALICE)
@@ -95,7 +95,7 @@ def test_h8_prepare_is_rejected_if_holder_renews_lease_after_it_was_read_as_expi
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_prepare_with_insufficient_evidence_of_newer_holder_is_rejected(pair: Evidence, why: str) -> None:
+def test_acceptor_rejects_a_prepare_that_fails_to_show_that_the_holder_was_replaced(pair: Evidence, why: str) -> None:
     """Trusting the ballot in any of these test cases as evidence of a newer holder would violate mutual exclusion.
 
     TLC confirms this with the mutants ``seensame`` and ``seenlower``.
@@ -103,8 +103,11 @@ def test_prepare_with_insufficient_evidence_of_newer_holder_is_rejected(pair: Ev
     assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Guarded), why
 
 
-def test_prepare_with_evidence_of_newer_holder_succeeds_before_lease_expires() -> None:
-    """The newer holder's ballot 24 could have been accepted only after a majority considered the old lease over."""
+def test_acceptor_allows_a_prepare_that_shows_that_the_holder_was_replaced() -> None:
+    """The old lease has not yet expired on this acceptor.
+
+    However, the newer holder's ballot 24 could have been accepted only after a majority considered that lease free.
+    """
     pair = Evidence(ballot_of(24), BOB.nonce)
     assert isinstance(_ask(having_accepted(), 35, CHARLIE, 1, (pair,)), Promise)
 
@@ -122,7 +125,7 @@ def test_two_partially_accepted_leases_do_not_block_third_candidate() -> None:
     assert (charlie.decision.value.holder, charlie.decision.value.term) == (CHARLIE, 2)
 
 
-def test_proposer_completes_partially_accepted_permanent_lock_with_highest_ballot() -> None:
+def test_proposer_completes_the_newer_of_two_interrupted_lock_acquisitions() -> None:
     """The proposer finishes granting the lock to an earlier candidate, so its own candidate does not get the lock."""
     world = _two_half_finished(None)
     charlie = world.acquire(3, CHARLIE)
@@ -165,7 +168,7 @@ def test_proposer_sends_only_accepted_ballots_as_evidence_of_newer_holder() -> N
     ]
 
 
-def test_attempt_to_acquire_permanent_lock_fails_only_after_all_reachable_members_reply() -> None:
+def test_proposer_waits_for_all_reachable_members_before_giving_up_on_a_permanent_lock() -> None:
     """The last reply could prove that the holder reported by the other members has been superseded."""
     attempt = Attempt(KEY, ballot_of(35), 1, quorum_of("123"), DAVE.nonce, Acquire(DAVE, None), frozenset("123"))
     attempt.start()
@@ -175,7 +178,7 @@ def test_attempt_to_acquire_permanent_lock_fails_only_after_all_reachable_member
         assert attempt.outcome is outcome
 
 
-def test_acquire_fails_if_member_still_reports_lease_as_held_despite_evidence_of_newer_holder() -> None:
+def test_proposer_gives_up_if_a_member_keeps_reporting_an_outdated_holder() -> None:
     """The proposer sends its evidence of a newer holder only once, so that it does not retry indefinitely."""
     ballot = ballot_of(35)
     attempt = Attempt(KEY, ballot, 1, quorum_of("123"), DAVE.nonce, Acquire(DAVE, 1_000))
@@ -215,7 +218,7 @@ def test_holder_keeps_lease_when_its_new_ballot_reaches_only_one_node() -> None:
     assert number_of(bob.seen()[0]) == 22
 
 
-def test_h19_new_process_with_same_name_as_holder_cannot_acquire_held_lease() -> None:
+def test_h19_process_cannot_take_over_a_lease_by_using_the_same_name_as_the_holder() -> None:
     """Holders are identified by nonce, and a new process has a new nonce (R7, H19)."""
     world = World(3)
     world.acquire(1, ALICE)

@@ -41,7 +41,7 @@ def test_renewal_never_shortens_timer() -> None:
     assert acceptor.registers[KEY].remaining_ms(600) == 1_001
 
 
-def test_h1_renewal_is_rejected_after_higher_promise_to_another_candidate() -> None:
+def test_h1_acceptor_rejects_renewals_after_promising_a_higher_ballot_to_another_candidate() -> None:
     acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, BOB.nonce, 1_001)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 1_001) == Renewed(7, nacked=(0,))
@@ -57,7 +57,7 @@ def _prepare_and_promise(acceptor: Acceptor, number: int, nonce: str, now_ms: in
 
 
 def test_h1_promise_to_holder_does_not_interrupt_its_renewals() -> None:
-    """Once the acceptor has made a promise to another candidate, the holder's old ballot can never be renewed."""
+    """In contrast, after a promise to another candidate, the lease can never be renewed under the old ballot."""
     acceptor = having_accepted()
     _prepare_and_promise(acceptor, 24, ALICE.nonce, 10)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20) == Renewed(7)
@@ -67,7 +67,7 @@ def test_h1_promise_to_holder_does_not_interrupt_its_renewals() -> None:
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 2_020) == Renewed(7, nacked=(0,))
 
 
-def test_h1_renewal_lacks_majority_after_one_node_promises_another_candidate() -> None:
+def test_h1_node_that_made_a_promise_to_a_rival_does_not_count_toward_the_renewal_majority() -> None:
     """If node 2 renewed the lease after its promise, there would be two holders once node 3's timer expired."""
     world = World(3)
     alice = world.acquire(1, ALICE)
@@ -104,7 +104,7 @@ def test_h1_renewal_lacks_majority_after_one_node_promises_another_candidate() -
     ],
     ids=["other duration", "other holder", "other counter", "other member", "other incarnation"],
 )
-def test_h2_renewal_not_matching_durable_value_is_not_acknowledged(ballot: Ballot, value: Value) -> None:
+def test_h2_renewal_is_not_acknowledged_unless_it_matches_the_stored_value(ballot: Ballot, value: Value) -> None:
     """Unless ballot, holder and duration all match, the reply is NEED_VALUE and the timer is unchanged (H2, H20)."""
     acceptor = having_accepted()
     assert acceptor.renew(_renew(ballot, value), 600) == Renewed(7, unknown=(0,))
@@ -129,7 +129,7 @@ def test_h2_member_acknowledges_renewal_only_after_storing_value() -> None:
     assert round_.acknowledged() == {"1", "2", "3"}
 
 
-def test_h2_member_without_value_does_not_count_toward_renewal_majority() -> None:
+def test_h2_member_that_missed_the_grant_does_not_count_toward_the_renewal_majority() -> None:
     """Node 3 never stored the holder's value, so after it restarts, nodes 1 and 3 can elect another candidate."""
     world = World(3)
     alice = world.ask(1, ALICE)
@@ -150,7 +150,7 @@ def test_h2_member_without_value_does_not_count_toward_renewal_majority() -> Non
     assert world.believe(BOB, bob)
 
 
-def test_h3_lease_can_be_renewed_under_new_ballot_only_after_ballot_is_durable() -> None:
+def test_h3_new_ballot_can_be_used_for_renewals_only_once_it_is_durable() -> None:
     """The holder can keep renewing under its current ballot while the next ballot is being written to disk."""
     acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), VALUE), 10)
@@ -163,14 +163,14 @@ def test_h3_lease_can_be_renewed_under_new_ballot_only_after_ballot_is_durable()
     assert acceptor.registers[KEY].remaining_ms(40) == 1_001
 
 
-def test_h3_renewal_is_rejected_while_value_of_another_holder_is_being_written() -> None:
+def test_h3_renewal_is_rejected_while_a_grant_to_another_holder_is_being_written() -> None:
     """A record submitted to storage may already be durable before its commit is reported."""
     acceptor = having_accepted()
     acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(2, BOB, 1_000)), 10)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 20).nacked == (0,)
 
 
-def test_h3_acceptor_reports_unknown_lease_if_renewal_arrives_before_grant_is_durable() -> None:
+def test_h3_acceptor_does_not_renew_a_lease_before_the_grant_is_durable() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
     assert acceptor.renew(_renew(ballot_of(13), VALUE), 1) == Renewed(7, unknown=(0,))
@@ -182,7 +182,7 @@ def test_renewal_of_unknown_lease_does_not_create_register() -> None:
     assert acceptor.registers == {}
 
 
-def test_h34_unknown_item_does_not_fail_rest_of_renewal_batch() -> None:
+def test_h34_one_unknown_lease_does_not_cause_the_whole_renewal_batch_to_fail() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     for key in ("l/a/a", "l/a/b"):
         accept(acceptor, key, ballot_of(13))
@@ -221,8 +221,8 @@ def test_h23_releasing_lease_requires_matching_epoch_ballot_and_value() -> None:
     assert not acceptor.registers[KEY].is_live(10)
 
 
-def test_in_memory_release_does_not_free_permanent_lock() -> None:
-    """A restart would undo an in-memory release, so releasing a permanent lock requires a durable write."""
+def test_permanent_lock_cannot_be_released_without_a_disk_write() -> None:
+    """A restart would undo a release that was recorded only in memory."""
     acceptor = Acceptor(1, [], 0, 0)
     value = Value(1, ALICE, None)
     accept(acceptor, KEY, ballot_of(13), value)

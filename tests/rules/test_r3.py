@@ -30,7 +30,7 @@ def _prepare(acceptor: Acceptor, ballot: Ballot, nonce: str = "") -> object:
     raise AssertionError("no reply")
 
 
-def test_ballots_are_ordered_by_counter_then_member_then_incarnation() -> None:
+def test_ballots_are_ordered_by_counter_then_member_then_restart_count() -> None:
     ordered = [ZERO, Ballot(1, "1", 9), Ballot(1, "2", 1), Ballot(1, "2", 2), Ballot(2, "1", 1)]
     assert sorted(set(ordered)) == ordered
     assert len(set(ordered)) == 5
@@ -45,8 +45,8 @@ def test_h12_prepare_with_already_promised_ballot_is_rejected() -> None:
     assert _prepare(acceptor, ballot_of(13)) == Nack(KEY, ballot_of(13), ballot_of(14))
 
 
-def test_h12_duplicate_prepare_does_not_abort_attempt() -> None:
-    """The duplicate triggers a Nack with the attempt's own ballot, which the proposer must ignore."""
+def test_h12_duplicate_prepare_does_not_abort_the_proposal() -> None:
+    """The duplicate triggers a Nack that contains the proposer's own ballot. The proposer must ignore this Nack."""
     world = World(3)
     attempt = world.ask(1, ALICE)
     for envelope in list(world.wire):
@@ -55,8 +55,8 @@ def test_h12_duplicate_prepare_does_not_abort_attempt() -> None:
     assert attempt.outcome is Outcome.CHOSEN
 
 
-def test_h12_two_incarnations_of_member_never_share_ballot() -> None:
-    """A restart resets the ballot counter, so only the incarnation number distinguishes the ballots."""
+def test_h12_ballots_created_before_and_after_a_restart_are_distinct() -> None:
+    """A restart resets the ballot counter, so only the restart count (``incarnation``) distinguishes the ballots."""
     lives = [Proposer("3", incarnation) for incarnation in (1, 2)]
     first, second = ([life.next_ballot() for _ in range(3)] for life in lives)
     assert [ballot.counter for ballot in first] == [ballot.counter for ballot in second]
@@ -130,7 +130,7 @@ def test_prepare_is_resent_only_to_members_that_did_not_reply() -> None:
     assert attempt.repeat() == []
 
 
-def test_h11_acceptor_halts_on_two_values_under_one_ballot() -> None:
+def test_h11_acceptor_halts_if_it_receives_two_values_for_the_same_ballot() -> None:
     """Only a bug can produce two values under one ballot, so neither value can be trusted."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
@@ -142,7 +142,7 @@ def test_h11_acceptor_halts_on_two_values_under_one_ballot() -> None:
     assert acceptor.registers[KEY].value == VALUE
 
 
-def test_h11_acceptor_halts_on_two_durations_under_one_ballot() -> None:
+def test_h11_acceptor_halts_if_it_receives_two_lease_durations_for_the_same_ballot() -> None:
     """The duration is part of the value, so the values differ even though the holder is the same (H20)."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
@@ -173,7 +173,7 @@ def test_h12_invalid_ballot_is_rejected_without_changing_state(ballot: Ballot) -
     assert acceptor.counter_max == 0
 
 
-def test_maximum_allowed_ballot_is_relative_to_highest_counter_seen() -> None:
+def test_acceptor_rejects_a_ballot_too_far_above_the_highest_one_it_has_seen() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     _prepare(acceptor, Ballot(COUNTER_JUMP_MAX, "3", 1))
     assert isinstance(_prepare(acceptor, Ballot(2 * COUNTER_JUMP_MAX, "3", 1)), Promise)
@@ -181,7 +181,7 @@ def test_maximum_allowed_ballot_is_relative_to_highest_counter_seen() -> None:
         _prepare(acceptor, Ballot(3 * COUNTER_JUMP_MAX + 1, "3", 1))
 
 
-def test_maximum_allowed_ballot_is_relative_to_highest_reserved_ballot_after_restart() -> None:
+def test_restarted_acceptor_derives_the_maximum_allowed_ballot_from_its_stored_counter() -> None:
     ceiling = 5 * COUNTER_JUMP_MAX
     acceptor = Acceptor(1, [], ceiling, 0)
     assert isinstance(_prepare(acceptor, Ballot(ceiling + COUNTER_JUMP_MAX, "3", 1)), Promise)

@@ -25,7 +25,7 @@ def test_h27_accept_is_acknowledged_only_after_commit() -> None:
     assert acceptor.registers[KEY].value == VALUE
 
 
-def test_h5_promise_for_ballot_above_reserved_range_is_sent_only_after_commit() -> None:
+def test_h5_promise_is_persisted_before_it_is_sent_if_its_ballot_was_not_reserved() -> None:
     """A promise lost in a restart would let two majorities choose different values."""
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ALICE.nonce), 0)
@@ -39,7 +39,7 @@ def test_h5_promise_for_ballot_above_reserved_range_is_sent_only_after_commit() 
     assert acceptor.registers[KEY].promised == ballot_of(13)
 
 
-def test_h10_accept_without_prepare_increases_promised_ballot() -> None:
+def test_h10_accepting_a_value_also_raises_the_promised_ballot() -> None:
     acceptor = having_accepted(ballot=ballot_of(14))
     assert acceptor.registers[KEY].promised == ballot_of(14)
     assert acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ALICE.nonce), 0) == [
@@ -62,7 +62,7 @@ def test_h10_accept_below_promised_ballot_is_rejected() -> None:
     assert isinstance(persist, Persist), "the ballot that was promised is accepted"
 
 
-def test_h10_accept_arriving_without_prepare_blocks_lower_ballot() -> None:
+def test_h10_acceptor_that_missed_a_prepare_rejects_lower_ballots_once_it_accepts_the_value() -> None:
     """Node 3 accepts a value under ballot 12 without having received the Prepare for that ballot.
 
     A delayed Accept for ballot 11 must not overwrite the value.
@@ -104,7 +104,7 @@ def test_h4_prepare_waits_until_pending_accept_is_durable() -> None:
     )
 
 
-def test_h4_proposer_detects_accept_that_was_still_queued_for_disk() -> None:
+def test_h4_proposer_sees_an_accepted_value_that_was_still_being_written_to_disk() -> None:
     world = World(3, duration_ms=None)
     world.ask(1, ALICE)
     world.deliver(Prepare)
@@ -161,7 +161,7 @@ def test_pending_write_blocks_neither_other_registers_nor_reads() -> None:
     ], "a Peek must return the durable state immediately"
 
 
-def test_h27_unexpected_commit_notification_violates_invariant() -> None:
+def test_h27_acceptor_raises_an_error_if_storage_reports_an_unexpected_commit() -> None:
     """A commit of a record that is not pending indicates a bug in the driver."""
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
@@ -203,7 +203,7 @@ def test_number_of_messages_waiting_for_pending_write_is_limited() -> None:
     assert acceptor.deferred_dropped == 7
 
 
-def test_persisting_reserved_ballot_range_produces_no_reply() -> None:
+def test_acceptor_sends_no_message_after_reserving_a_ballot_range_on_disk() -> None:
     """The acceptor reserves a range of ballots on disk only so that later promises need no disk write."""
     acceptor = Acceptor(1, [], 0, 0)
     assert acceptor.persisted(Ceiling(100), 0) == []
@@ -219,7 +219,7 @@ def test_timer_starts_when_record_becomes_durable() -> None:
     assert acceptor.registers[KEY].remaining_ms(700) == 1_001
 
 
-def test_shorter_duration_for_same_holder_does_not_shorten_running_timer() -> None:
+def test_lease_timer_is_not_shortened_when_the_holder_requests_a_shorter_duration() -> None:
     """The holder may still rely on the longer duration (H20)."""
     acceptor = having_accepted()
     (persist,) = acceptor.handle("4", Accept(1, KEY, ballot_of(24), Value(1, ALICE, 100)), 10)

@@ -28,7 +28,7 @@ def _restarted(value: Value | None, now_ms: int = 5_000, promised: Ballot | None
     return Acceptor(1, [record], 0, now_ms)
 
 
-def test_h6_restarted_acceptor_considers_stored_lease_held_for_full_duration() -> None:
+def test_h6_restarted_acceptor_treats_a_stored_lease_as_held_for_its_full_duration() -> None:
     """The time of the last renewal is not stored, so the acceptor assumes that the lease has just been renewed."""
     acceptor = _restarted(VALUE)
     assert acceptor.registers[KEY].remaining_ms(5_000) == 1_001
@@ -93,7 +93,7 @@ def test_clock_reset_on_reboot_does_not_affect_timer_length() -> None:
     assert world[1].register().expires_ms == 1_001
 
 
-def test_h5_ballot_range_is_reserved_on_first_promise_and_extended_in_advance() -> None:
+def test_h5_acceptor_reserves_ballot_numbers_before_they_are_needed() -> None:
     """Ballot counters are reserved in blocks, early enough that promises do not have to wait for a disk write."""
     acceptor = Acceptor(1, [], 0, 0)
     effects = acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ""), 0)
@@ -107,7 +107,7 @@ def test_h5_ballot_range_is_reserved_on_first_promise_and_extended_in_advance() 
     assert effects[1:] == [Persist(Ceiling(nearly.counter + CEILING_BLOCK))]
 
 
-def test_h5_promises_are_persisted_individually_until_reserved_ballot_range_is_durable() -> None:
+def test_h5_each_promise_is_written_to_disk_until_a_ballot_range_has_been_reserved() -> None:
     acceptor = Acceptor(1, [], 0, 0)
     acceptor.handle("3", Prepare(1, KEY, ballot_of(13), ""), 0)
     effects = acceptor.handle("3", Prepare(1, "l/shop/other", ballot_of(23), ""), 0)
@@ -133,7 +133,7 @@ def test_h5_restarted_acceptor_rejects_all_ballots_in_previously_reserved_range(
     ]
 
 
-def test_h5_restarted_acceptor_rejects_renewals_with_ballot_in_previously_reserved_range() -> None:
+def test_h5_restarted_acceptor_rejects_renewals_that_use_a_ballot_from_before_the_restart() -> None:
     """A promise to another candidate may have been lost, so the holder must continue under a higher ballot."""
     world = World(3)
     alice = world.acquire(1, ALICE)
@@ -178,7 +178,7 @@ def test_h5_promise_lost_in_restart_does_not_let_two_values_be_chosen() -> None:
     assert world[2].accepted() == (0, "")
 
 
-def test_attempt_succeeds_when_member_restarts_before_promise_is_durable() -> None:
+def test_election_succeeds_when_a_member_restarts_before_persisting_its_promise() -> None:
     """The promise was never sent, so losing it is safe."""
     world = World(3)
     world[2].disk.is_manual = True

@@ -98,7 +98,7 @@ def test_h16_acknowledgements_of_different_renewals_do_not_form_majority() -> No
     assert world.believe(BOB, bob)
 
 
-def test_h16_late_reply_to_earlier_renewal_does_not_confirm_later_one() -> None:
+def test_h16_late_reply_to_an_earlier_renewal_does_not_count_toward_a_later_renewal() -> None:
     """If the late reply counted, the holder would consider its lease renewed while nodes 2 and 3 elected a rival."""
     world = World(3)
     alice = world.acquire(1, ALICE)
@@ -124,7 +124,7 @@ def test_h16_late_reply_to_earlier_renewal_does_not_confirm_later_one() -> None:
 
 @pytest.mark.parametrize("rho_ppm", [0, RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK])
 @pytest.mark.parametrize("duration_ms", [100, 101, 333, 1_000, 3_000, 59_999, 3_600_000])
-def test_h31_lease_expires_on_slowest_holder_clock_before_it_expires_on_fastest_acceptor_clock(
+def test_h31_lease_expires_on_the_holder_before_the_acceptors_despite_clock_drift(
     rho_ppm: int, duration_ms: int
 ) -> None:
     """The worst case has the holder's clock slow by ρ and the acceptor's clock fast by ρ (protocol, section 4)."""
@@ -166,7 +166,7 @@ def test_h16_validity_of_renewed_lease_starts_when_keepalive_is_sent() -> None:
     assert campaign.remaining_ms(client.now) == VALIDITY_MS - 200
 
 
-def test_h16_lease_confirmation_extends_validity_from_send_time_of_keepalive_it_refers_to() -> None:
+def test_h16_lease_renewed_by_a_new_ballot_is_valid_from_when_the_keepalive_was_sent() -> None:
     """``LeaseConfirmed`` refers to the last message that the node received before it started the new ballot."""
     client, campaign = _held()
     client.pause(100)
@@ -222,7 +222,7 @@ def test_h18_late_reply_does_not_revive_expired_lease(kind: str) -> None:
     assert campaign.remaining_ms(client.now) == 0
 
 
-def test_h17_repeated_acquire_by_holder_restarts_timers_at_majority() -> None:
+def test_h17_majority_restarts_its_lease_timers_when_the_holder_acquires_again() -> None:
     """A grant is never based on a read alone, because a read does not restart the timers."""
     cluster = Cluster()
     cluster[1].client("alice").acquire(ALICE)
@@ -238,7 +238,7 @@ def test_h17_repeated_acquire_by_holder_restarts_timers_at_majority() -> None:
     assert sum(left == 1_001 for left in remaining if left is not None) >= 2
 
 
-def test_h35_retry_with_same_nonce_recovers_grant_after_lost_replies() -> None:
+def test_h35_client_gets_the_same_grant_when_it_retries_after_replies_are_lost() -> None:
     world = World(3)
     alice = world.ask(1, ALICE)
     world.deliver(Prepare)

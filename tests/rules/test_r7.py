@@ -24,7 +24,7 @@ def _term(attempt: Attempt) -> int:
 
 
 @pytest.mark.parametrize("order", ["".join(order) for order in itertools.permutations("123")])
-def test_h13_next_term_is_derived_from_highest_ballot_regardless_of_promise_order(order: str) -> None:
+def test_h13_next_term_does_not_depend_on_the_order_in_which_promises_arrive(order: str) -> None:
     """The value with the highest ballot determines the term, whether or not it was chosen."""
     reported = {
         "1": (ballot_of(11), Value(4, ALICE, 1_000)),
@@ -39,8 +39,8 @@ def test_h13_next_term_is_derived_from_highest_ballot_regardless_of_promise_orde
     assert _term(attempt) == 7
 
 
-def test_h13_proposer_does_not_complete_partially_accepted_timed_lease_of_another_candidate() -> None:
-    """The partially accepted term is skipped, and the new candidate gets the next term."""
+def test_h13_proposer_replaces_a_partially_accepted_lease_instead_of_completing_it() -> None:
+    """This applies to a lease with a duration. Its term is skipped, and the new candidate gets the next term."""
     decision = decide(Acquire(CHARLIE, 1_000), Value(2, BOB, 1_000))
     assert decision is not None
     assert (decision.value.term, decision.value.holder, decision.is_wanted) == (3, CHARLIE, True)
@@ -60,7 +60,7 @@ def test_h19_new_process_with_same_name_gets_new_term() -> None:
     assert decision.value.term == 4
 
 
-def test_acquire_with_same_nonce_keeps_term_and_value() -> None:
+def test_acquiring_again_with_the_same_nonce_leaves_the_lease_unchanged() -> None:
     """The agreed value is kept even if the holder requests a different duration (H20)."""
     value = Value(3, ALICE, 1_000)
     decision = decide(Acquire(ALICE, 9_000), value)
@@ -205,7 +205,7 @@ def test_restarted_acceptor_restores_term_from_disk() -> None:
 
 
 @pytest.mark.parametrize("seen", [None, Value(7, BOB, 1_000), Value(7, None, 1_000), Value(7, ALICE, 1_000)])
-def test_h18_resuming_holder_is_never_granted_different_term(seen: Value | None) -> None:
+def test_h18_request_to_resume_a_lease_never_starts_a_new_term(seen: Value | None) -> None:
     """A nonce is valid for only one term, so a delayed request to resume a lease must not be granted a new term."""
     assert decide(Acquire(ALICE, 1_000, held_term=6), seen) is None
     mine = Value(6, ALICE, 1_000)

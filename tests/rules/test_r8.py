@@ -87,7 +87,7 @@ def test_h28_reply_from_another_epoch_does_not_count_as_vote() -> None:
     assert alice.promises == {"1"}
 
 
-def test_h28_announcement_of_chosen_value_from_another_epoch_is_ignored() -> None:
+def test_h28_node_ignores_a_chosen_value_sent_from_another_epoch() -> None:
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(2, KEY, ballot_of(12), VALUE, "acquired"))
     assert not cluster[1].driver.chosen.views
@@ -118,7 +118,7 @@ def test_h24_non_member_votes_are_ignored_in_both_phases() -> None:
     assert attempt.outcome is None
 
 
-def test_h24_reusing_uuid_with_wiped_disk_violates_agreement() -> None:
+def test_h24_agreement_is_violated_if_a_wiped_node_reuses_its_uuid() -> None:
     """A node that lost its disk must join as a new member. Otherwise, two different holders could be chosen.
 
     The test also shows that the safety checker detects the violation.
@@ -183,7 +183,7 @@ def test_uninitialized_node_adopts_existing_configuration_that_includes_it() -> 
     assert decision_after(_config(), "u1", answers) == Found(CONFIGURATION, ("n2:7401",), is_copy=True)
 
 
-def test_h24_node_with_replaced_disk_must_join_and_cannot_vote() -> None:
+def test_h24_node_with_a_replaced_disk_must_rejoin_before_it_can_vote() -> None:
     """The new disk has a UUID that is not in the configuration. The bootstrap flag makes no difference."""
     for is_bootstrap in (True, False):
         found = decision_after(_config(is_bootstrap=is_bootstrap), "u1-new", {"n2": _running("u2")})
@@ -249,21 +249,21 @@ def test_h28_h36_invalid_peer_is_rejected_with_one_line_reason(hello: Hello, rea
 
 
 def test_h24_h33_peer_with_rolled_back_disk_is_rejected() -> None:
-    """A rolled-back disk has lost promises. Nodes detect it by recording each peer's highest incarnation."""
+    """A rolled-back disk has lost promises. Nodes detect the rollback by recording each peer's restart counter."""
     directory = _directory()
     directory.remember(_running("u2", incarnation=5, boot_nonce="u2/5", earlier=("u2/4",)))
     assert "rolled back" in directory.refusal(_running("u2", incarnation=4, boot_nonce="u2/4 again"))
 
 
 def test_h24_h33_peer_with_cloned_disk_is_rejected() -> None:
-    """A clone has the same incarnation as the original but a different boot nonce."""
+    """A clone has the same restart counter as the original but a different boot nonce."""
     directory = _directory()
     directory.remember(_running("u2", incarnation=5, boot_nonce="one"))
     assert "started twice" in directory.refusal(_running("u2", incarnation=5, boot_nonce="other"))
 
 
-def test_h24_recorded_peer_incarnations_survive_restart() -> None:
-    """A restarted node needs the recorded incarnations to detect that a peer's disk was rolled back."""
+def test_h24_node_persists_the_restart_counters_of_its_peers() -> None:
+    """A restarted node needs these counters to detect that a peer's disk was rolled back."""
     disk = MemoryDisk("u1")
     storage = MemoryStorage(disk)
     directory = Directory(CONFIGURATION, storage, lambda: _running("u1"))
@@ -273,7 +273,7 @@ def test_h24_recorded_peer_incarnations_survive_restart() -> None:
     assert "rolled back" in _directory(disk).refusal(_running("u2", incarnation=4, boot_nonce="u2/4 again"))
 
 
-def test_h24_very_old_incarnation_is_rejected_without_excluding_member() -> None:
+def test_h24_very_old_handshake_is_rejected_without_banning_the_peer() -> None:
     """A Hello older than all recorded boot nonces may merely be delayed, so it does not prove a rollback."""
     directory = _directory()
     directory.remember(_running("u2", incarnation=50, boot_nonce="u2/50", earlier=("u2/49",)))

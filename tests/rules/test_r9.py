@@ -86,7 +86,7 @@ def test_stopped_driver_sends_no_replies() -> None:
     assert sent == []
 
 
-def test_h11_node_halts_on_two_values_under_one_ballot() -> None:
+def test_h11_node_halts_when_it_receives_two_values_for_the_same_ballot() -> None:
     cluster = Cluster()
     ballot = Ballot(1, "1", 1)
     node = cluster[2]
@@ -164,7 +164,7 @@ async def test_h26_disk_failure_stops_node_with_storage_error(tmp_path: Path) ->
     assert driver.is_stopped
 
 
-async def test_h26_disk_failure_stops_driver_synchronously(tmp_path: Path) -> None:
+async def test_h26_node_stops_handling_messages_as_soon_as_its_disk_fails(tmp_path: Path) -> None:
     """If the driver ran until ``serve`` cleaned up, it could reply to another message first."""
     node = Node(_single(tmp_path))
     task = await _serving(node)

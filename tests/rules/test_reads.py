@@ -20,7 +20,7 @@ def _peeked(ballot: Ballot, value: Value | None, remaining_ms: int | None = 500)
     return Peeked(KEY, 1, ballot, ballot, value, remaining_ms)
 
 
-def test_h21_peek_does_not_change_ballots_timers_or_disk() -> None:
+def test_h21_reading_a_lease_does_not_change_the_state_of_the_acceptor() -> None:
     """Frequent reads must neither extend a crashed holder's lease nor disturb a running holder."""
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), VALUE), 0)
@@ -35,7 +35,7 @@ def test_h21_peek_does_not_change_ballots_timers_or_disk() -> None:
     assert list(acceptor.registers) == [KEY]
 
 
-def test_h21_read_reports_chosen_when_majority_agrees_on_ballot_and_value() -> None:
+def test_h21_read_reports_a_value_as_chosen_when_a_majority_agrees() -> None:
     """A read on which a majority agrees is linearizable, because any two majorities overlap."""
     answers = {"1": _peeked(ballot_of(13), VALUE), "2": _peeked(ballot_of(13), VALUE)}
     reading = evaluate(answers, quorum_of("123"))
@@ -47,17 +47,17 @@ def test_h21_read_reports_chosen_when_majority_agrees_on_ballot_and_value() -> N
     [_peeked(ballot_of(24), OTHER), _peeked(ballot_of(24), VALUE), _peeked(ZERO, None, 0)],
     ids=["another value", "another ballot", "nothing yet"],
 )
-def test_h21_read_reports_in_transition_when_replies_differ(second: Peeked) -> None:
+def test_h21_read_is_inconclusive_when_the_replies_differ(second: Peeked) -> None:
     """The value with the highest ballot is only a hint, because it may not have been chosen (B4)."""
     reading = evaluate({"1": _peeked(ballot_of(13), VALUE), "2": second}, quorum_of("123"))
     assert reading.state is ReadState.IN_TRANSITION
 
 
-def test_read_without_majority_reports_unavailable() -> None:
+def test_read_reports_unavailability_unless_a_majority_replies() -> None:
     assert evaluate({"1": _peeked(ballot_of(13), VALUE)}, quorum_of("123")).state is ReadState.UNAVAILABLE
 
 
-def test_read_reports_vacant_only_after_majority_of_timers_expire() -> None:
+def test_lease_is_reported_as_vacant_only_after_it_expires_on_a_majority() -> None:
     lapsed, live = _peeked(ballot_of(13), VALUE, 0), _peeked(ballot_of(13), VALUE, 300)
 
     def read(*answers: Peeked) -> Reading:

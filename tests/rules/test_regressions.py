@@ -30,7 +30,7 @@ from support.nodes import KEY, NAME, Cluster, holding
 ALICE, BOB, CAROL = Holder("alice", "", "a" * 32), Holder("bob", "", "b" * 32), Holder("carol", "", "c" * 32)
 
 
-def test_acquire_immediately_after_durable_release_is_granted() -> None:
+def test_lease_can_be_acquired_immediately_after_a_durable_release() -> None:
     """After a release, the node prepares a ballot in advance. This must not displace the next candidate's attempt."""
     cluster = Cluster()
     alice, bob = cluster[1].client("alice"), cluster[1].client("bob")
@@ -57,7 +57,7 @@ def _directory(disk: MemoryDisk) -> tuple[Directory, MemoryStorage]:
 
 
 def test_h24_h33_peer_with_rolled_back_disk_is_rejected_permanently() -> None:
-    """Each restart increments the incarnation number, so it would eventually exceed the number that peers recorded."""
+    """The peer's restart counter keeps increasing, so it would eventually exceed the value that others recorded."""
     disk = MemoryDisk("1")
     directory, storage = _directory(disk)
     cluster = directory.configuration.cluster
@@ -78,8 +78,8 @@ def _hello(cluster: str, life: Boot) -> Hello:
     return Hello("peer", 1, 1, cluster, "2", life.incarnation, life.boot_nonce, 1, "2", earlier=life.earlier)
 
 
-def test_h24_delayed_hello_from_old_incarnation_is_not_treated_as_rollback() -> None:
-    """The delayed Hello is rejected, but the member's current and later incarnations are still accepted."""
+def test_h24_delayed_handshake_from_before_a_restart_is_not_mistaken_for_a_rollback() -> None:
+    """The delayed Hello is rejected, but the member can still connect, both now and after later restarts."""
     directory, _ = _directory(MemoryDisk("1"))
     cluster = directory.configuration.cluster
 
@@ -98,7 +98,7 @@ def test_h24_delayed_hello_from_old_incarnation_is_not_treated_as_rollback() -> 
 
 
 def test_h24_h33_rolled_back_disk_is_detected_after_many_restarts() -> None:
-    """The incarnation is higher than the recorded one, but the boot history lacks the recorded boot nonce."""
+    """The restart counter is higher than the recorded one, but the boot history lacks the recorded boot nonce."""
     directory, _ = _directory(MemoryDisk("1"))
     cluster = directory.configuration.cluster
 
@@ -113,7 +113,7 @@ def test_h24_h33_rolled_back_disk_is_detected_after_many_restarts() -> None:
     assert "is excluded" in directory.refusal(_hello(cluster, met.next("five"))), "the exclusion must be permanent"
 
 
-def test_watch_reports_resync_when_node_learns_of_release_but_missed_grant() -> None:
+def test_watcher_receives_a_resync_event_if_its_node_missed_a_grant() -> None:
     """Node 3 misses the grant of term 2 and learns only of its release."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
@@ -133,7 +133,7 @@ def test_watch_reports_resync_when_node_learns_of_release_but_missed_grant() -> 
     assert seen[-1].holder is None
 
 
-def test_watch_resumed_at_restarted_node_reports_resync_for_missed_term() -> None:
+def test_resumed_watch_receives_a_resync_event_if_missed_events_cannot_be_replayed() -> None:
     """The restarted node has term 2 on its disk but no event for the grant, so it cannot replay that event."""
     cluster = Cluster()
     chosen = cluster[3].driver.chosen
@@ -145,7 +145,7 @@ def test_watch_resumed_at_restarted_node_reports_resync_for_missed_term() -> Non
 
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
-def test_late_attempt_for_closed_connection_does_not_displace_holder(duration_ms: int | None) -> None:
+def test_holder_keeps_its_lease_when_its_abandoned_acquire_request_completes_late(duration_ms: int | None) -> None:
     """Node 3 finishes an acquire attempt for a client that has already switched to node 2 (R7, chaos seed 868).
 
     If the holder lost a permanent lock this way, no client could release the lock.
@@ -180,7 +180,7 @@ def test_late_attempt_for_closed_connection_does_not_displace_holder(duration_ms
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_refusal_received_on_incoming_peer_connection_is_not_a_protocol_error() -> None:
+def test_refusal_message_from_a_peer_is_not_treated_as_a_protocol_error() -> None:
     """A peer that receives a corrupt frame sends ``Refused`` before closing, even if it opened the connection."""
 
     async def refuse() -> list[object]:
@@ -203,7 +203,7 @@ def test_refusal_received_on_incoming_peer_connection_is_not_a_protocol_error() 
     assert asyncio.run(refuse()) == []
 
 
-def test_permanent_lock_holder_is_not_blocked_by_candidate_whose_attempts_time_out() -> None:
+def test_holder_can_reacquire_its_permanent_lock_while_queued_behind_a_candidate() -> None:
     """Node 2 lacks the lock's value and node 3 is down, so the candidate's attempts time out.
 
     Each attempt gets one promise and one rejection. The holder is queued behind the candidate at node 2, and the
@@ -293,7 +293,7 @@ def test_r1_node_waits_for_slow_member_that_knows_lock_was_released(asked: int) 
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_r1_new_candidates_do_not_postpone_periodic_check_for_release_of_permanent_lock() -> None:
+def test_r1_node_detects_a_released_lock_even_while_new_candidates_keep_arriving() -> None:
     cluster = _half_released()
     cluster.let_through()
     bob, others = cluster[1].client("bob"), cluster[1].client("others")
@@ -323,7 +323,7 @@ def _is_end(message: object) -> bool:
 
 
 @pytest.mark.parametrize("duration_ms", [1_000, None], ids=["ends", "never"])
-def test_h18_stale_request_at_another_node_is_not_granted_after_lease_is_released(duration_ms: int | None) -> None:
+def test_h18_released_lease_is_not_granted_to_an_abandoned_request(duration_ms: int | None) -> None:
     """A client's first request is still queued at node 3 while the client acquires and releases the lease at node 2."""
     cluster = Cluster()
     bob, left, alice = cluster[1].client("bob"), cluster[3].client("alice"), cluster[2].client("alice")
@@ -347,7 +347,7 @@ def test_h18_stale_request_at_another_node_is_not_granted_after_lease_is_release
     assert [granted.term for granted in carol.got(Granted)] == [3]
 
 
-def test_h18_node_that_releases_lease_rejects_queued_requests_with_same_nonce() -> None:
+def test_h18_releasing_a_lease_cancels_queued_requests_with_the_same_nonce() -> None:
     """A client acquires the lock at node 2 and releases it at node 3, where its first request is still queued."""
     cluster = Cluster()
     bob = holding(cluster, 1, None, BOB)
@@ -367,7 +367,7 @@ def test_h18_node_that_releases_lease_rejects_queued_requests_with_same_nonce() 
     assert not cluster[1].is_live()
 
 
-def test_h18_acquire_request_is_rejected_if_lease_with_same_nonce_was_already_released() -> None:
+def test_h18_acquire_request_cannot_reuse_the_nonce_of_a_released_lease() -> None:
     cluster = Cluster()
     alice, late = cluster[2].client("alice"), cluster[3].client("alice")
     alice.acquire(ALICE, duration_ms=None)

@@ -15,7 +15,7 @@ def _release(number: int, value: Value) -> Release:
     return Release(1, KEY, ballot_of(number), digest(value))
 
 
-def test_release_frees_lease_whose_grant_is_not_yet_persisted() -> None:
+def test_lease_can_be_released_before_its_grant_is_persisted() -> None:
     """Two grants and both of their releases arrive before the first write completes."""
     first, second = Value(1, ALICE, 60_000), Value(2, BOB, 60_000)
     acceptor = Acceptor(1, [], 0, 0)
@@ -47,7 +47,7 @@ def test_release_of_earlier_grant_does_not_free_later_grant() -> None:
     assert acceptor.registers[KEY].is_live(0)
 
 
-def test_releasing_lease_is_not_delayed_by_pending_write_of_promise() -> None:
+def test_lease_can_be_released_while_a_promise_is_being_written_to_disk() -> None:
     value = Value(1, ALICE, 60_000)
     acceptor = Acceptor(1, [], 0, 0)
     (persist,) = acceptor.handle("3", Accept(1, KEY, ballot_of(13), value), 0)
@@ -91,7 +91,7 @@ def test_s7_released_lease_cannot_be_renewed_after_restart() -> None:
     assert not restarted.registers[KEY].is_live(5_000)
 
 
-def test_s7_released_flag_on_disk_does_not_free_permanent_lock() -> None:
+def test_s7_permanent_lock_stays_held_even_if_its_record_is_marked_as_released() -> None:
     """Only a durable value without a holder releases a permanent lock."""
     never = Value(1, ALICE, None)
     restarted = Acceptor(1, [Record(KEY, ballot_of(13), ballot_of(13), never, released=True)], 0, 5_000)
@@ -109,7 +109,7 @@ def test_s7_release_record_never_overwrites_newer_value() -> None:
     assert acceptor.unnoted == {}
 
 
-def test_s7_repeated_accept_clears_released_flag_before_reply() -> None:
+def test_s7_acceptor_stores_a_released_lease_as_held_when_it_accepts_it_again() -> None:
     """The Accept restarts the lease timer, so the lease must still be considered held after a node restart."""
     acceptor = _released()
     assert acceptor.notes(10)
@@ -122,7 +122,7 @@ def test_s7_repeated_accept_clears_released_flag_before_reply() -> None:
     assert acceptor.renew(renew, 0) == Renewed(9, nacked=(0,)), "a released ballot must not be renewed"
 
 
-def test_s7_prepare_with_same_nonce_clears_released_flag_before_reply() -> None:
+def test_s7_acceptor_clears_the_released_flag_when_a_prepare_reuses_the_nonce() -> None:
     """Older clients may reuse a nonce. After a promise to that nonce, the stored lease must not be marked released."""
     acceptor = _released()
     assert acceptor.notes(10)
@@ -172,7 +172,7 @@ def _missed_by_two() -> Cluster:
     return cluster
 
 
-def test_s7_member_learns_from_next_ballot_that_lease_was_released() -> None:
+def test_s7_node_learns_of_a_missed_release_during_the_next_election() -> None:
     """Node 1's promise reports the release, so node 2 immediately stops treating the lease as held."""
     cluster = _missed_by_two()
     bob = cluster[1].client("bob")
@@ -181,7 +181,7 @@ def test_s7_member_learns_from_next_ballot_that_lease_was_released() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_s7_member_learns_from_next_quorum_read_that_lease_was_released() -> None:
+def test_s7_node_learns_of_a_missed_release_during_the_next_quorum_read() -> None:
     cluster = _missed_by_two()
     watcher = cluster[1].client("watcher")
     watcher.tell(GetRequest(7, NAME))
@@ -191,7 +191,7 @@ def test_s7_member_learns_from_next_quorum_read_that_lease_was_released() -> Non
     assert not cluster[2].is_live()
 
 
-def test_s7_restarted_member_learns_from_sync_that_lease_was_released() -> None:
+def test_s7_restarted_node_learns_of_a_missed_release_from_its_peers() -> None:
     """Node 3 has the grant on disk, so it considers the lease held until it syncs with a peer."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=600_000)

@@ -41,14 +41,14 @@ def _missing(names: list[str]) -> list[str]:
     return missing
 
 
-def test_readme_table_lists_every_protocol_rule_and_protocol_hole() -> None:
+def test_readme_table_lists_every_rule_and_pitfall_of_the_protocol() -> None:
     """Each of R1 to R9 and H1 to H37 must list a test or explain why it has none yet."""
     assert list(ROWS) == [f"R{n}" for n in range(1, 10)] + [f"H{n}" for n in range(1, 38)]
     for name, row in ROWS.items():
         assert "`" in row or LATER in row, f"{name} names no test and no reason"
 
 
-def test_protocol_page_describes_every_rule_and_protocol_hole() -> None:
+def test_protocol_documentation_describes_every_rule_and_pitfall() -> None:
     """Code and tests cite rules by number, so ``docs/protocol.md`` must define each one."""
     page = (TESTS.parent / "docs" / "protocol.md").read_text()
     named = re.findall(r"^\| \**([RSH]\d+)\** \| \S", page, re.MULTILINE)
@@ -76,8 +76,8 @@ def test_mutants_refer_to_existing_tests_and_source_text() -> None:
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 100
 
 
-def test_mutants_cover_every_clause_of_protocol_rules_and_every_protocol_hole() -> None:
-    """Conversely, a mutant may cite only a listed clause, a rule from F1 to F9, or a pitfall that the code avoids."""
+def test_mutation_tests_cover_the_rules_and_pitfalls_of_the_protocol() -> None:
+    """Each clause of a rule needs a mutant, and mutants may cite only known clauses, rules and pitfalls."""
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {NO_RULE}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
@@ -85,7 +85,7 @@ def test_mutants_cover_every_clause_of_protocol_rules_and_every_protocol_hole() 
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 
 
-def test_generated_readme_table_of_mutation_tests_for_protocol_rules_is_up_to_date() -> None:
+def test_table_of_mutation_tests_in_the_readme_is_up_to_date() -> None:
     """Run `python tests/mutants/clauses.py` to regenerate the table."""
     assert rendered(README) == README
 

@@ -87,7 +87,7 @@ def _nodes_2_and_3_come_back(duration_ms: int | None) -> tuple[World, Attempt]:
 
 
 @pytest.mark.parametrize("duration_ms", [NEVER, 1_000])
-def test_3_stale_ballot_is_rejected_and_retry_discovers_holder(
+def test_3_proposer_with_a_stale_ballot_discovers_the_holder_when_it_retries(
     duration_ms: int | None,
 ) -> None:
     """The nodes that promised ballot 15 reject ballot 12. The retry finds the holder's value and preserves it."""
@@ -155,7 +155,7 @@ def test_4_next_candidate_wins_when_proposer_crashes_after_phase_1() -> None:
     assert [world[n].accepted() for n in (1, 2, 4, 5)] == [(24, "bob")] * 4
 
 
-def test_5_lock_goes_to_candidate_with_highest_ballot_after_three_incomplete_grants() -> None:
+def test_5_highest_ballot_wins_among_three_partially_accepted_locks() -> None:
     """Three nodes have each accepted a different candidate, under ballots 13, 14 and 15 (R1 ``seen``, R7, H13).
 
     Permanent locks never expire, but ballot 15 proves that the other two values are superseded.
@@ -187,7 +187,7 @@ def _node_3_dies_after_two_accepted(duration_ms: int | None = NEVER) -> World:
     return world
 
 
-def test_6_partially_accepted_lock_goes_to_original_candidate_after_proposer_crash() -> None:
+def test_6_original_candidate_still_gets_the_lock_if_the_proposer_crashes_in_phase_2() -> None:
     """Node 3 crashes after two of five nodes have accepted the first candidate's value.
 
     Node 4 then denies a second candidate's request, and grants the lock to the first candidate when it retries.
@@ -229,7 +229,7 @@ def test_7_loss_of_majority_blocks_grants_and_preserves_holder() -> None:
     assert (back.decision.value.holder, back.decision.value.term) == (ALICE, 1)
 
 
-def test_8_next_term_is_granted_immediately_after_timed_lease_is_released() -> None:
+def test_8_lease_can_be_granted_again_as_soon_as_it_is_released() -> None:
     world = World(5, 1_000)
     alice = world.acquire(3, ALICE)
     assert world.believe(ALICE, alice)

@@ -41,7 +41,7 @@ async def watchdogs() -> AsyncIterator[Watchdogs]:
 
 
 @pytest.mark.parametrize("code", [0, 3])
-async def test_daemon_started_by_check_is_killed_before_result_is_returned(
+async def test_daemon_started_by_a_health_check_is_killed_before_the_check_returns(
     watchdogs: Watchdogs, tmp_path: Path, code: int
 ) -> None:
     pids = tmp_path / "pids"
@@ -80,7 +80,7 @@ async def test_result_of_cancelled_check_is_not_returned_for_next_check(watchdog
     assert await watchdog.run(PATIENCE_S) == 7
 
 
-async def test_only_one_health_check_fails_when_watchdog_is_killed(watchdogs: Watchdogs) -> None:
+async def test_health_check_fails_once_and_then_recovers_when_the_watchdog_is_killed(watchdogs: Watchdogs) -> None:
     watchdog = watchdogs("true")
     assert await watchdog.run(PATIENCE_S) == 0
     os.kill(watchdog._process.pid, signal.SIGKILL)

@@ -25,7 +25,7 @@ def test_h32_stop_request_never_delays_sigkill() -> None:
     assert [Deadlines(100, 200).stopping(hard_ms).due_ms() for hard_ms in (150, 250)] == [150, 200]
 
 
-def test_renewal_postpones_sigterm_and_sigkill_deadlines_without_repeating_sigterm() -> None:
-    """During a step-down, the command may keep running for as long as the lease is renewed."""
+def test_renewal_postpones_the_sigterm_and_sigkill_deadlines() -> None:
+    """During a step-down, the command gets no second SIGTERM and may run for as long as the lease is renewed."""
     assert Deadlines(100, 200).renewed(300, 400) == Deadlines(300, 400)
     assert Deadlines(100, 200).stopping(math.inf).renewed(300, 400).due_ms() == 400

@@ -61,7 +61,7 @@ def test_command_does_not_start_if_watchdog_has_died(tmp_path: Path) -> None:
     assert not file.exists()
 
 
-def test_pause_while_computing_deadline_does_not_extend_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_deadline_is_not_extended_if_the_wrapper_is_paused_while_computing_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """Time that passes between reading the clock and reading the lease must not be added to the deadline."""
     now_ms, end_ms = 1_000.0, 4_000.0
 

@@ -160,7 +160,7 @@ def test_wrapper_and_watchdog_stay_within_memory_budget(runs: Runs) -> None:
 # --- mutual exclusion ---
 
 
-def test_successor_does_not_overlap_with_command_of_killed_wrapper(runs: Runs) -> None:
+def test_command_stops_before_the_next_holder_starts_if_the_wrapper_is_killed(runs: Runs) -> None:
     """When the wrapper gets SIGKILL, CMD and its daemons must be killed before another candidate is elected."""
     path = runs.directory / "work"
     first = runs.worker(path, "ignore-term", "daemon", options=("--duration", "500ms"))
@@ -205,7 +205,7 @@ def test_leftover_processes_are_killed_when_command_exits(runs: Runs) -> None:
 # --- startup failures ---
 
 
-def test_command_that_cannot_start_exits_126_or_127(runs: Runs) -> None:
+def test_wrapper_exits_126_or_127_if_the_command_cannot_start(runs: Runs) -> None:
     """The exit codes follow shell conventions. If the error occurs after the election, the lease is released."""
     script = runs.directory / "script"
     script.write_text("#!/nowhere/sh\n")
@@ -219,7 +219,7 @@ def test_command_that_cannot_start_exits_126_or_127(runs: Runs) -> None:
     assert runs.holder() == ""
 
 
-def test_script_with_crlf_shebang_reports_line_ending_problem(runs: Runs, tmp_path: Path) -> None:
+def test_wrapper_reports_crlf_line_ending_in_the_shebang_of_a_script(runs: Runs, tmp_path: Path) -> None:
     """The operating system reports the script as missing, although it is the interpreter that cannot be found."""
     script = tmp_path / "job"
     script.write_bytes(b"#!/bin/sh\r\necho\r\n")
@@ -229,7 +229,7 @@ def test_script_with_crlf_shebang_reports_line_ending_problem(runs: Runs, tmp_pa
     names(err, str(script), r"'/bin/sh\r'", "Unix line endings")
 
 
-def test_timeout_or_signal_aborts_wait_without_running_command(runs: Runs) -> None:
+def test_wrapper_stops_waiting_for_the_lease_on_a_timeout_or_signal(runs: Runs) -> None:
     first = runs.start("sh", "-c", "echo ready; sleep 60")
     next_line(first)
     code, out, err = end(runs.start("echo", "ran", options=("--wait", "0.3")))
@@ -253,7 +253,7 @@ def sockets(pid: int) -> bool:
     return any(f"socket:[{line.split()[9]}]" in own and line.split()[3] == "01" for line in tcp)
 
 
-def test_unreachable_nodes_cause_exit_69_after_wait_timeout(runs: Runs) -> None:
+def test_wrapper_exits_69_if_no_node_is_reachable_before_the_timeout(runs: Runs) -> None:
     code, _, err = end(runs.start("true", options=("--endpoints", "127.0.0.1:1", "--wait", "0.2")))
     assert code == 69
     names(err, "127.0.0.1:1", said.REFUSED)
@@ -262,7 +262,7 @@ def test_unreachable_nodes_cause_exit_69_after_wait_timeout(runs: Runs) -> None:
 # --- the terminal --------------------------------------------------------------------------------------------
 
 
-def test_command_reads_terminal_and_exits_on_ctrl_c_but_ignores_ctrl_z(runs: Runs) -> None:
+def test_interactive_command_exits_on_ctrl_c_but_ignores_ctrl_z(runs: Runs) -> None:
     leader, terminal = os.openpty()
     shell = "import fcntl, os, sys, termios; fcntl.ioctl(0, termios.TIOCSCTTY, 0); os.execv(sys.argv[1], sys.argv[1:])"
     run = [sys.executable, "-m", "leaderlease", "run", "--quiet", "--lease", runs.lease, "--"]
@@ -316,7 +316,7 @@ def test_invalid_config_is_rejected_before_election(
         check_run_config(RunConfig(**{**sound, **attributes}))
 
 
-def test_unsearchable_path_directory_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inaccessible_directory_in_path_variable_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Like a shell, the wrapper skips PATH entries that it cannot search.
 
     Root can search any directory, so the test also adds an entry whose name is too long.

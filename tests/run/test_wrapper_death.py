@@ -65,7 +65,7 @@ def test_watchdog_releases_lease_after_killing_processes_and_removing_status_fil
     assert end(process)[2] == f"leaderlease: {runs.lease}: elected, term 1\n"
 
 
-def test_watchdog_releases_latest_term_after_reelection(runs: Runs) -> None:
+def test_watchdog_releases_the_lease_if_the_wrapper_is_killed_in_its_second_term(runs: Runs) -> None:
     process = working(runs, FLAG, *HOUR)
     runs.ask(lambda client: client.step_down(runs.lease))
     next_line(process)
@@ -120,12 +120,12 @@ def test_watchdog_waits_for_minimum_hold_time_before_releasing_lease(runs: Runs,
     assert time.monotonic() - began >= 3
 
 
-def test_watchdog_exits_without_releasing_lease_if_minimum_hold_time_exceeds_duration(runs: Runs) -> None:
+def test_watchdog_lets_the_lease_expire_if_it_is_shorter_than_the_minimum_hold_time(runs: Runs) -> None:
     kill(working(runs, FLAG, *HOUR, "--hold-at-least", "2h"))
     assert not is_free(runs)
 
 
-def test_watchdog_kills_command_and_reports_failure_to_release_lease_without_quorum(
+def test_watchdog_reports_that_it_cannot_release_the_lease_when_the_quorum_is_down(
     runs: Runs, paused: Callable[[], None]
 ) -> None:
     process = working(runs, FLAG, *HOUR)

@@ -100,7 +100,7 @@ def test_step_down_request_stops_command_and_transfers_lease_to_named_successor(
         process.terminate()
 
 
-def test_permanent_lock_is_released_on_exit_and_revocation_stops_command(runs: Runs) -> None:
+def test_command_is_stopped_when_its_permanent_lock_is_revoked(runs: Runs) -> None:
     path = runs.directory / "work"
     code, out, _ = end(runs.start("sh", "-c", "echo $LEASE_DEADLINE", options=("--duration", "never")))
     assert (code, out) == (0, "never\n")
@@ -131,7 +131,7 @@ def test_command_is_killed_when_watchdog_dies(runs: Runs) -> None:
 @pytest.mark.parametrize(
     ("duration_s", "give_up_s", "margin_ms"), [(0.1, 0.02, 10), (0.3, 0.06, 25), (3, 0.6, 150), (None, 0, 0)]
 )
-def test_sigkill_margin_scales_with_lease_duration(
+def test_time_between_sigkill_and_lease_expiry_scales_with_the_lease_duration(
     duration_s: float | None, give_up_s: float, margin_ms: float
 ) -> None:
     """SIGKILL is sent 5% of the lease duration before expiry, with a minimum margin of 25 ms.

@@ -31,13 +31,15 @@ def test_inner_run_warns_when_outer_run_holds_same_lease(runs: Runs, is_through_
 
 
 @pytest.mark.parametrize("wait", ["0", "2s"])
-def test_inner_run_with_wait_timeout_warns_and_exits_75(runs: Runs, wait: str) -> None:
+def test_nested_run_exits_75_when_its_wait_for_the_lease_times_out(runs: Runs, wait: str) -> None:
     code, _, err = end(runs.start(*inner(runs.lease, "--wait", wait), "true", options=("-q",)))
     assert (code, err.count(WARNING)) == (75, 1), err
 
 
 @pytest.mark.parametrize(("script", "options"), [("exec {}", ()), ("{}; exit $?", ("--identity", "alice"))])
-def test_inner_run_warns_even_if_environment_is_cleared(runs: Runs, script: str, options: tuple[str, ...]) -> None:
+def test_nested_run_is_detected_even_if_the_environment_is_cleared(
+    runs: Runs, script: str, options: tuple[str, ...]
+) -> None:
     """`env -i` and `sudo` remove the variables set by the outer run."""
     endpoints = ",".join(runs.quorum.endpoints)
     command = shlex.join(["env", "-i", *inner(runs.lease, "--wait", "0", "--endpoints", endpoints), "true"])

@@ -14,7 +14,7 @@ os.execv(sys.executable, [sys.executable, "-m", "leaderlease", *sys.argv[1:]])
 """
 
 
-def test_listen_pid_is_rewritten_to_command_pid(runs: Runs) -> None:
+def test_listen_pid_variable_is_set_to_the_pid_of_the_command(runs: Runs) -> None:
     """systemd sets LISTEN_PID to the wrapper's PID, and a program ignores sockets meant for another process."""
     runs.program = ("-c", UNIT)
     code, out, _ = end(runs.start("sh", "-c", "echo $LISTEN_PID $$ $WATCHDOG_PID"))

@@ -111,7 +111,7 @@ async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     ("duration_ms", "soft_ms", "hard_ms"),
     [(30_000, 3_750, 1_500), (3_000, 375, 150), (300, 42.5, 25), (100, 14.8, 9.9)],
 )
-async def test_h32_sigterm_and_sigkill_are_scheduled_before_lease_expiry_when_command_starts(
+async def test_h32_wrapper_schedules_sigterm_and_sigkill_ahead_of_lease_expiry(
     run: Run, duration_ms: int, soft_ms: float, hard_ms: float
 ) -> None:
     """SIGTERM is scheduled ``soft_ms`` before the lease expires, and SIGKILL ``hard_ms`` before it expires (R6)."""
@@ -161,7 +161,7 @@ async def test_every_renewal_of_short_lease_reaches_watchdog(run: Run) -> None:
     assert [order[0] for order in run.orders] == ["start", "deadline", "deadline", "deadline"]
 
 
-async def test_watchdog_is_told_to_release_lease_on_wrapper_death_only_while_lease_is_held(run: Run) -> None:
+async def test_watchdog_is_authorized_to_release_the_lease_only_while_the_wrapper_holds_it(run: Run) -> None:
     await run.start(releases_on_death=True, hold_s=2)
     nonce = run.quorum.lease(NAME).holder.nonce
     assert run.orders[0] == ("will", NAME, nonce, 3, near(START_S * 1000 + 2_000))
@@ -169,7 +169,7 @@ async def test_watchdog_is_told_to_release_lease_on_wrapper_death_only_while_lea
     assert (await run.task, run.orders[-1]) == (0, ("will",))
 
 
-async def test_h23_wrapper_holds_lease_until_deadline_in_status_file_if_stalled_disk_prevents_its_removal(
+async def test_h23_wrapper_keeps_the_lease_until_the_deadline_if_deleting_the_status_file_hangs(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Removing the status file cancels the queued write of that file, so disk operations do not accumulate."""
@@ -242,7 +242,7 @@ async def test_command_has_no_deadline_when_wrapper_holds_permanent_lock(run: Ru
     assert json.loads((tmp_path / "status").read_text())["deadline_ms"] is None
 
 
-async def test_h32_wrapper_pause_does_not_extend_grace_period(run: Run, virtual_time: VirtualTime) -> None:
+async def test_h32_pausing_the_wrapper_does_not_extend_the_grace_period(run: Run, virtual_time: VirtualTime) -> None:
     """The wrapper detects the loss late and keeps the deadline that the watchdog already has (R6)."""
     await run.start()
     run.stop_renewing()
@@ -286,7 +286,7 @@ async def test_wrapper_starts_new_term_after_watchdog_stops_command(run: Run) ->
 
 
 @pytest.mark.parametrize("successor", ["bob", ""])
-async def test_h23_wrapper_asked_to_step_down_keeps_lease_until_command_exits(run: Run, successor: str) -> None:
+async def test_h23_wrapper_keeps_the_lease_during_a_step_down_until_the_command_exits(run: Run, successor: str) -> None:
     """The command gets one SIGTERM, and renewals continue while it shuts down (R6)."""
     await run.start(is_once=True)
     await run.push(wire.StepDownRequested, successor)
@@ -343,7 +343,7 @@ async def test_wrapper_stops_campaigning_after_sigterm_but_not_after_sighup(run:
     assert run.task.done() == (number == signal.SIGTERM)
 
 
-async def test_signal_just_after_election_makes_wrapper_exit_without_starting_command(
+async def test_command_does_not_start_if_a_signal_arrives_just_after_the_election(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The signal arrives when the wrapper prints that it is elected."""
@@ -353,7 +353,9 @@ async def test_signal_just_after_election_makes_wrapper_exit_without_starting_co
 
 
 @pytest.mark.parametrize("turns", [None, *range(4)])
-async def test_signal_during_campaign_cancels_request_or_releases_lease(run: Run, turns: int | None) -> None:
+async def test_wrapper_does_not_leave_the_lease_held_if_interrupted_while_campaigning(
+    run: Run, turns: int | None
+) -> None:
     """The grant either never arrives or is sent a few event loop iterations before the signal."""
     run.quorum.take(NAME, Holder("bob", "", "b" * 32))
     await run.start()

@@ -79,7 +79,7 @@ def adopts(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("adopts")
-def test_stopped_watchdog_cleans_up_when_wrapper_dies(runs: Runs) -> None:
+def test_suspended_watchdog_still_kills_the_command_when_the_wrapper_dies(runs: Runs) -> None:
     """The kernel resumes the watchdog, which then kills the command and its daemon."""
     path = runs.directory / "work"
     process = runs.worker(path, "daemon", options=("--duration", "30s"))
@@ -102,7 +102,7 @@ def test_wrapper_kills_daemons_when_watchdog_is_killed(runs: Runs) -> None:
     assert not any(map(is_alive, below))
 
 
-def test_daemons_are_killed_on_kernel_without_proc_children(runs: Runs) -> None:
+def test_daemons_are_killed_even_if_procfs_does_not_list_child_processes(runs: Runs) -> None:
     """Some kernels are built without CONFIG_PROC_CHILDREN."""
     runs.program = ("-c", WITHOUT_CHILDREN)
     process = runs.start("sh", "-c", "setsid sleep 1000 > /dev/null 2>&1 & echo $!; read line", stdin=subprocess.PIPE)
@@ -125,7 +125,7 @@ def test_run_refuses_to_start_without_procfs(
 
 
 @pytest.mark.parametrize("inherited", ["ignored", "blocked"])
-def test_sigterm_works_despite_inherited_signal_settings(runs: Runs, inherited: str) -> None:
+def test_wrapper_exits_on_sigterm_even_if_its_parent_blocked_or_ignored_signals(runs: Runs, inherited: str) -> None:
     """Signals that the parent process ignored or blocked must not affect the wrapper or the command."""
 
     def inherit() -> None:

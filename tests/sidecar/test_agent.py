@@ -71,7 +71,7 @@ def test_sidecar_restarted_after_lease_expiry_gets_new_term(sidecars: Sidecars) 
     assert _nonce(sidecar) != nonce
 
 
-def test_released_nonce_is_not_used_again(sidecars: Sidecars) -> None:
+def test_nonce_of_a_released_lease_is_not_reused(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "released", "--duration", "10s")
     term = sidecar.until_leader()["term"]
     assert sidecar.ask("POST", "/v1/leases/released/release").json == {
@@ -161,8 +161,8 @@ def test_unhealthy_leader_steps_down_and_campaigns_only_after_recovery(sidecars:
     assert first.until_leader()["term"] == term + 2
 
 
-def test_successor_waits_after_step_down_request_until_application_releases_lease(sidecars: Sidecars) -> None:
-    """The sidecar stops reporting leadership immediately, but keeps the lease during the grace period (H23)."""
+def test_successor_is_not_elected_until_the_application_releases_the_lease(sidecars: Sidecars) -> None:
+    """When asked to step down, the sidecar stops leading at once but keeps the lease during the grace period (H23)."""
     first = sidecars.start("pod-a", "grace", "--duration", "30s", "--step-down-grace", "60")
     term = first.until_leader()["term"]
     second = sidecars.start("pod-b", "grace", "--duration", "30s")
@@ -177,7 +177,7 @@ def test_successor_waits_after_step_down_request_until_application_releases_leas
     assert second.until_leader()["term"] == term + 1
 
 
-def test_transfer_requested_through_standby_gives_lease_to_named_successor(sidecars: Sidecars) -> None:
+def test_lease_can_be_transferred_to_a_named_successor_through_a_standby(sidecars: Sidecars) -> None:
     """The named successor wins even though another candidate has waited longer."""
     options = ("--duration", "30s", "--step-down-grace", "0.2", "--max-remaining", "1")
     first = sidecars.start("pod-a", "transfer", *options)

@@ -63,7 +63,7 @@ def _holder(nodes: LocalQuorum, lease: str) -> str:
 
 
 @pytest.mark.parametrize("options", [("--duration", "4s"), (*LONG, "--max-remaining", "2s")], ids=["all", "limited"])
-def test_next_holder_starts_only_after_deadline_reported_to_previous_application(
+def test_next_holder_starts_only_after_the_deadline_of_the_previous_holder(
     sidecars: Sidecars, options: tuple[str, ...]
 ) -> None:
     lease = f"deadline-{len(options)}"
@@ -74,7 +74,7 @@ def test_next_holder_starts_only_after_deadline_reported_to_previous_application
     assert time.monotonic() >= deadline_s
 
 
-def test_deadline_advances_between_renewals_when_limited_by_max_remaining_option(sidecars: Sidecars) -> None:
+def test_capped_deadline_in_the_leader_file_keeps_advancing_between_renewals(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "moving", *LONG, "--max-remaining", "1s")
     assert sidecar.until_leader()["remaining_ms"] == 1_000
     first_ms = json.loads(sidecar.file.read_text())["valid_until_boottime_ms"]
@@ -137,7 +137,7 @@ def test_ipv6_listener_counts_as_open_port(applications: Callable[..., Applicati
     assert is_listening(applications("::").start().port)
 
 
-def test_closing_app_port_marks_candidate_unready_and_hands_over_lease_after_deadline(
+def test_sidecar_hands_over_the_lease_after_the_application_closes_its_port(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
     application = applications().start()
@@ -216,7 +216,7 @@ def test_next_holder_waits_for_lock_delay_after_application_crash(
     assert time.monotonic() >= deadline_s + 2
 
 
-def test_lease_is_kept_when_old_lock_file_is_unlocked_after_being_replaced(
+def test_sidecar_keeps_the_lease_when_the_application_replaces_its_lock_file(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock = tmp_path / "app.lock"
@@ -245,7 +245,7 @@ def test_restarted_sidecar_keeps_term_when_lock_file_was_deleted(
     assert first.start().until_leader()["term"] == 1
 
 
-def test_draining_sidecar_keeps_lease_if_application_closes_port_but_still_holds_lock_file(
+def test_draining_sidecar_keeps_the_lease_while_the_application_holds_the_lock_file(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     lock, application = tmp_path / "app.lock", applications()

@@ -99,7 +99,7 @@ async def test_h18_restarted_sidecar_resumes_lease_with_same_nonce_and_term(quor
         assert (life.view.lease.nonce, life.view.lease.term) == (nonce, 1)
 
 
-async def test_h18_nonce_saved_before_restart_is_not_used_for_different_term(
+async def test_h18_restarted_sidecar_does_not_reuse_its_nonce_for_a_new_term(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """Another pod held the lease in the meantime, so the sidecar releases its grant and uses a new nonce (R6, R7)."""
@@ -153,7 +153,7 @@ async def test_sidecar_campaigns_and_leads_only_while_application_is_healthy(
         assert quorum.lease(NAME).holder is None
 
 
-async def test_h23_lease_release_is_reported_as_incomplete_unless_majority_confirms_it(
+async def test_h23_sidecar_checks_with_a_majority_that_the_lease_was_released(
     quorum: FakeQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A release is incomplete if no node replied, or if a majority still reports the term as current (H21)."""
@@ -170,10 +170,8 @@ async def test_h23_lease_release_is_reported_as_incomplete_unless_majority_confi
         assert await life.candidate.releases.confirm(released._replace(problem="no node")) == "no node"
 
 
-async def test_h23_sidecar_asked_to_step_down_stops_leading_before_handing_over_lease(
-    quorum: FakeQuorum, tmp_path: Path
-) -> None:
-    """The sidecar must stop reporting leadership before the lease becomes free (R6)."""
+async def test_h23_sidecar_stops_leading_before_it_hands_over_the_lease(quorum: FakeQuorum, tmp_path: Path) -> None:
+    """When asked to step down, the sidecar must stop reporting leadership before the lease becomes free (R6)."""
     async with living(quorum, tmp_path) as life:
         await life.has_said("elected")
         assert life.view.lease is not None
@@ -245,10 +243,10 @@ async def test_h18_nonce_file_is_kept_until_release_request_is_acknowledged(quor
 
 
 @pytest.mark.parametrize("has_ended", [True, False])
-async def test_h18_record_of_permanent_lock_survives_shutdown_when_no_node_responds(
+async def test_h18_sidecar_keeps_the_record_of_its_permanent_lock_if_no_node_responds(
     quorum: FakeQuorum, tmp_path: Path, has_ended: bool
 ) -> None:
-    """The sidecar is killed, restarted, and shut down again before any node confirms its lock (R6)."""
+    """The sidecar is killed and restarted, and then shuts down before any node answers its lock request (R6)."""
     async with living(quorum, tmp_path, duration="never") as life:
         await life.has_said("elected")
         assert life.view.lease is not None
@@ -268,9 +266,7 @@ async def test_h18_record_of_permanent_lock_survives_shutdown_when_no_node_respo
         assert records(tmp_path)[0].inherited().work_ms == (0 if has_ended else float("inf"))
 
 
-async def test_h23_sidecar_that_cannot_renew_lease_releases_it_after_deadline_given_to_application(
-    quorum: FakeQuorum, tmp_path: Path
-) -> None:
+async def test_h23_sidecar_releases_a_lease_that_it_cannot_renew(quorum: FakeQuorum, tmp_path: Path) -> None:
     """The sidecar lets the application work for at most 1 s after each status check.
 
     It can then release the lease safely, so other candidates need not wait 30 s for the lease to expire (R6).
@@ -292,7 +288,7 @@ async def test_h23_sidecar_that_cannot_renew_lease_releases_it_after_deadline_gi
         assert (release.nonce, release.is_holder) == (nonce, True)
 
 
-async def test_h23_increased_max_remaining_setting_is_persisted_before_lease_is_resumed(
+async def test_h23_sidecar_saves_a_raised_deadline_limit_before_it_resumes_the_lease(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """``--max-remaining`` limits how far in the future the application's deadline can be.

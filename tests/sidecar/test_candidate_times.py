@@ -137,7 +137,7 @@ async def test_h23_terminating_sidecar_renews_lease_until_application_exits(quor
         assert releases == [20_000]
 
 
-async def test_h23_lease_is_released_only_after_published_deadline_if_leader_file_cannot_be_removed(
+async def test_h23_sidecar_keeps_the_lease_until_the_deadline_if_it_cannot_remove_the_leader_file(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     releases = _times(quorum, wire.ReleaseRequest)
@@ -152,7 +152,7 @@ async def test_h23_lease_is_released_only_after_published_deadline_if_leader_fil
 
 
 @pytest.mark.parametrize(("stall_s", "released_ms"), [(4, 4_000), (6, 29_370)])
-async def test_h23_sidecar_releases_lease_after_slow_write_of_leader_file_or_at_deadline_if_write_times_out(
+async def test_h23_slow_write_of_the_leader_file_delays_releasing_the_lease(
     quorum: FakeQuorum, tmp_path: Path, stall_s: int, released_ms: int
 ) -> None:
     releases = _times(quorum, wire.ReleaseRequest)
@@ -167,7 +167,7 @@ async def test_h23_sidecar_releases_lease_after_slow_write_of_leader_file_or_at_
 
 
 @pytest.mark.parametrize("duration", ["30s", "never"])
-async def test_h18_release_is_sent_only_after_slow_disk_has_recorded_it(
+async def test_h18_release_request_is_delayed_until_it_is_recorded_on_a_slow_disk(
     quorum: FakeQuorum, tmp_path: Path, duration: str
 ) -> None:
     """Meanwhile, a lease with a duration is no longer renewed, so that it expires if the disk never recovers."""
@@ -212,7 +212,9 @@ async def test_step_down_request_that_arrives_with_grant_is_honored(quorum: Fake
         assert life.view.state == "stepping_down"
 
 
-async def test_short_lease_is_no_longer_renewed_after_unanswered_release(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_sidecar_lets_a_short_lease_expire_if_its_release_request_gets_no_reply(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
     quorum.nodes[0].silent.add(wire.ReleaseRequest)
     async with living(quorum, tmp_path, duration="500ms") as life:
         await settle()
@@ -303,7 +305,7 @@ async def test_h23_new_leader_reports_short_deadline_while_its_application_is_do
         assert releases[:1] == [released_ms]
 
 
-async def test_deadline_is_not_shortened_after_crash_if_application_listens_only_while_leading(
+async def test_application_that_listens_only_while_leading_gets_the_full_lease_time_after_a_crash(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """The application might not open its port until enough lease time remains to complete a job."""
@@ -358,10 +360,13 @@ async def test_h18_nonce_file_is_updated_once_per_renewal(
 
 
 @pytest.mark.parametrize(("max_remaining_s", "expected"), [(1, [2_000]), (4, [4_000]), (FOREVER, [])])
-async def test_h23_lost_lease_is_released_only_after_deadline_and_grace_period(
+async def test_h23_sidecar_gives_the_application_time_to_stop_before_releasing_a_lost_lease(
     quorum: FakeQuorum, tmp_path: Path, max_remaining_s: float, expected: list[int]
 ) -> None:
-    """If the published deadline covers the whole validity period, the lease expires instead of being released (R6)."""
+    """The sidecar waits for both the published deadline and the grace period.
+
+    If the deadline covers the whole validity period, the lease expires instead of being released (R6).
+    """
     asks, releases = _times(quorum, wire.AcquireRequest), _times(quorum, wire.ReleaseRequest)
     async with living(quorum, tmp_path, grace_s=2, max_remaining_s=max_remaining_s) as life:
         await settle()
@@ -377,7 +382,7 @@ async def test_h23_lost_lease_is_released_only_after_deadline_and_grace_period(
 @pytest.mark.parametrize(
     ("duration", "problem"), [("30s", said.RELEASE_UNCONFIRMED), ("never", said.TIMED_OUT)], ids=["30s", "never"]
 )
-async def test_unacknowledged_release_request_is_reported_and_saved_for_next_sidecar_process(
+async def test_sidecar_saves_an_unacknowledged_release_request_for_retry_after_a_restart(
     quorum: FakeQuorum, tmp_path: Path, duration: str, problem: str
 ) -> None:
     quorum.nodes[0].silent.add(wire.ReleaseRequest)
@@ -391,7 +396,7 @@ async def test_unacknowledged_release_request_is_reported_and_saved_for_next_sid
         assert await life.candidate.releases.outcome(term) == "", "a finished attempt must be forgotten"
 
 
-async def test_h18_late_reply_to_release_request_does_not_erase_record_of_next_term(
+async def test_h18_late_reply_to_a_release_request_does_not_erase_the_newly_saved_lease(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """The candidate is reelected before the reply to its release request arrives (R6)."""
@@ -411,7 +416,9 @@ async def test_h18_late_reply_to_release_request_does_not_erase_record_of_next_t
         assert [record.term for record in records(tmp_path)] == [3]
 
 
-async def test_h21_lease_release_is_not_confirmed_after_error_or_timeout(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_h21_sidecar_reports_an_error_if_it_cannot_verify_that_the_lease_was_released(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
     _times(quorum, wire.VerifyRequest, refusals=1)
     async with living(quorum, tmp_path) as life:
         names(await life.candidate.releases.confirm(Released(1, False, 30, "")), "not today")
@@ -421,7 +428,7 @@ async def test_h21_lease_release_is_not_confirmed_after_error_or_timeout(quorum:
 
 
 @pytest.mark.parametrize(("duration", "marks"), [("30s", []), ("never", [FOREVER])])
-async def test_h23_only_permanent_lock_is_marked_for_later_release_on_shutdown(
+async def test_h23_exiting_sidecar_marks_a_lease_for_later_release_only_if_it_is_permanent(
     quorum: FakeQuorum, tmp_path: Path, duration: str, marks: list[float]
 ) -> None:
     """The application outlives the sidecar, so the next sidecar must confirm that the application has stopped (R6)."""
@@ -484,7 +491,7 @@ async def test_retry_backoff_doubles_up_to_limit_and_resets_after_election(
         assert asks[1] - asks[0] == first_ms
 
 
-async def test_passing_health_check_does_not_restart_campaign(quorum: FakeQuorum, tmp_path: Path) -> None:
+async def test_successful_health_check_does_not_restart_the_campaign(quorum: FakeQuorum, tmp_path: Path) -> None:
     """A waiting candidate must keep its place in the queue, and a leader must keep its lease."""
     quorum.take(NAME, OTHER)
     asks = _times(quorum, wire.AcquireRequest)
@@ -501,10 +508,10 @@ async def test_passing_health_check_does_not_restart_campaign(quorum: FakeQuorum
 
 
 @pytest.mark.parametrize("event", ["shutdown", "unhealthy", "lost"])
-async def test_sidecar_does_not_lead_if_it_shuts_down_becomes_unhealthy_or_loses_lease_during_grant(
+async def test_sidecar_does_not_lead_if_it_becomes_ineligible_just_as_the_lease_is_granted(
     quorum: FakeQuorum, tmp_path: Path, event: str
 ) -> None:
-    """The sidecar releases the unused lease unless it is already lost."""
+    """The sidecar shuts down, becomes unhealthy or loses the lease. In the first two cases, it releases the lease."""
 
     def grant(connection: FakeConnection, message: wire.AcquireRequest) -> None:
         quorum.nodes[0].answers.clear()
@@ -540,7 +547,7 @@ async def test_h18_restarted_sidecar_resumes_lease_that_is_about_to_expire(quoru
 
 
 @pytest.mark.parametrize("is_lock_new", [False, True])
-async def test_h23_restarted_sidecar_releases_lease_if_application_lock_file_is_unlocked_unless_file_is_new(
+async def test_h23_restarted_sidecar_releases_the_lease_if_the_original_lock_file_is_unlocked(
     quorum: FakeQuorum, tmp_path: Path, is_lock_new: bool
 ) -> None:
     async with living(quorum, tmp_path) as life:
@@ -553,10 +560,10 @@ async def test_h23_restarted_sidecar_releases_lease_if_application_lock_file_is_
 
 
 @pytest.mark.parametrize("turns", range(8))
-async def test_h23_resumed_lease_is_left_to_expire_if_crash_races_with_grant(
+async def test_h23_lease_is_left_to_expire_if_the_application_crashes_as_the_lease_is_resumed(
     quorum: FakeQuorum, tmp_path: Path, turns: int
 ) -> None:
-    """The grant is sent a few event loop iterations before the application's port closes."""
+    """The lease has a lock delay. It is granted a few event loop iterations before the application's port closes."""
     _inherit(quorum, tmp_path, 20_000)
     quorum.lease(NAME).lock_delay_ms = 5_000
     node = quorum.nodes[0]
@@ -573,7 +580,7 @@ async def test_h23_resumed_lease_is_left_to_expire_if_crash_races_with_grant(
         assert (dropped, _releases(quorum)) == ({NONCE}, [])
 
 
-async def test_h23_sidecar_restarted_with_lower_max_remaining_setting_honors_earlier_deadline(
+async def test_h23_sidecar_honors_a_deadline_that_it_published_before_restarting(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     _inherit(quorum, tmp_path, 20_000)
@@ -585,7 +592,7 @@ async def test_h23_sidecar_restarted_with_lower_max_remaining_setting_honors_ear
 
 
 @pytest.mark.parametrize(("limits_s", "waits_ms"), [((3, 3), 3_000), ((9, 1), 9_000), ((9, 1, 1), 9_000)])
-async def test_h23_handover_honors_highest_max_remaining_setting_used_before_restart(
+async def test_h23_handover_waits_for_the_longest_deadline_published_across_restarts(
     quorum: FakeQuorum, tmp_path: Path, limits_s: tuple[int, ...], waits_ms: int
 ) -> None:
     for limit_s in limits_s[:-1]:
@@ -608,7 +615,7 @@ async def test_h23_max_remaining_option_does_not_apply_to_permanent_lock(quorum:
         assert (life.view.state, _releases(quorum)) == ("stepping_down", [])
 
 
-async def test_h23_restarted_sidecar_does_not_release_lease_if_older_version_was_stepping_down(
+async def test_h23_sidecar_upgraded_during_a_step_down_does_not_release_the_lease(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """Nonce files written by older versions contain only the grace period, not the published deadline (R6)."""
@@ -635,7 +642,7 @@ async def test_restarted_sidecar_releases_lease_without_leading_if_application_i
         assert (await quorum.received(wire.ReleaseRequest)).successor == ""
 
 
-async def test_h18_restarted_sidecar_uses_new_nonce_if_lease_expires_before_being_resumed(
+async def test_h18_restarted_sidecar_uses_a_new_nonce_if_its_saved_lease_expires(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """An expired nonce must not be used again, so the next request carries a new one (R6)."""
@@ -648,10 +655,10 @@ async def test_h18_restarted_sidecar_uses_new_nonce_if_lease_expires_before_bein
         assert not _releases(quorum), "the last renewal may be missing in the record"
 
 
-async def test_h23_permanent_lock_that_cannot_be_resumed_is_kept_until_application_releases_it(
+async def test_h23_sidecar_waits_for_the_application_to_release_a_lock_that_cannot_be_resumed(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
-    """The application has only just learned that it is not the leader, and may still be working (R6)."""
+    """The lock is permanent. The application has only just stopped leading, and may still be working (R6)."""
     _inherit(quorum, tmp_path, FOREVER)
     _times(quorum, wire.AcquireRequest, refusals=1)
     async with living(quorum, tmp_path, duration="never", grace_s=2) as life:
@@ -661,7 +668,7 @@ async def test_h23_permanent_lock_that_cannot_be_resumed_is_kept_until_applicati
         assert (await quorum.received(wire.ReleaseRequest)).nonce == NONCE
 
 
-async def test_h23_restarted_sidecar_retries_pending_release_request_with_backoff_after_deadline(
+async def test_h23_restarted_sidecar_retries_an_unfinished_release_with_backoff(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """The sidecar stops retrying when a node replies that the term is no longer current (R6)."""
@@ -676,7 +683,7 @@ async def test_h23_restarted_sidecar_retries_pending_release_request_with_backof
         assert (await quorum.received(wire.ReleaseRequest, 7)).successor == ME
 
 
-async def test_restarted_sidecar_releases_its_earlier_lease_on_shutdown_if_application_has_exited(
+async def test_sidecar_releases_a_saved_lease_on_shutdown_if_the_application_has_exited(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:
     """No node acknowledges the release, so it is recorded on disk for the next sidecar to retry immediately."""
@@ -690,7 +697,7 @@ async def test_restarted_sidecar_releases_its_earlier_lease_on_shutdown_if_appli
 
 
 @pytest.mark.parametrize("is_granted", [True, False])
-async def test_h23_restarted_sidecar_exits_without_releasing_its_earlier_lease_if_application_still_runs(
+async def test_h23_sidecar_does_not_release_a_saved_lease_on_shutdown_if_the_application_is_running(
     quorum: FakeQuorum, tmp_path: Path, is_granted: bool
 ) -> None:
     """The previous sidecar process published a deadline 20 s in the future (R6).

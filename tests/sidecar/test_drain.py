@@ -33,7 +33,7 @@ def closed() -> int:
     return free_ports(1)[0]
 
 
-async def test_only_refused_connection_counts_as_application_exit(busy: int, closed: int) -> None:
+async def test_application_is_considered_stopped_only_if_the_connection_is_refused(busy: int, closed: int) -> None:
     """A full accept queue, a DNS failure or a timeout does not prove that the application has exited."""
     assert await has_ended(GateConfig("tcp", "127.0.0.1", closed))
     assert await has_ended(GateConfig("tcp", "localhost", closed))
@@ -43,7 +43,7 @@ async def test_only_refused_connection_counts_as_application_exit(busy: int, clo
     assert not await has_ended(GateConfig("tcp", "no..host", closed))
 
 
-async def test_exec_check_detects_application_exit_only_on_nonzero_status() -> None:
+async def test_application_is_considered_stopped_only_if_the_check_command_exits_nonzero() -> None:
     """A check that hangs or cannot be started does not prove that the application has exited."""
     python = sys.executable
     assert await has_ended(parse_gate(f'exec:{python} -c "raise SystemExit(1)"', timeout_s=30))
@@ -52,7 +52,7 @@ async def test_exec_check_detects_application_exit_only_on_nonzero_status() -> N
     assert not await has_ended(parse_gate("exec:/nonexistent", timeout_s=30))
 
 
-def test_terminating_sidecar_does_not_mistake_busy_application_for_exited_one(sidecars: Sidecars, busy: int) -> None:
+def test_terminating_sidecar_does_not_assume_that_a_busy_application_has_exited(sidecars: Sidecars, busy: int) -> None:
     """The sidecar receives SIGTERM while the application's accept queue is full, and must not release the lease."""
     first = sidecars.start(
         "pod-a", "busy", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1"

@@ -112,7 +112,7 @@ def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
 
 
 @pytest.mark.parametrize("proof", ["release", "lock file"])
-def test_pending_lease_release_proceeds_as_soon_as_slow_write_of_leader_file_completes(
+def test_lease_is_released_as_soon_as_a_slow_write_of_the_leader_file_completes(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, tmp_path: Path, proof: str
 ) -> None:
     """If the sidecar waited for the deadline instead, a slow disk would delay the next holder by ten minutes."""
@@ -150,7 +150,7 @@ def test_h18_release_request_is_not_sent_until_it_is_recorded_on_disk(
 
 
 @pytest.mark.nightly
-def test_sidecar_renews_lease_while_reads_of_all_polled_files_hang(
+def test_sidecar_keeps_renewing_the_lease_while_file_reads_hang(
     sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
 ) -> None:
     require("process", os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
@@ -233,7 +233,7 @@ def test_wrapper_runs_command_and_exits_when_log_pipe_is_full(runs: Runs) -> Non
 # --- the log of nodes and sidecars -------------------------------------------------------------------------------
 
 
-def test_node_and_sidecar_serve_with_full_log_pipe_and_survive_sighup(tmp_path: Path) -> None:
+def test_node_and_sidecar_keep_serving_when_the_log_pipe_is_full(tmp_path: Path) -> None:
     client, peer, web, api = free_ports(4)
     node = ["node", "--name", "a", "--data", str(tmp_path / "a"), "--peers", f"a=127.0.0.1:{peer}", "--bootstrap"]
     node += [f"--listen-{kind}=127.0.0.1:{port}" for kind, port in (("client", client), ("peer", peer), ("http", web))]

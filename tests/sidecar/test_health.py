@@ -96,7 +96,7 @@ async def test_failed_or_timed_out_check_returns_reason() -> None:
 
 
 @pytest.mark.parametrize("command", ["PGPASSWORD=hunter2 pg_isready", "'curl -u me:hunter2 localhost'"])
-async def test_error_from_starting_health_check_does_not_leak_secrets_in_command(command: str) -> None:
+async def test_health_check_that_fails_to_start_does_not_leak_secrets_from_its_command(command: str) -> None:
     """The error message is logged and is visible to any client that can reach the pod."""
     reason = await check(parse_gate(f"exec:{command}", timeout_s=30))
     names(reason, os.strerror(errno.ENOENT))

@@ -71,7 +71,7 @@ def test_saved_lease_is_loaded_with_remaining_validity(state: StateDir, clock: C
 
 
 @pytest.mark.parametrize(("boot_ms", "raw_ms"), [(3_000, 3_000), (3_000, 0), (0, 3_000)])
-def test_saved_lease_is_discarded_when_expired_on_either_boot_or_raw_clock(
+def test_saved_lease_is_discarded_if_either_clock_shows_that_it_expired(
     state: StateDir, clock: Clock, boot_ms: int, raw_ms: int
 ) -> None:
     """One clock can advance while the other is stopped, for example during a suspend (H18, H31)."""
@@ -221,7 +221,7 @@ def test_h18_lease_marked_for_release_is_never_resumed(place: Place) -> None:
 
 
 @pytest.mark.parametrize(("work_s", "found"), [(0, "releases it"), (1, "nothing")])
-def test_h23_new_pod_releases_lease_of_previous_pod_only_if_previous_application_has_stopped_working(
+def test_h23_new_pod_releases_an_inherited_lease_only_if_the_old_application_has_stopped(
     place: Place, work_s: int, found: str
 ) -> None:
     place.write()
@@ -232,9 +232,7 @@ def test_h23_new_pod_releases_lease_of_previous_pod_only_if_previous_application
 
 
 @pytest.mark.parametrize("kind", ["timed", "delayed", "permanent"])
-def test_restarted_sidecar_loads_term_and_last_known_state_of_application_port_and_lock_file(
-    state: StateDir, clock: Clock, kind: str
-) -> None:
+def test_term_and_application_state_can_be_saved_and_loaded(state: StateDir, clock: Clock, kind: str) -> None:
     term = Term(nonce=NONCE, number=7, is_permanent=kind == "permanent", has_lock_delay=kind != "timed")
     seen = Application(is_listening=True, is_locked=True)
     state.save(LEASE, "pod-a", term=term, application=seen, remaining_ms=3_000, horizon_ms=1_000, now=clock())
@@ -247,7 +245,7 @@ def test_restarted_sidecar_loads_term_and_last_known_state_of_application_port_a
     ("until_ms", "work_s", "is_permanent", "work_ms"),
     [(3_000, 0, False, None), (identity.FOREVER_MS, 0, True, None), (0, 0, False, 0), (0, 1, True, math.inf)],
 )
-def test_h23_lease_saved_by_older_version_is_treated_as_permanent_lock_if_its_type_is_ambiguous(
+def test_h23_saved_lease_of_unknown_type_is_treated_as_a_permanent_lock(
     until_ms: float, work_s: int, is_permanent: bool, work_ms: float | None
 ) -> None:
     found = Record(
@@ -256,7 +254,7 @@ def test_h23_lease_saved_by_older_version_is_treated_as_permanent_lock_if_its_ty
     assert (found.term.is_permanent, found.work_ms) == (is_permanent, work_ms)
 
 
-def test_h18_only_latest_update_of_nonce_file_stays_queued_while_disk_is_stalled(state: StateDir, clock: Clock) -> None:
+def test_h18_writes_to_the_nonce_file_are_coalesced_while_the_disk_is_stalled(state: StateDir, clock: Clock) -> None:
     state.worker = disk = SlowDisk()
     with disk.stalled():
         state.mark(LEASE, 0)
@@ -275,7 +273,9 @@ def test_saved_lease_is_erased_only_if_nonce_matches(state: StateDir, tmp_path: 
     assert not list(tmp_path.glob("*.nonce"))
 
 
-def test_h31_process_pause_before_saving_lease_does_not_extend_its_validity(tmp_path: Path, clock: Clock) -> None:
+def test_h31_saved_lease_is_not_extended_if_the_process_is_paused_before_saving_it(
+    tmp_path: Path, clock: Clock
+) -> None:
     """The validity is measured from the earlier clock reading, not from the time of the write (R6)."""
     state = StateDir(tmp_path, clock)
     now = clock()
@@ -362,7 +362,7 @@ def test_h18_sidecar_with_copied_state_directory_does_not_release_lock_after_reb
     ("before", "after", "found"),
     [("one", "one", "releases it"), ("one", "two", "nothing"), ("none", "none", "nothing")],
 )
-def test_h18_reboot_detection_outside_kubernetes_requires_same_machine_id(
+def test_h18_sidecar_outside_kubernetes_assumes_a_reboot_only_if_the_machine_id_matches(
     place: Place, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: str, after: str, found: str
 ) -> None:
     """Two machines that both lack a machine ID are not treated as the same machine (R6, H33)."""
@@ -395,7 +395,7 @@ def test_h19_state_files_have_stable_names_and_owner_only_permissions(tmp_path: 
     assert modes == dict.fromkeys(("lock", "since", "shop_billing.nonce"), 0o600)
 
 
-def test_redundant_close_does_not_close_any_file_descriptor(
+def test_second_call_to_close_does_not_close_any_file_descriptor(
     state: StateDir, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The descriptor number may have been reused for another file."""

@@ -45,7 +45,7 @@ def _step_down(leader: Sidecar) -> None:
     assert leader.ask("POST", f"/v1/leases/{lease}/step-down").status == 202
 
 
-def test_documented_check_of_leader_file_passes_only_while_sidecar_leads(leader: Sidecar) -> None:
+def test_documented_python_example_acts_only_while_the_sidecar_is_the_leader(leader: Sidecar) -> None:
     def says() -> str:
         environment = {**os.environ, "LEADERLEASE_FILE": str(leader.file)}
         command = [sys.executable, "-S", "-c", _block("python", "may_act")]

@@ -64,7 +64,7 @@ def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: LocalQuorum,
     names(second.log.read_text(), "db-0")
 
 
-def test_leader_keeps_lease_despite_preferred_candidate_until_failback_is_enabled(
+def test_preferred_candidate_does_not_replace_the_leader_until_failback_is_enabled(
     nodes: LocalQuorum, sidecars: Sidecars
 ) -> None:
     """The changed lease declaration takes effect without restarting either sidecar."""
@@ -142,10 +142,10 @@ def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, 
             command.kill()
 
 
-def test_status_code_of_release_request_shows_whether_majority_confirmed_it(
+def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_release(
     alone: LocalQuorum, its_sidecars: Sidecars
 ) -> None:
-    """A confirmed release returns 200. An unconfirmed one returns 202, or 504 for a permanent lock."""
+    """Without a majority, the endpoint returns 202, or 504 for a permanent lock."""
     for lease, duration in (("short", "60s"), ("endless", "never")):
         _declare(alone.endpoints, lease, duration=duration)
     sidecar = its_sidecars.start("pod-a", "short", "--lease", "endless")

@@ -20,7 +20,7 @@ from leaderlease.sidecar.successor import choose_successor
         ("newest-replicaset", "my-app-old-a", ("my-job-new-b", "my-app-new-c"), "my-app-new-c"),
     ],
 )
-def test_successor_is_chosen_by_preference_and_omitted_if_no_candidate_matches(
+def test_successor_is_chosen_according_to_the_preference_policy(
     preference: str, identity: str, candidates: tuple[str, ...], chosen: str
 ) -> None:
     assert choose_successor(preference, identity, candidates) == chosen

@@ -52,7 +52,7 @@ class Told:
         self.view.observe(ME, term)
 
 
-def test_h32_view_stops_reporting_leadership_at_expiry_without_any_event() -> None:
+def test_h32_sidecar_stops_reporting_leadership_as_soon_as_the_lease_expires() -> None:
     """After a process pause, the validity can expire before any loss event is handled (R6)."""
     told = Told()
     told.hold()
@@ -64,7 +64,7 @@ def test_h32_view_stops_reporting_leadership_at_expiry_without_any_event() -> No
     assert (document.is_leader, document.token, document.remaining_ms) == (False, None, 0)
 
 
-def test_h23_view_does_not_report_leadership_while_stepping_down() -> None:
+def test_h23_sidecar_does_not_report_leadership_while_stepping_down() -> None:
     """The sidecar still holds the lease, so that no other candidate leads while the application stops (R6)."""
     told = Told()
     told.hold()
@@ -82,7 +82,7 @@ def test_standby_reports_no_fencing_token() -> None:
     assert (document.leader, document.term, document.token, document.is_leader) == ("pod-b", 9, None, False)
 
 
-def test_leader_reports_own_token_after_observing_later_term() -> None:
+def test_leader_reports_its_own_fencing_token_even_after_it_observes_a_later_term() -> None:
     """A process may write only under the term that it was granted (R7)."""
     told = Told()
     told.hold(7)
@@ -93,7 +93,7 @@ def test_leader_reports_own_token_after_observing_later_term() -> None:
     assert (told.view.document().leader, told.view.document().term) == ("pod-b", 8)
 
 
-def test_h21_view_becomes_stale_without_recent_confirmation() -> None:
+def test_h21_leader_status_becomes_stale_without_a_recent_quorum_read() -> None:
     """The age is measured from when the quorum read was sent, not from when the reply arrived."""
     told = Told()
     assert told.view.document().is_stale
@@ -112,8 +112,8 @@ def test_h21_view_becomes_stale_without_recent_confirmation() -> None:
     assert told.view.document().age_ms == 0
 
 
-def test_h21_confirmed_view_becomes_stale_when_invalidated() -> None:
-    """After the sidecar loses its lease, earlier confirmations by a majority are out of date."""
+def test_h21_leader_status_is_reported_as_stale_after_it_is_invalidated() -> None:
+    """After the sidecar loses its lease, the results of earlier quorum reads are out of date."""
     told = Told()
     told.view.confirm("pod-b", 9, told.clock())
     told.view.doubt()
@@ -154,7 +154,7 @@ def test_h31_deadline_in_leader_file_is_never_later_than_lease_expiry(tmp_path: 
     assert content["valid_until_boottime_ms"] < ends_ms
 
 
-def test_h23_leader_file_has_no_deadline_while_stepping_down_and_can_be_removed(tmp_path: Path) -> None:
+def test_h23_leader_file_has_no_deadline_while_the_sidecar_is_stepping_down(tmp_path: Path) -> None:
     told = Told()
     told.hold()
     told.view.is_stepping_down = True
@@ -164,8 +164,8 @@ def test_h23_leader_file_has_no_deadline_while_stepping_down_and_can_be_removed(
     assert not (tmp_path / "leader.json").exists()
 
 
-def test_new_view_reports_no_leader_and_term_zero() -> None:
-    """The view is not stale, because a majority has confirmed that the lease has never been held."""
+def test_lease_that_was_never_held_has_term_zero_and_no_leader() -> None:
+    """The status is not stale, because it comes from a quorum read."""
     told = Told()
     assert not told.view.confirm("", 0, told.clock())
     document = told.view.document()
@@ -173,7 +173,7 @@ def test_new_view_reports_no_leader_and_term_zero() -> None:
     assert (document.leader, document.term, document.is_stale) == ("", 0, False)
 
 
-def test_h21_view_becomes_stale_exactly_when_own_lease_expires() -> None:
+def test_h21_leader_status_becomes_stale_exactly_when_the_held_lease_expires() -> None:
     told = Told()
     told.hold()
     told.now_ms += validity_ms(3_000) - 0.5
@@ -196,7 +196,7 @@ def test_leader_file_for_permanent_lock_has_no_deadline_and_does_not_become_stal
     ]
 
 
-def test_confirmation_time_is_reported_in_utc_with_milliseconds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_time_of_the_last_quorum_read_is_reported_in_utc_with_milliseconds(monkeypatch: pytest.MonkeyPatch) -> None:
     told = Told()
     told.view.confirm("pod-b", 9, told.clock())
     told.now_ms += 5_250
@@ -246,7 +246,7 @@ def test_unwritable_leader_file_is_removed_when_leadership_ends(tmp_path: Path) 
     assert (path.exists(), file.reports(told.view)) == (False, False)
 
 
-def test_h23_sidecar_assumes_leader_file_shows_leadership_until_it_succeeds_in_removing_the_file(
+def test_h23_leader_file_that_cannot_be_removed_is_assumed_to_still_claim_leadership(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     told, path = Told(), tmp_path / "leader.json"
@@ -262,7 +262,7 @@ def test_h23_sidecar_assumes_leader_file_shows_leadership_until_it_succeeds_in_r
     assert not file.reports(told.view)
 
 
-def test_restarted_sidecar_assumes_no_earlier_leadership_if_leader_file_is_oversized_or_disabled(
+def test_restarted_sidecar_ignores_an_oversized_leader_file(
     tmp_path: Path,
 ) -> None:
     told, path = Told(), tmp_path / "leader.json"
@@ -271,7 +271,7 @@ def test_restarted_sidecar_assumes_no_earlier_leadership_if_leader_file_is_overs
     assert not any(LeaderFile(one, [told.view], told.clock).reports(told.view) for one in (path, None))
 
 
-def test_only_latest_update_of_leader_file_stays_queued_while_disk_is_stalled(tmp_path: Path) -> None:
+def test_writes_to_the_leader_file_are_coalesced_while_the_disk_is_stalled(tmp_path: Path) -> None:
     told, disk = Told(), SlowDisk()
     told.view.state = "waiting"
     file = LeaderFile(tmp_path / "leader.json", [told.view], told.clock, disk)
@@ -281,7 +281,7 @@ def test_only_latest_update_of_leader_file_stays_queued_while_disk_is_stalled(tm
         assert disk.backlog == 2
 
 
-def test_leader_file_from_previous_process_is_preserved_until_its_term_ends(tmp_path: Path) -> None:
+def test_restarted_sidecar_preserves_the_leader_file_while_it_resumes_the_lease(tmp_path: Path) -> None:
     """When the term ends, the leader file must be updated even if the sidecar is still resuming another lease."""
     before, path = Told(), tmp_path / "leader.json"
     before.hold()

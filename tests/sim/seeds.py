@@ -6,7 +6,7 @@ A seed's behavior changes whenever the simulator's random choices do, so each bu
 FOUND = {
     108: "a silent candidate was probed before each ballot, using a ballot that its own partially accepted lock "
     "rejected "
-    "(rules/test_ends.py::test_idle_candidate_is_elected_after_only_one_node_accepted_its_first_attempt)",
+    "(rules/test_ends.py::test_candidate_is_elected_even_if_its_first_proposal_reached_only_one_node)",
     182: "a candidate whose guard blocked another client's repeated releases never got a turn between them "
     "(rules/test_ends.py::test_blocked_release_requests_do_not_starve_candidate)",
     78: "a release that a guard blocked was retried repeatedly, ahead of the revocation that would have lifted the "
@@ -15,34 +15,34 @@ FOUND = {
     404: "a late grant for an abandoned campaign was renewed although no client held it "
     "(client/core/test_session.py::test_stale_grant_is_released_when_campaign_is_abandoned)",
     387: "a holder's second request at another node was stuck behind a candidate whose attempts timed out "
-    "(rules/test_regressions.py::test_permanent_lock_holder_is_not_blocked_by_candidate_whose_attempts_time_out)",
+    "(rules/test_regressions.py::test_holder_can_reacquire_its_permanent_lock_while_queued_behind_a_candidate)",
     51: "an acquire was never answered: the timer of a forgotten vacancy displaced its attempt "
-    "(rules/test_regressions.py::test_acquire_immediately_after_durable_release_is_granted)",
+    "(rules/test_regressions.py::test_lease_can_be_acquired_immediately_after_a_durable_release)",
     0: "a node with a rolled-back disk was accepted after one more restart "
     "(rules/test_regressions.py::test_h24_h33_peer_with_rolled_back_disk_is_rejected_permanently)",
     56: "as seed 0, and acknowledged terms were lost as a result",
     268: "a permanent lock needed manual repair after a member was lost during its release "
     "(rules/test_regressions.py::test_r1_permanent_lock_becomes_available_although_one_node_missed_its_release)",
     828115313613: "a delayed request elected a candidate that had already held and released the lease at another node "
-    "(rules/test_regressions.py::test_h18_acquire_request_is_rejected_if_lease_with_same_nonce_was_already_released)",
+    "(rules/test_regressions.py::test_h18_acquire_request_cannot_reuse_the_nonce_of_a_released_lease)",
     828115314137: "as seed 828115313613, at a node where the candidate had waited earlier "
-    "(rules/test_regressions.py::test_h18_stale_request_at_another_node_is_not_granted_after_lease_is_released)",
+    "(rules/test_regressions.py::test_h18_released_lease_is_not_granted_to_an_abandoned_request)",
     107695917937: "a delayed hello from an earlier incarnation was treated as proof of a rolled-back disk "
-    "(rules/test_regressions.py::test_h24_delayed_hello_from_old_incarnation_is_not_treated_as_rollback)",
+    "(rules/test_regressions.py::test_h24_delayed_handshake_from_before_a_restart_is_not_mistaken_for_a_rollback)",
     107695917467: "false alarm: the referee predicted a holder's deadline from the clock of a suspended machine",
     393953241349: "an incomplete release of a permanent lock, known to one of three members, was found only by chance "
     "(rules/test_regressions.py::test_r1_node_waits_for_slow_member_that_knows_lock_was_released)",
     309982587658: "each revocation postponed the check for an incomplete release of a permanent lock "
-    "(rules/test_regressions.py::test_r1_new_candidates_do_not_postpone_periodic_check_for_release_of_permanent_lock)",
+    "(rules/test_regressions.py::test_r1_node_detects_a_released_lock_even_while_new_candidates_keep_arriving)",
     243963935224: "false alarm: a member let a ballot pass and immediately promised its own, "
     "and the referee saw only the second",
     10815233378: "false alarm: the simulated network rounded timestamps, which reordered a stream "
     "(sim/test_network.py::test_stream_preserves_order_despite_floating_point_rounding)",
     217627956996: "a watch at a node with no record of the lease reported the end of a term but not its start "
-    "(node/engine/core/test_chosen.py::test_unknown_lease_with_term_above_1_triggers_resync)",
+    "(node/engine/core/test_chosen.py::test_watcher_must_resync_if_the_node_missed_earlier_terms_of_the_lease)",
     629469487966: "false alarm: a value that a node reads, because it may not store it, was counted as stored",
     828115313773: "false alarm: the linearizability search gave up on 23 concurrent reads "
-    "(sim/test_linearizability.py::test_search_handles_many_long_concurrent_reads)",
+    "(sim/test_linearizability.py::test_checker_handles_many_long_concurrent_reads)",
     9: "false alarm: all peers rejected a member with a rolled-back disk, and the judge reported its guard as missing",
     224: "false alarm: a member promised for a register that a compaction had dropped, but not yet removed from its "
     "disk",
@@ -52,17 +52,17 @@ FOUND = {
     299: "new members that had not copied yet answered each other's read of the register of permanent locks "
     "(node/engine/grants/test_locks.py::test_new_members_do_not_grant_locks_before_copying_state_from_old_members)",
     278: "a value that was never chosen was copied to a majority, beside a higher ballot: a limit in docs/protocol.md "
-    "(rules/test_k.py::test_k5_only_one_of_two_partially_accepted_leases_is_granted_in_new_epoch)",
+    "(rules/test_k.py::test_k5_only_one_candidate_wins_when_an_epoch_change_interrupts_an_election)",
     340352091428: "false alarm: a revocation was sent before its term was granted, and arrived after it",
     340352091758: "false alarm: a holder tried the endpoints of removed members, and the checker allowed no time",
     1595: "a holder stayed with a node that had resumed only some of its leases "
     "(client/transport/test_members_behind.py::test_holder_keeps_lease_after_failover_to_node_that_has_no_record_of_it)",
     2465: "a holder that needed a new ballot had moved to a node whose disk stalled "
-    "(client/transport/test_members_behind.py::test_node_with_stalled_disk_completes_new_ballot_through_other_members)",
+    "(client/transport/test_members_behind.py::test_holder_keeps_its_lease_after_failing_over_to_a_node_with_a_stalled_disk)",
     788685174326: "a request of an abandoned connection reached the queue late, and took the lease from its holder "
-    "(rules/test_holding_on.py::test_s4_late_request_on_abandoned_connection_does_not_take_over_lease)",
+    "(rules/test_holding_on.py::test_s4_delayed_request_does_not_move_the_lease_back_to_an_old_connection)",
     567999918983: "false alarm: the checker counted a copy that a crash had interrupted as a vote of the old epoch",
     439326465808: "false alarm: a late renewal reached an expired lease during a compaction "
-    "(rules/test_k9.py::test_k9_late_renewal_during_compaction_keeps_lease_unless_another_candidate_got_promise)",
+    "(rules/test_k9.py::test_k9_expired_lease_can_be_renewed_during_compaction_unless_it_is_promised_to_a_rival)",
     439326465876: "false alarm: a node was back 5 ms after a power loss, and did not reset a holder's new connection",
 }

@@ -58,7 +58,7 @@ def test_membership_change_survives_crash_or_partition_at_every_step() -> None:
     _reaches(_runs("compact", "compact", "move", interruptions=0.2), wanted)
 
 
-def test_checker_detects_renewal_by_member_that_stopped_voting_in_old_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_a_node_that_renews_leases_in_an_epoch_it_has_left(monkeypatch: pytest.MonkeyPatch) -> None:
     renew = Acceptor.renew
 
     def renew_although_sealed(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
@@ -77,14 +77,14 @@ def test_checker_detects_new_epoch_whose_state_was_copied_from_minority(monkeypa
     assert any("can still decide" in result.violation for result in _runs("compact", interruptions=0.2))
 
 
-def test_checker_detects_lease_timer_restarted_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_an_epoch_change_that_restarts_a_lease_timer(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restarting the timer would revive an expired lease."""
     monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: expiry(value, now_ms))
     assert any("than any member had left" in result.violation for result in _runs("compact"))
 
 
-def test_checker_detects_lease_timer_shortened_in_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The violation is reported when the member opens the epoch, before it can produce a second holder."""
+def test_checker_detects_an_epoch_change_that_shortens_a_lease_timer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The violation is reported as soon as the member enters the new epoch, before a second holder can be elected."""
     carried = table.carried_expiry
     monkeypatch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: carried(value, ends_ms - 100, now_ms))
     assert any("ends before its holder" in result.violation for result in _runs("compact"))

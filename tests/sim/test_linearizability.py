@@ -81,7 +81,7 @@ def _random_history(draw: random.Random) -> list[Op]:
     return operations
 
 
-def test_search_agrees_with_brute_force_on_random_histories() -> None:
+def test_checker_agrees_with_brute_force_on_random_histories() -> None:
     draw = random.Random(7)
     verdicts = {True: 0, False: 0}
     for _ in range(500):
@@ -92,7 +92,7 @@ def test_search_agrees_with_brute_force_on_random_histories() -> None:
     assert min(verdicts.values()) > 50
 
 
-def test_search_handles_many_long_concurrent_reads() -> None:
+def test_checker_handles_many_long_concurrent_reads() -> None:
     """Thirty reads stay pending during the other operations and then return together (seed 828115313773)."""
     many = [read("c", number, 900, 3) for number in range(30)]
     history = [acquire("a", 100, 110, 1), acquire("b", 200), acquire("c", 300, 950, 3), read("b", 400, 410, 2), *many]

@@ -57,14 +57,14 @@ def test_holders_keep_leases_under_combined_faults_across_many_seeds() -> None:
 
 
 @pytest.mark.thorough
-def test_checker_detects_renewal_that_waits_for_hung_member(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_that_a_hung_node_blocks_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Renewals, "_is_decided", lambda renewals, round_: False)
     monkeypatch.setattr(Renewals, "_expire", lambda renewals, attempt: None)
     assert any(result.violation.startswith("kept") for result in _runs("minority"))
 
 
 @pytest.mark.thorough
-def test_checker_detects_renewal_that_depends_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_detects_that_a_stalled_disk_blocks_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
     """The injected bug rejects every renewal, so each one needs a new ballot and a disk write."""
 
     def refuse(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:

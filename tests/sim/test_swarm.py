@@ -123,7 +123,7 @@ def test_removing_one_fault_leaves_rest_of_plan_unchanged() -> None:
     assert (smaller.rates, smaller.leases, smaller.weather) == (plan.rates, plan.leases, plan.weather)
 
 
-def test_skipping_faults_by_number_leaves_other_faults_unchanged() -> None:
+def test_replaying_a_subset_of_the_faults_preserves_their_timing() -> None:
     """Each fault has its own time and random generator, so the remaining faults keep their numbers and times."""
 
     def faults(cut: Cut) -> list[str]:
@@ -136,7 +136,7 @@ def test_skipping_faults_by_number_leaves_other_faults_unchanged() -> None:
     assert faults(Cut(active_ms=10_000, only=(1, 2))) == every[:2]
 
 
-def test_failing_seed_is_shrunk_and_its_trace_is_saved(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_failing_run_is_minimized_and_its_trace_is_saved(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """The test breaks R2 on purpose. The shrunk run must reproduce the same kind of violation."""
     renew = Acceptor.renew
 

@@ -113,7 +113,7 @@ def test_bit_flip_in_header_of_second_to_last_commit_is_detected(
 
 
 @pytest.mark.parametrize("lost", [slice(0, 8), slice(8, 16), slice(0, FRAME_BYTES)], ids=["size", "salts", "frame"])
-def test_torn_frame_anywhere_in_last_transaction_is_not_reported_as_damage(tmp_path: Path, lost: slice) -> None:
+def test_torn_write_anywhere_in_the_last_transaction_is_not_treated_as_corruption(tmp_path: Path, lost: slice) -> None:
     with contextlib.closing(sqlite3.connect(tmp_path / DATABASE, isolation_level=None)) as connection:
         connection.executescript("PRAGMA page_size=4096; PRAGMA journal_mode=WAL; CREATE TABLE blobs (content)")
         log = wal_of(tmp_path / DATABASE)
@@ -210,7 +210,7 @@ def test_all_records_are_recovered_after_crash(
     assert inspect(crashed).problems == ()
 
 
-def test_open_checkpoints_recovered_wal_into_database(
+def test_recovered_wal_is_checkpointed_when_the_storage_is_opened(
     storage: SqliteStorage, owner: Owner, directory: Path, tmp_path: Path
 ) -> None:
     """H26: after a failed fsync, the WAL may exist only in the page cache."""

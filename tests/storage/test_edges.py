@@ -57,7 +57,7 @@ def test_h25_database_without_format_version_is_rejected(tmp_path: Path) -> None
         Owner().open(tmp_path / "data")
 
 
-def test_h25_open_fails_if_data_recovered_by_sqlite_differs_from_verified_data(
+def test_h25_storage_fails_to_open_if_sqlite_recovers_unexpected_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nothing is written if the storage layer's file reader and SQLite return data with different checksums (R9)."""

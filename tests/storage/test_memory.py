@@ -22,7 +22,7 @@ def test_crash_loses_unflushed_records(disk: MemoryDisk) -> None:
     assert MemoryStorage(disk).load().records == ()
 
 
-def test_crash_after_commit_keeps_record_but_skips_callback(disk: MemoryDisk) -> None:
+def test_committed_record_survives_a_crash_before_it_is_acknowledged(disk: MemoryDisk) -> None:
     """The record is committed either by calling ``commit()`` before the crash or by ``crash(batches=1)``."""
     first = MemoryStorage(disk)
     first.append(record("l/a", 1), lambda: pytest.fail("announced"))
@@ -44,7 +44,7 @@ def test_crash_keeps_only_whole_batches(disk: MemoryDisk) -> None:
     assert len(MemoryStorage(disk).load().records) == BATCH_MAX
 
 
-def test_closing_crashed_storage_does_not_release_lock_held_by_new_instance(disk: MemoryDisk) -> None:
+def test_closing_a_crashed_instance_does_not_unlock_a_reopened_disk(disk: MemoryDisk) -> None:
     """If the lock were released, a third instance could open the disk while the second was using it."""
     first = MemoryStorage(disk)
     first.crash()

@@ -60,9 +60,7 @@ def test_empty_wal_after_crash_is_not_treated_as_corruption(
     assert owner.open(crashed).identity.member == storage.identity.member
 
 
-def test_missing_wal_is_not_treated_as_corruption_after_older_version_shuts_down_cleanly(
-    owner: Owner, directory: Path
-) -> None:
+def test_missing_wal_is_accepted_after_an_older_version_shuts_down_cleanly(owner: Owner, directory: Path) -> None:
     """An older version ignores the marker file left by a crash, and removes its own WAL at shutdown.
 
     The database then has a higher restart counter than the marker file, so the missing WAL is not an error.
@@ -77,7 +75,7 @@ def test_missing_wal_is_not_treated_as_corruption_after_older_version_shuts_down
     assert owner.open(crashed).identity.boot.incarnation == 3
 
 
-def test_storage_opens_after_external_sqlite_client_reads_crashed_database(
+def test_storage_still_opens_if_another_sqlite_client_has_read_it_after_a_crash(
     owner: Owner, storage: SqliteStorage, directory: Path
 ) -> None:
     """When the last connection closes, SQLite checkpoints the whole WAL and removes it."""
@@ -89,7 +87,7 @@ def test_storage_opens_after_external_sqlite_client_reads_crashed_database(
     assert [one.accepted.counter for one in owner.open(crashed).load().records] == [2]
 
 
-def test_wal_deleted_after_checkpoint_is_detected(
+def test_deletion_of_the_wal_is_detected_even_after_a_checkpoint(
     owner: Owner, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The database is intact and has the expected restart counter, but lacks acknowledged writes (R9)."""
@@ -103,7 +101,7 @@ def test_wal_deleted_after_checkpoint_is_detected(
         owner.open(crashed)
 
 
-def test_open_can_be_retried_after_failing_partway(
+def test_opening_the_storage_can_be_retried_after_it_fails_partway(
     owner: Owner, storage: SqliteStorage, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """SQLite removes a checkpointed WAL even if the node then fails to start."""
@@ -137,7 +135,7 @@ def test_directory_is_synced_after_wal_and_marker_file_are_created(
 # --- a volume that moved -------------------------------------------------------------------------------------
 
 
-def test_startup_waits_only_if_volume_moved_to_another_machine_after_crash(
+def test_startup_after_a_crash_is_delayed_only_if_the_volume_moved_to_another_machine(
     owner: Owner, storage: SqliteStorage, directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a clean shutdown or a restart on the same running kernel, the previous process cannot be active (R9)."""
@@ -177,7 +175,7 @@ def test_new_process_waits_until_previous_process_no_longer_owns_disk() -> None:
         assert not proof.holds() or at[0] < taken_away_s + heir_wait_s(PROOF_S)
 
 
-def test_write_after_process_pause_does_not_renew_expired_disk_ownership() -> None:
+def test_late_write_does_not_restore_expired_ownership_of_the_disk() -> None:
     """R9: another process may have used the disk during the pause, and the writer may resume before any check runs."""
     at = [0.0]
     proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)

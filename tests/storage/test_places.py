@@ -15,7 +15,7 @@ _PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE, _CAP_DAC_READ_SEARCH = 24, 1, 2
 OPEN = "import sys; from support.disks import Owner; from pathlib import Path; Owner().open(Path(sys.argv[1])).close()"
 
 
-def test_storage_opens_under_traversable_but_unreadable_parent(tmp_path: Path) -> None:
+def test_storage_opens_without_read_permission_on_the_parent_directory(tmp_path: Path) -> None:
     def as_everybody() -> None:
         # Root ignores permissions unless these capabilities are dropped from its bounding set.
         for capability in (_CAP_DAC_OVERRIDE, _CAP_DAC_READ_SEARCH):
@@ -35,7 +35,7 @@ def test_storage_opens_under_traversable_but_unreadable_parent(tmp_path: Path) -
     assert (above / "data").is_dir()
 
 
-def test_inspection_opens_lock_file_for_writing_and_falls_back_to_read_only(
+def test_inspection_opens_the_lock_file_for_writing_unless_the_disk_is_read_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """NFS grants exclusive locks only on files opened for writing, but inspecting a read-only copy must also work."""

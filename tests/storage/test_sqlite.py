@@ -78,7 +78,7 @@ def test_database_locked_by_another_program_is_rejected(owner: Owner, filled: Pa
     owner.open(filled).close()
 
 
-def test_regular_file_as_data_directory_raises_storage_error(owner: Owner, tmp_path: Path) -> None:
+def test_storage_fails_to_open_if_the_data_directory_is_a_regular_file(owner: Owner, tmp_path: Path) -> None:
     """The user gets a short message with the path instead of an OSError traceback."""
     (tmp_path / "file").write_text("")
     with pytest.raises(StorageError, match=str(tmp_path / "file")):
@@ -95,8 +95,8 @@ def test_emptied_directory_gets_new_member_uuid(owner: Owner, filled: Path) -> N
     assert storage.identity.member != before.member
 
 
-def test_interrupted_formatting_is_restarted(owner: Owner, directory: Path) -> None:
-    """A crash during formatting leaves only temporary files. No peer knows the member yet, so a retry is safe."""
+def test_storage_opens_after_a_crash_during_initialization(owner: Owner, directory: Path) -> None:
+    """Such a crash leaves only temporary files. No peer knows the member yet, so it is safe to initialize again."""
     directory.mkdir()
     (directory / f"{DATABASE}.new").write_bytes(b"half")
     (directory / f"{DATABASE}.new-journal").write_bytes(b"half")
@@ -137,7 +137,7 @@ def test_wal_without_database_is_rejected(owner: Owner, directory: Path) -> None
         ("DROP TABLE entry", "no such table"),
     ],
 )
-def test_modified_or_missing_row_of_any_kind_is_detected(
+def test_modified_or_missing_row_is_reported_as_corruption(
     owner: Owner, filled: Path, statement: str, problem: str
 ) -> None:
     """Rule 4: opening the storage fails, and inspection reports the same problem."""
@@ -186,7 +186,7 @@ def test_unencodable_record_is_reported_as_storage_failure(storage: SqliteStorag
     owner.until(lambda: owner.failures)
 
 
-def test_close_persists_pending_records_after_event_loop_has_closed(directory: Path) -> None:
+def test_closing_storage_saves_pending_records_even_if_the_event_loop_is_closed(directory: Path) -> None:
     """A closed event loop raises an error when the writer thread schedules a callback."""
 
     def _refuse(_: object) -> None:
@@ -259,7 +259,7 @@ def test_sigkill_during_writes_loses_no_acknowledged_record(owner: Owner, direct
     storage.close()
 
 
-def test_storage_stays_failed_after_full_disk_has_space_again(directory: Path) -> None:
+def test_storage_does_not_resume_writing_when_space_is_freed_on_a_full_disk(directory: Path) -> None:
     """R9: a real write error is reported once. Earlier records survive, and no later write is acknowledged."""
     process = subprocess.run(
         [sys.executable, str(WRITER), str(directory), "0", "400000"], capture_output=True, text=True, check=True
@@ -292,7 +292,7 @@ def _live_as_an_earlier_version(directory: Path) -> None:
         connection.executemany("INSERT OR REPLACE INTO entry VALUES (?,?,?,?)", rows)
 
 
-def test_s7_leases_are_no_longer_marked_as_released_after_older_version_used_disk(owner: Owner, filled: Path) -> None:
+def test_s7_lease_release_markers_are_discarded_if_an_older_version_used_the_disk(owner: Owner, filled: Path) -> None:
     """An older version ignores release markers, so it may have renewed a lease without clearing the marker."""
     storage = owner.open(filled)
     owner.store(storage, replace(record("l/a", 100), released=True), replace(record("l/b", 101), released=True))

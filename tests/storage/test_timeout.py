@@ -71,7 +71,7 @@ def volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Volume]:
 
 @pytest.mark.parametrize("idle_s", [0.0, HEARTBEAT_S])
 @pytest.mark.parametrize("written_s", [0.0, 0.5, 2.0])
-def test_default_disk_timeout_tolerates_20_s_stall_at_any_point_in_write(idle_s: float, written_s: float) -> None:
+def test_default_disk_timeout_tolerates_a_20_second_stall(idle_s: float, written_s: float) -> None:
     at = [0.0]
     proof = Proof(lambda: (int(at[0] * 1e9),), timeout_s=PROOF_S)
     at[0] += idle_s
@@ -90,7 +90,7 @@ def test_startup_delay_allows_for_clock_drift_at_maximum_disk_timeout() -> None:
 
 
 @pytest.mark.parametrize(("old_s", "new_s"), [(60, 20), (20, 60)])
-def test_node_on_new_machine_bases_startup_delay_on_stored_disk_timeout_then_replaces_it(
+def test_startup_delay_on_a_new_machine_is_based_on_the_previous_disk_timeout(
     volume: Volume, old_s: int, new_s: int
 ) -> None:
     volume.open("a", old_s)
@@ -114,7 +114,7 @@ def test_stored_disk_timeout_is_preserved_if_process_exits_during_startup_delay(
 
 
 @pytest.mark.parametrize("new_s", [20, 90])
-def test_restart_without_reboot_replaces_stored_disk_timeout_with_no_startup_delay(volume: Volume, new_s: int) -> None:
+def test_node_starts_without_delay_after_a_process_restart_on_the_same_machine(volume: Volume, new_s: int) -> None:
     volume.open("a", 60)
     volume.detach()
     assert volume.open("a", new_s).wait_s == 0
@@ -122,7 +122,7 @@ def test_restart_without_reboot_replaces_stored_disk_timeout_with_no_startup_del
     assert volume.stored() == (3, new_s)
 
 
-def test_node_on_new_machine_uses_fallback_startup_delay_if_no_disk_timeout_is_stored(volume: Volume) -> None:
+def test_startup_delay_falls_back_to_a_default_if_no_disk_timeout_is_stored(volume: Volume) -> None:
     storage = volume.open("a", 60)
     mark = (volume.path / opening.NAME).read_bytes()
     storage.close()
@@ -135,7 +135,7 @@ def test_node_on_new_machine_uses_fallback_startup_delay_if_no_disk_timeout_is_s
 
 
 @pytest.mark.parametrize("is_missing", [True, False])
-def test_stored_disk_timeout_applies_even_if_marker_file_is_missing_or_corrupt(
+def test_startup_is_delayed_after_a_crash_even_if_the_marker_file_is_missing_or_corrupt(
     volume: Volume, is_missing: bool
 ) -> None:
     volume.open("a", 60)
@@ -149,7 +149,7 @@ def test_stored_disk_timeout_applies_even_if_marker_file_is_missing_or_corrupt(
 
 
 @pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
-def test_database_has_format_version_3_until_clean_shutdown(volume: Volume, floor: int, version: int) -> None:
+def test_clean_shutdown_restores_the_original_database_format_version(volume: Volume, floor: int, version: int) -> None:
     volume.fill(floor)
     assert (inspect(volume.copy()).format, volume.opened[0].wait_s) == (3, 0)
     volume.detach()
@@ -159,7 +159,7 @@ def test_database_has_format_version_3_until_clean_shutdown(volume: Volume, floo
 
 
 @pytest.mark.parametrize(("floor", "version"), [(0, 1), (7, 2)])
-def test_crash_at_any_step_of_open_or_close_leaves_disk_consistent(
+def test_crash_while_opening_or_closing_storage_leaves_the_database_consistent(
     volume: Volume, monkeypatch: pytest.MonkeyPatch, floor: int, version: int
 ) -> None:
     volume.fill(floor)
@@ -192,7 +192,7 @@ def _let_pass(storage: SqliteStorage, seconds: int) -> None:
     storage.proof.clock = lambda: tuple(at + seconds * 10**9 for at in now())
 
 
-def test_close_after_disk_timeout_keeps_stored_timeout_and_marker_file(volume: Volume) -> None:
+def test_shutdown_is_not_recorded_as_clean_if_the_disk_has_timed_out(volume: Volume) -> None:
     storage = volume.open("a", 60)
     _let_pass(storage, 61)
     storage.close()
@@ -200,7 +200,9 @@ def test_close_after_disk_timeout_keeps_stored_timeout_and_marker_file(volume: V
     assert (volume.path / opening.NAME).exists()
 
 
-def test_close_does_not_wait_for_hung_disk_beyond_timeout(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_closing_storage_does_not_block_indefinitely_on_a_hung_disk(
+    volume: Volume, monkeypatch: pytest.MonkeyPatch
+) -> None:
     storage = volume.open("a", 1)
     monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
     with storage._writer.mutex:
@@ -213,7 +215,7 @@ def test_close_does_not_wait_for_hung_disk_beyond_timeout(volume: Volume, monkey
 # --- stalls --------------------------------------------------------------------------------------------------
 
 
-def test_disk_operation_counts_as_stall_as_soon_as_it_exceeds_2_s() -> None:
+def test_disk_operation_counts_as_a_stall_once_it_takes_more_than_2_seconds() -> None:
     at = [0.0]
     stalls = Stalls(lambda: at[0])
     with stalls.step():

@@ -134,7 +134,7 @@ def test_decoder_is_unaffected_by_reuse_of_read_buffer(container: type) -> None:
     assert received == messages * 2
 
 
-def test_frame_bytes_match_version_1_layout() -> None:
+def test_encoded_frame_matches_the_version_1_wire_format() -> None:
     """The frame layout is part of the protocol, so it must never change for version 1."""
     body = b"\x91\x93\xa1g\x05\x07"
     assert PEER.encode([peer.DigestRequest(5, 7)]) == struct.pack(">IBI", 6, 1, google_crc32c.value(body)) + body
@@ -154,7 +154,7 @@ def test_empty_message_list_encodes_to_no_bytes() -> None:
     assert PEER.decoder().feed(b"") == []
 
 
-def test_maximum_size_frame_is_accepted_and_larger_frame_is_rejected() -> None:
+def test_encoder_enforces_the_maximum_frame_size() -> None:
     overhead = len(PEER.encode([peer.Vacant("k" * 70_000, 1)])) - 70_000
     largest = peer.Vacant("k" * (FRAME_BYTES_MAX - overhead), 1)
     frame = PEER.encode([largest])
@@ -164,7 +164,7 @@ def test_maximum_size_frame_is_accepted_and_larger_frame_is_rejected() -> None:
         PEER.encode([peer.Vacant(largest.key + "k", 1)])
 
 
-def test_maximum_message_count_per_frame_is_accepted_and_one_more_is_rejected() -> None:
+def test_encoder_enforces_the_maximum_number_of_messages_per_frame() -> None:
     fullest = pings(MESSAGES_PER_FRAME_MAX)
     assert PEER.decoder().feed(PEER.encode(fullest)) == fullest
     with pytest.raises(LocalProtocolError, match="encode_many"):
@@ -207,7 +207,9 @@ def test_encode_many_rejects_single_oversized_message() -> None:
         (PEER, {"tag": "i"}),
     ],
 )
-def test_encoder_rejects_message_type_for_wrong_direction(codec: Codec[Any, Any], message: object) -> None:
+def test_encoder_rejects_a_message_type_that_the_sender_is_not_allowed_to_send(
+    codec: Codec[Any, Any], message: object
+) -> None:
     """Sending such a message is a local bug, so the error is raised at the sender instead of the receiver."""
     with pytest.raises(LocalProtocolError, match=type(message).__name__):
         codec.encode([message])

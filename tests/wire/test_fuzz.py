@@ -157,13 +157,13 @@ def test_decoder_rejects_malformed_frame_and_all_later_input(data: bytes, what: 
     ],
     ids=["HTTP", "TLS client", "TLS alert", "noise"],
 )
-def test_http_tls_and_garbage_input_get_descriptive_errors(data: bytes, what: str) -> None:
+def test_decoder_rejects_data_from_other_protocols_with_a_descriptive_error(data: bytes, what: str) -> None:
     """The error helps to diagnose a wrong port or TLS setting. The TLS alert is shorter than a frame header."""
     assert_refused(data, what)
 
 
 @pytest.mark.parametrize("length", [BODY_BYTES_MAX + 1, 2**24 - 1, 2**24, 2**32 - 1])
-def test_oversized_frame_is_rejected_from_header_alone(length: int) -> None:
+def test_oversized_frame_is_rejected_before_its_body_arrives(length: int) -> None:
     decoder = PEER.decoder()
     with pytest.raises(RemoteProtocolError, match=f"{length} bytes"):
         decoder.feed(struct.pack(">IBI", length, 1, 0))

@@ -38,7 +38,7 @@ def test_message_schema_is_backward_compatible_with_earlier_protocol_levels(leve
     assert set(recorded(level)) - set(describe()) == set()
 
 
-def test_hello_without_protocol_level_defaults_to_level_0() -> None:
+def test_protocol_level_defaults_to_0_if_the_hello_message_omits_it() -> None:
     fields = msgspec.msgpack.decode(msgspec.msgpack.encode(own_hello("client")))
     *earlier, level = fields[: Hello.__struct_fields__.index("level") + 2]  # the tag comes first
     assert level == LEVEL
@@ -62,7 +62,7 @@ def answer_to(hello: Hello, port: int, codec: Codec[Any, Any]) -> Hello:
 
 
 @pytest.mark.parametrize("level", [0, LEVEL, LEVEL + 1])
-def test_node_announces_protocol_level_to_clients_and_peers_of_any_level(quorum: LocalQuorum, level: int) -> None:
+def test_node_replies_to_hello_with_its_own_protocol_level(quorum: LocalQuorum, level: int) -> None:
     (node,) = quorum.nodes
     assert answer_to(Hello("client", 1, 1, level=level), node.client_port, CLIENT).level == LEVEL
     assert answer_to(Hello("peer", 1, 1, level=level), node.peer_port, PEER).level == LEVEL
@@ -84,7 +84,9 @@ async def test_node_and_client_learn_each_others_protocol_level() -> None:
         server.close()
 
 
-def test_recorded_protocol_level_of_peer_is_updated_on_upgrade_and_rollback(caplog: pytest.LogCaptureFixture) -> None:
+def test_node_tracks_the_protocol_level_of_a_peer_across_upgrades_and_rollbacks(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     cluster = Cluster()
     directory = Directory(cluster.configuration, cluster[1].storage, lambda: own_hello("peer"))
     assert directory.level("2") == 0

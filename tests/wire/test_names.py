@@ -45,7 +45,7 @@ async def answered(known: Names, port: int) -> None:
     await until_async(lambda: known._names[NAME, port].lookup is None)
 
 
-def test_cached_address_survives_dns_outage_but_expires_after_name_is_removed() -> None:
+def test_cached_address_expires_only_if_dns_reports_that_the_name_does_not_exist() -> None:
     assert after(after(Known(FOUND), SILENT, 0), SILENT, 10 * GONE_MAX_S).found == FOUND
     gone = after(Known(FOUND), GONE, 5)
     assert after(gone, GONE, GONE_MAX_S).found == FOUND
@@ -57,7 +57,7 @@ def test_failed_lookup_is_retried_with_exponential_backoff() -> None:
     assert [refresh_in_s(failures, 1) for failures in (0, 1, 2, 3, 99)] == [REFRESH_S, 1, 2, 4, REFRESH_S]
 
 
-async def test_prefetched_address_is_used_while_lookups_hang(resolver: Resolver, port: int) -> None:
+async def test_prefetched_address_is_used_while_dns_lookups_hang(resolver: Resolver, port: int) -> None:
     known = Names()
     known.keep([(NAME, port), ("127.0.0.1", port), ("x" * 70, port)])
     await answered(known, port)
@@ -80,7 +80,7 @@ async def test_cached_address_is_still_used_after_failed_lookup(resolver: Resolv
 
 
 @pytest.mark.parametrize("old", ["refuses", "is silent"])
-async def test_connection_attempt_switches_to_newly_resolved_address_when_cached_address_fails(
+async def test_connect_uses_the_newly_resolved_address_if_the_cached_one_is_unreachable(
     resolver: Resolver, port: int, old: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     known, real = Names(), names.start_connection
@@ -98,7 +98,7 @@ async def test_connection_attempt_switches_to_newly_resolved_address_when_cached
     await until_async(lambda: asyncio.all_tasks() == {asyncio.current_task()})
 
 
-async def test_refused_connection_to_cached_address_does_not_wait_for_hung_lookup(
+async def test_refused_connection_is_reported_without_waiting_for_a_hung_dns_lookup(
     resolver: Resolver, port: int
 ) -> None:
     known = Names()
@@ -121,7 +121,7 @@ async def test_late_dns_response_is_cached_for_next_attempt(resolver: Resolver, 
     assert await reached(known, port) == "127.0.0.1"
 
 
-async def test_first_lookup_has_timeout_separate_from_connect_timeout(
+async def test_first_dns_lookup_does_not_count_toward_the_connect_timeout(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     resolver.delay_s = 0.6
@@ -144,7 +144,7 @@ async def test_registered_hostnames_are_refreshed_periodically_until_cache_is_cl
     assert known._names[NAME, port].refresh is None
 
 
-async def test_new_client_uses_cached_address_only_if_it_is_recent_and_dns_lookup_is_slow(
+async def test_new_client_falls_back_to_a_recently_cached_address_when_dns_is_slow(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await resolve_any([(NAME, port)])
@@ -170,7 +170,7 @@ async def test_dns_cache_size_is_bounded(resolver: Resolver) -> None:
     assert len(Names._recent) <= names.OTHERS_MAX + 1
 
 
-async def test_holder_switches_nodes_by_hostname_while_lookups_hang(resolver: Resolver) -> None:
+async def test_holder_can_switch_to_another_node_while_dns_lookups_hang(resolver: Resolver) -> None:
     quorum = FakeQuorum()
     first, second = await quorum.node(), await quorum.node()
     async with leaderlease.connect([f"first.test:{first.port}", f"{NAME}:{second.port}"]) as client:
@@ -184,7 +184,7 @@ async def test_holder_switches_nodes_by_hostname_while_lookups_hang(resolver: Re
     await quorum.close()
 
 
-async def test_health_check_passes_while_lookups_hang(resolver: Resolver, port: int) -> None:
+async def test_health_check_passes_while_dns_lookups_hang(resolver: Resolver, port: int) -> None:
     config = GateConfig("tcp", NAME, port, timeout_s=5)
     assert await health.check(config) == ""
     resolver.answering.clear()

@@ -80,7 +80,7 @@ async def _serial(port: int, context: ssl.SSLContext) -> str:
     return str(shown)
 
 
-async def test_certificate_reload_applies_to_new_connections_without_closing_existing_ones(tmp_path: Path) -> None:
+async def test_reloading_the_certificate_does_not_close_existing_connections(tmp_path: Path) -> None:
     """A certificate renewal must not close connections, because holders could lose their leases."""
     authority = trustme.CA()
     files = issue_files(authority, tmp_path)

@@ -136,7 +136,7 @@ def test_renewed_certificate_may_omit_dns_name_only_if_no_client_used_it(node: M
     assert node.reloader.poll()
 
 
-async def test_renewed_node_certificate_must_allow_server_and_client_auth_and_include_node_hostname(
+async def test_node_rejects_a_renewed_certificate_that_lacks_a_required_key_usage_or_hostname(
     node: Member, authority: trustme.CA, tmp_path: Path
 ) -> None:
     files = dict(zip(("tls_cert", "tls_key", "tls_ca"), node.files, strict=True))
@@ -151,13 +151,17 @@ def test_list_of_node_hostnames_excludes_ip_addresses_and_empty_hosts() -> None:
     assert own_names("a.test:1", ":2", "[::]:3", "10.0.0.1:4") == ["a.test"]
 
 
-async def test_not_yet_valid_certificate_is_loaded_once_it_becomes_valid(node: Member, authority: trustme.CA) -> None:
+async def test_certificate_with_a_future_start_date_is_loaded_once_it_becomes_valid(
+    node: Member, authority: trustme.CA
+) -> None:
     renewed = node.issue(authority, valid_s=(2, 1000))
     await until_async(node.reloader.poll, 20)
     assert node.shown_to(node) == renewed
 
 
-def test_renewed_certificate_is_accepted_if_old_one_had_same_defect(tmp_path: Path, authority: trustme.CA) -> None:
+def test_renewed_certificate_may_omit_key_usages_and_names_that_the_old_one_also_lacked(
+    tmp_path: Path, authority: trustme.CA
+) -> None:
     """For example, a single node never connects to peers, so its certificate need not allow client authentication."""
     node = Member(tmp_path, authority, usages=(SERVER,), names=(SERVICE,))
     node.issue(authority, usages=(SERVER,), names=(SERVICE,))
@@ -203,7 +207,7 @@ def test_new_ca_file_is_rejected_if_it_lacks_issuer_of_node_certificate(node: Me
     assert node.shown_to(node) == node.first
 
 
-def test_client_requires_only_client_auth_usage_in_its_renewed_certificate(
+def test_renewed_client_certificate_does_not_need_to_allow_server_authentication(
     tmp_path: Path, authority: trustme.CA
 ) -> None:
     """The client's certificate may come from a different CA than the nodes' certificates."""
@@ -220,7 +224,7 @@ def test_client_requires_only_client_auth_usage_in_its_renewed_certificate(
 
 
 @pytest.mark.parametrize("index", [0, 1, 2], ids=["certificate", "key", "CA"])
-def test_old_certificate_is_kept_if_tls_file_is_truncated_or_a_fifo(node: Member, index: int) -> None:
+def test_old_certificate_is_kept_if_a_tls_file_is_truncated_or_replaced_by_a_fifo(node: Member, index: int) -> None:
     path = node.files[index]
     whole = path.read_bytes()
     path.write_bytes(whole[:-40])
@@ -234,7 +238,7 @@ def test_old_certificate_is_kept_if_tls_file_is_truncated_or_a_fifo(node: Member
     assert (node.reloader.poll(), node.reloader.is_refused) == (False, False)
 
 
-async def test_hung_mount_is_reported_without_blocking_event_loop(
+async def test_hung_certificate_volume_is_reported_without_blocking_the_event_loop(
     node: Member, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mounted, stamp = threading.Event(), tls.stamp
@@ -251,7 +255,7 @@ async def test_hung_mount_is_reported_without_blocking_event_loop(
 
 
 @pytest.mark.parametrize("is_linux", [True, False])
-def test_tls_keys_load_without_memfd_create_and_need_no_temp_directory_on_linux(
+def test_tls_keys_can_be_loaded_when_os_memfd_create_is_unavailable(
     tmp_path: Path, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch, is_linux: bool
 ) -> None:
     monkeypatch.delattr(os, "memfd_create", raising=False)

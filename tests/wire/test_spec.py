@@ -54,14 +54,14 @@ def crd_bounds(schema: dict[str, Any]) -> dict[str, str]:
     return bounds
 
 
-def test_bounds_and_default_of_lease_duration_in_crd_match_python_constants() -> None:
+def test_crd_and_python_code_agree_on_the_range_and_default_of_lease_duration() -> None:
     schema = crd_schema(["leaseDuration"])
     assert crd_bounds(schema) == {">=": format_duration(DURATION_MIN_MS), "<=": format_duration(DURATION_MAX_MS)}
     assert schema["default"] == format_duration(DURATION_DEFAULT_MS)
 
 
 @pytest.mark.parametrize("field", TIMES)
-def test_bounds_and_defaults_of_time_fields_in_crd_match_field_definitions(field: TimeField) -> None:
+def test_crd_and_python_code_agree_on_the_range_and_default_of_each_time_field(field: TimeField) -> None:
     schema = crd_schema(crd_path(field))
     implied = {">=": "1ms"}
     if field in SHORTER_THAN_DURATION:
@@ -71,7 +71,7 @@ def test_bounds_and_defaults_of_time_fields_in_crd_match_field_definitions(field
 
 
 @pytest.mark.parametrize("field", CHOICES)
-def test_crd_enum_values_and_defaults_match_field_definitions(field: ChoiceField) -> None:
+def test_crd_and_python_code_agree_on_enum_values_and_defaults(field: ChoiceField) -> None:
     schema = crd_schema(crd_path(field))
     assert tuple(schema["enum"]) == field.allowed
     assert schema["default"] == field.default
@@ -102,7 +102,7 @@ def test_time_field_accepts_boundary_values_and_rejects_out_of_range_values(fiel
         refused(caught.value, "invalid", (field.name, str(value_ms), field.format(field.most_ms)))
 
 
-def test_lock_delay_below_minimum_is_accepted_by_nodes_but_rejected_by_clients() -> None:
+def test_minimum_lock_delay_is_enforced_by_clients_but_not_by_nodes() -> None:
     spec = Spec(3_000, lock_delay_ms=LOCK_DELAY.least_ms - 1)
     check_spec(spec)
     with pytest.raises(ConfigError, match="lock_delay"):

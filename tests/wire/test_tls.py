@@ -231,7 +231,7 @@ async def test_tls_server_disconnects_plaintext_client(authority: Authority, ser
         assert shown.empty()
 
 
-def test_plaintext_node_detects_tls_handshake(authority: Authority) -> None:
+def test_node_without_tls_detects_an_incoming_tls_handshake(authority: Authority) -> None:
     """Detecting the handshake lets a node without TLS report why it drops the connection."""
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     context = tls.client_context(None, None, authority.ca)
@@ -344,8 +344,7 @@ def test_client_certificate_and_key_must_be_given_together(authority: Authority,
         tls.client_context(None, client.key, authority.ca)
 
 
-def test_requiring_client_certificates_without_ca_is_rejected(server: Pair) -> None:
-    """The server cannot verify client certificates without a CA."""
+def test_server_cannot_require_client_certificates_unless_a_ca_is_configured(server: Pair) -> None:
     with pytest.raises(ConfigError, match="--tls-ca"):
         tls.server_context(*server, None, require_client=True)
 

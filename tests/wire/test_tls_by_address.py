@@ -59,7 +59,7 @@ def test_client_acquires_lease_over_tls_when_connecting_by_ip_address(
         assert runner.run(lead())
 
 
-def test_custom_ssl_context_still_checks_hostnames_after_connecting_by_ip_address(secured: Secured) -> None:
+def test_connecting_by_ip_address_does_not_disable_hostname_checks_in_a_custom_ssl_context(secured: Secured) -> None:
     context = secured.own_context()
     with blocking.connect(secured.endpoints, tls=context) as client:
         assert client.status().is_quorum_available

@@ -21,7 +21,7 @@ NAME = "shop/billing"
 BOB = Holder("bob", "", "b" * 32)
 
 
-async def test_lead_holds_lease_inside_block_and_releases_it_on_exit(quorum: FakeQuorum, node: FakeNode) -> None:
+async def test_lead_context_manager_holds_the_lease_until_the_block_exits(quorum: FakeQuorum, node: FakeNode) -> None:
     def program() -> None:
         with leaderlease.blocking.connect(node.endpoint) as client:
             with client.lead(NAME, identity="alice", duration="3s") as lease:
@@ -61,7 +61,9 @@ async def test_results_and_exceptions_have_same_types_as_in_async_client(quorum:
     await asyncio.to_thread(program)
 
 
-async def test_lease_loss_calls_on_lost_and_raises_on_block_exit(quorum: FakeQuorum, node: FakeNode) -> None:
+async def test_lost_lease_is_reported_by_a_callback_and_by_an_exception_when_the_block_exits(
+    quorum: FakeQuorum, node: FakeNode
+) -> None:
     """The body of the block is not interrupted, and ``on_lost`` runs in a separate thread."""
     lost = threading.Event()
 
@@ -155,7 +157,7 @@ def test_blocking_classes_expose_all_public_attributes_of_async_classes(asynchro
     assert public - set(dir(twin)) == set()
 
 
-async def test_call_racing_with_close_raises_connection_failed(node: FakeNode) -> None:
+async def test_call_raises_a_connection_error_if_the_client_is_closed_concurrently(node: FakeNode) -> None:
     """This simulates a call that starts after close() has failed the pending requests, but before the loop stops."""
     client, began = blocking.connect(node.endpoint), threading.Event()
 

@@ -33,7 +33,7 @@ def test_setting_an_alarm_again_replaces_its_deadline() -> None:
     assert alarms.take(Instant(1e9, 1e9)) == []
 
 
-def test_r6_h31_random_alarms_fire_once_and_on_time_while_clocks_diverge() -> None:
+def test_r6_h31_each_alarm_fires_once_and_on_time_even_if_the_clocks_diverge() -> None:
     chance = random.Random(7)
     alarms: Alarms[int] = Alarms()
     wanted: dict[int, tuple[Instant, float]] = {}

@@ -68,7 +68,7 @@ def test_renewal_period_is_clamped_to_minimum() -> None:
         (("clock_gettime_ns", "CLOCK_BOOTTIME"), Instant(3, 1)),
     ],
 )
-def test_h31_fallback_clocks_with_wider_drift_bound_are_used_without_raw_clock(
+def test_h31_client_falls_back_to_other_clocks_if_the_raw_monotonic_clock_is_unavailable(
     monkeypatch: pytest.MonkeyPatch, has: tuple[str, ...], expected: Instant
 ) -> None:
     """The monotonic clock reads 1 ms, the wall clock 2 ms, and CLOCK_BOOTTIME 3 ms."""

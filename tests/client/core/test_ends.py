@@ -43,7 +43,7 @@ def test_r6_h23_lost_lease_is_left_to_expire_instead_of_released(world: World) -
     assert world.core.outgoing == []
 
 
-def test_r6_keepalive_omits_lease_that_node_reported_lost(world: World) -> None:
+def test_r6_keepalive_does_not_mention_a_lease_that_the_node_reported_as_lost(world: World) -> None:
     """The node has already stopped renewing the lease."""
     campaign = world.win("a")
     world.hear(lost(world.node, campaign))
@@ -51,7 +51,7 @@ def test_r6_keepalive_omits_lease_that_node_reported_lost(world: World) -> None:
     assert world.keepalive(10_000).dropped == ()
 
 
-def test_r6_h23_lease_lost_during_failover_is_cancelled_and_left_to_expire(world: World) -> None:
+def test_r6_h23_lease_lost_during_failover_is_left_to_expire(world: World) -> None:
     """If the new node grants the lease anyway, the client again asks the node to stop renewing the lease.
 
     The client must not release the lease, because the application's work may still be running.
@@ -69,7 +69,7 @@ def test_r6_h23_lease_lost_during_failover_is_cancelled_and_left_to_expire(world
     assert world.keepalive(1_000).dropped == (A,)
 
 
-def test_r6_h18_cancelled_nonce_cannot_be_reused(world: World) -> None:
+def test_r6_h18_nonce_of_a_cancelled_request_cannot_be_reused(world: World) -> None:
     """The cancellation is marked as final, and a grant that arrives afterwards is released."""
     campaign, asked = world.want("a")
     world.core.abandon(campaign, world.now)
@@ -80,7 +80,7 @@ def test_r6_h18_cancelled_nonce_cannot_be_reused(world: World) -> None:
     assert released(world.hear(granted(world.node, asked))) == [A]
 
 
-def test_r6_h35_cancelling_acquire_after_reconnect_also_sends_release_request(world: World) -> None:
+def test_r6_h35_client_sends_a_release_if_an_acquire_is_cancelled_after_a_reconnect(world: World) -> None:
     """The node that the client was previously connected to may have granted the lease, and the reply may be lost."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
@@ -92,7 +92,7 @@ def test_r6_h35_cancelling_acquire_after_reconnect_also_sends_release_request(wo
     assert released(world.connect()) == [A], "the release is retried until a node replies"
 
 
-def test_r6_h35_cancelling_acquire_while_disconnected_sends_release_request_on_reconnect(world: World) -> None:
+def test_r6_h35_client_sends_a_release_on_reconnect_if_an_acquire_was_cancelled_offline(world: World) -> None:
     """No release request is needed if the acquire request was never sent to a node."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
@@ -102,7 +102,7 @@ def test_r6_h35_cancelling_acquire_while_disconnected_sends_release_request_on_r
     assert released(world.connect()) == [A]
 
 
-def test_r6_h35_client_sends_release_request_when_acquire_is_denied_after_reconnect(world: World) -> None:
+def test_r6_h35_client_sends_a_release_if_an_acquire_is_denied_after_a_reconnect(world: World) -> None:
     """The node that the client was previously connected to may still grant the lease.
 
     The nonce cannot be reused until a node responds to the release.
@@ -118,7 +118,7 @@ def test_r6_h35_client_sends_release_request_when_acquire_is_denied_after_reconn
     world.core.campaign("shop/a", campaign.holder, 3_000, False, world.now)
 
 
-def test_r6_h35_unconfirmed_cancellation_is_followed_by_release_request_on_reconnect(world: World) -> None:
+def test_r6_h35_client_sends_a_release_on_reconnect_if_its_cancellation_may_have_been_lost(world: World) -> None:
     """A reply to a later message confirms that the node has read the cancellation."""
     first, _ = world.want("a")
     world.core.abandon(first, world.now)
@@ -143,11 +143,8 @@ def test_r6_h35_release_request_is_sent_without_waiting_for_handshake_reply(worl
     assert released(world.connect()) == [A]
 
 
-def test_session_owns_nonce_until_lease_validity_expires(world: World) -> None:
-    """The session still owns the nonce of a lost lease until its validity expires.
-
-    Ownership matters because only a release by the holder stops the nodes' expiry timers.
-    """
+def test_session_owns_the_nonce_of_a_lost_lease_until_the_lease_expires(world: World) -> None:
+    """Ownership matters because only a release by the holder stops the nodes' expiry timers."""
     campaign = world.win("a")
     assert world.core.owns_nonce(A, world.now)
     assert not world.core.owns_nonce("b" * 32, world.now)
@@ -158,7 +155,7 @@ def test_session_owns_nonce_until_lease_validity_expires(world: World) -> None:
     assert not world.core.owns_nonce(A, world.now)
 
 
-def test_r6_h35_cancelling_acquire_with_unknown_outcome_sends_release_request(world: World) -> None:
+def test_r6_h35_client_sends_a_release_if_a_cancelled_acquire_may_have_succeeded(world: World) -> None:
     """The node did not reach a majority in time, but the lease may still be granted."""
     campaign, asked = world.want("a")
     world.hear(wire.Failed(asked.request, "unknown", "no majority answered in time"))
@@ -187,7 +184,7 @@ def test_r6_h23_late_grant_of_lost_lease_is_left_to_expire(world: World) -> None
     assert world.keepalive(0).dropped == (A,)
 
 
-def test_closing_client_marks_timed_leases_lost_but_keeps_permanent_locks(world: World) -> None:
+def test_client_gives_up_its_leases_but_not_its_permanent_locks_when_it_is_closed(world: World) -> None:
     timed, lock = world.win("b"), world.hold(None)
     world.core.give_up("the client was closed", world.now)
     world.sent()
@@ -195,7 +192,7 @@ def test_closing_client_marks_timed_leases_lost_but_keeps_permanent_locks(world:
     assert lock.phase is Phase.HELD
 
 
-def test_duplicate_pending_release_requests_are_resent_only_once(world: World) -> None:
+def test_duplicate_release_requests_are_merged_into_one_on_reconnect(world: World) -> None:
     for _ in range(5):
         request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A), is_repeatable=True)
         world.core.drop(request)
@@ -203,7 +200,7 @@ def test_duplicate_pending_release_requests_are_resent_only_once(world: World) -
     assert released(world.connect()) == [A]
 
 
-def test_release_request_by_non_holder_is_not_resent_after_caller_gives_up(world: World) -> None:
+def test_abandoned_request_to_release_the_lease_of_another_client_is_not_resent(world: World) -> None:
     """The caller has stopped waiting, and the holder is still using the lease."""
     request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A, is_holder=False), is_repeatable=True)
     world.core.drop(request)
@@ -211,7 +208,7 @@ def test_release_request_by_non_holder_is_not_resent_after_caller_gives_up(world
     assert released(world.connect()) == []
 
 
-def test_acquire_requests_include_candidate_readiness_before_and_after_reconnect(world: World) -> None:
+def test_acquire_requests_state_whether_the_candidate_is_ready(world: World) -> None:
     for nonce, is_ready in ((A, False), ("b" * 32, True)):
         world.core.campaign("shop/billing", Holder("alice", "", nonce), 3_000, True, world.now, is_ready=is_ready)
     first = world.sent(wire.AcquireRequest)

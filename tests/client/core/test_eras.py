@@ -49,7 +49,7 @@ FIRST_RELEASE = replace(era(0), origin="", level=0)
         ([era(0)], era(1, STRANGER)),
     ],
 )
-def test_client_rejects_nodes_from_before_a_recovery_and_nodes_of_other_clusters(
+def test_client_rejects_nodes_that_missed_a_recovery_or_belong_to_another_cluster(
     accepted: list[Hello], refused: Hello
 ) -> None:
     core, now = SessionCore(rho_ppm=500), Instant(0, 0)
@@ -73,7 +73,7 @@ def test_client_rejects_nodes_from_before_a_recovery_and_nodes_of_other_clusters
         ("holds", 1, 0, NOT_DECLARED, Lapsed),
     ],
 )
-def test_request_for_undeclared_lease_is_retried_only_by_waiting_candidate_soon_after_recovery(
+def test_candidate_keeps_requesting_an_undeclared_lease_shortly_after_quorum_recovery(
     role: str, new_era: int, after_ms: int, text: str, event: type
 ) -> None:
     world = World()

@@ -33,7 +33,7 @@ def test_grant_is_used_immediately_if_renewal_is_not_yet_due() -> None:
 
 
 @pytest.mark.parametrize("age_ms", [170, 660, 900])
-def test_client_that_receives_grant_late_requests_same_term_again_before_it_becomes_leader(age_ms: float) -> None:
+def test_client_requests_the_same_term_again_if_a_grant_arrives_late(age_ms: float) -> None:
     """A grant can be old on arrival, because its validity is measured from an earlier message of the client.
 
     A candidate that does not know the declared lease duration sends a keepalive only once a second.
@@ -56,7 +56,7 @@ def test_candidate_acquires_lease_on_slow_network() -> None:
     assert campaign.phase is Phase.HELD
 
 
-def test_client_rechecks_late_grant_without_backoff_even_if_earlier_requests_failed() -> None:
+def test_client_repeats_its_request_without_backoff_if_a_grant_arrives_late() -> None:
     world = World()
     _, asked = world.ask(0)
     for _ in range(3):
@@ -68,7 +68,7 @@ def test_client_rechecks_late_grant_without_backoff_even_if_earlier_requests_fai
 
 
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_candidate_requests_new_term_if_node_denies_lease_when_late_grant_is_rechecked(is_waiting: bool) -> None:
+def test_candidate_requests_a_new_term_if_a_delayed_grant_is_no_longer_valid(is_waiting: bool) -> None:
     world = World()
     _granted_after(world, 200, is_waiting=is_waiting)
     world.hear(wire.Denied(_next_request(world).request, NAME, None, TERM + 1, None))
@@ -78,7 +78,7 @@ def test_candidate_requests_new_term_if_node_denies_lease_when_late_grant_is_rec
 
 @pytest.mark.parametrize("successor", ["bob", ""])
 @pytest.mark.parametrize("moves", [False, True])
-def test_client_defers_step_down_request_until_it_has_rechecked_late_grant(successor: str, moves: bool) -> None:
+def test_client_defers_a_request_to_step_down_until_it_has_become_leader(successor: str, moves: bool) -> None:
     """The node has already acknowledged the step-down request to its sender and will not deliver it again."""
     world = World()
     campaign = _granted_after(world, 200)
@@ -94,7 +94,7 @@ def test_client_defers_step_down_request_until_it_has_rechecked_late_grant(succe
     assert campaign.successor == successor
 
 
-def test_step_down_request_for_unconfirmed_term_does_not_apply_to_next_term() -> None:
+def test_deferred_request_to_step_down_does_not_apply_to_a_later_term() -> None:
     world = World()
     campaign = _granted_after(world, 200)
     again = _next_request(world)
@@ -116,7 +116,7 @@ def test_keepalive_sent_while_awaiting_grant_does_not_postpone_first_renewal() -
     assert of(world.after(400), wire.KeepAlive)
 
 
-def test_keepalive_during_node_switch_does_not_postpone_first_renewal() -> None:
+def test_keepalive_sent_during_failover_does_not_postpone_the_first_renewal() -> None:
     world = World()
     world.hold()
     world.cut()

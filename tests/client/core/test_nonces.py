@@ -37,7 +37,7 @@ def test_h18_campaign_is_rejected_if_its_nonce_is_already_in_use(world: World) -
     assert campaign.phase is Phase.ENDING
 
 
-def test_h23_late_grant_for_lost_lease_is_not_released_until_work_stops(world: World) -> None:
+def test_h23_late_grant_does_not_make_the_client_release_a_lost_lease_before_work_stops(world: World) -> None:
     """The client gives up the lease during a failover, before the new node's grant arrives (R6)."""
     campaign = world.hold()
     world.cut()
@@ -61,7 +61,7 @@ def test_h23_lost_lease_is_released_when_its_validity_expires(world: World) -> N
     assert [message.nonce for message in released] == [ALICE.nonce]
 
 
-def test_no_release_request_is_sent_for_lease_that_node_reported_lost(world: World) -> None:
+def test_client_does_not_release_a_lease_that_the_node_reported_as_lost(world: World) -> None:
     """The node has already removed the lease from the session, so keepalives cannot extend it (R6)."""
     campaign = world.hold()
     world.hear(wire.Lost(NAME, ALICE.nonce, "another holder has it"))
@@ -87,7 +87,7 @@ def test_h18_lease_is_lost_if_regranted_with_different_term_or_duration(world: W
             assert [release.nonce for release in later] == [ALICE.nonce]
 
 
-def test_cancelling_granted_request_or_releasing_ungranted_lease_has_no_effect(world: World) -> None:
+def test_client_ignores_a_release_before_the_grant_and_a_cancellation_after_it(world: World) -> None:
     """A cancellation that arrives just after the grant must not invalidate a lease that is in use (R6)."""
     campaign, asked = world.ask(is_waiting=False)
     assert world.core.release(campaign, "", world.now) is None
@@ -155,7 +155,7 @@ def test_each_campaign_sends_one_request_after_reconnect(world: World) -> None:
 
 
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_holder_denied_after_failover_is_notified_of_loss(is_waiting: bool) -> None:
+def test_application_is_notified_of_lease_loss_if_the_new_node_denies_the_lease(is_waiting: bool) -> None:
     """The new node reports that another client holds the lease (R6)."""
     world = World()
     campaign, asked = world.ask(is_waiting=is_waiting)
@@ -211,7 +211,7 @@ def test_h35_campaign_abandoned_during_backoff_is_not_retried(world: World) -> N
     assert of(world.after(2_000), wire.AcquireRequest) == []
 
 
-def test_keepalive_period_follows_granted_duration(world: World) -> None:
+def test_keepalive_period_is_derived_from_the_granted_lease_duration(world: World) -> None:
     """The client does not specify a duration and gets 300 ms, too short for the default keepalive period (R6)."""
     campaign, asked = world.ask(0, is_waiting=False)
     assert world.core.pace.period_ms > 900
@@ -235,7 +235,7 @@ def test_session_rejects_leases_and_requests_beyond_its_limits(world: World, mon
 # --- time --------------------------------------------------------------------------------------------------------
 
 
-def test_h31_validity_accounts_for_platform_clock_drift_bound() -> None:
+def test_h31_lease_validity_is_shortened_to_allow_for_clock_drift() -> None:
     """If the clock can drift by 10%, the lease has a shorter validity and is given up sooner (R6)."""
     exact, rough = World(), World(RHO_PPM_WITHOUT_RAW_CLOCK)
     for world, rho_ppm in ((exact, 500), (rough, RHO_PPM_WITHOUT_RAW_CLOCK)):
@@ -245,7 +245,9 @@ def test_h31_validity_accounts_for_platform_clock_drift_bound() -> None:
         assert short.give_up_ms == validity_ms(150, rho_ppm) / 4
 
 
-def test_h31_platform_without_boottime_clock_uses_wider_drift_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_h31_client_allows_for_more_drift_if_the_platform_has_no_boottime_clock(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The fallback monotonic clock may be slewed (R6)."""
     monkeypatch.delattr(time, "CLOCK_BOOTTIME")
     clock, rho_ppm = system_clock()
@@ -258,7 +260,7 @@ def test_h31_platform_without_boottime_clock_uses_wider_drift_bound(monkeypatch:
     ("duration_ms", "give_up_ms"),
     [(None, 0.0), (10_000, 2_000.0), (1_000, 200.0), (240, 50.0), (100, validity_ms(100) / 4)],
 )
-def test_soft_deadline_leaves_time_to_stop_work(duration_ms: int | None, give_up_ms: float) -> None:
+def test_holder_gives_up_its_lease_early_enough_to_stop_its_work(duration_ms: int | None, give_up_ms: float) -> None:
     """The time to stop work is a fifth of the lease duration and at least 50 ms.
 
     For very short leases it is reduced, to leave time for a renewal (H23).
@@ -304,7 +306,7 @@ def test_h28_session_rejects_node_of_another_cluster(world: World) -> None:
     assert campaign.phase is Phase.HELD
 
 
-def test_h28_session_accepts_recovered_quorum_and_then_rejects_its_predecessor(world: World) -> None:
+def test_h28_session_rejects_the_old_quorum_after_connecting_to_the_recovered_one(world: World) -> None:
     """A session survives the quorum's recovery from disk loss, but the leases that it held before are lost."""
     world.cut()
     eras = [
@@ -353,7 +355,7 @@ def test_h23_lease_inherited_from_previous_process_is_not_released_before_expiry
     assert len(of(world.after(1), wire.ReleaseRequest)) == (grant != "never")
 
 
-def test_h23_lease_inherited_from_previous_process_is_not_released_when_request_is_rejected(world: World) -> None:
+def test_h23_client_does_not_release_an_inherited_lease_if_its_acquire_is_rejected(world: World) -> None:
     """The client skips the release request only because it inherited the nonce (S7).
 
     If it had generated the nonce itself, it would release the lease in case the previous node had granted it.

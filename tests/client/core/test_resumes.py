@@ -30,7 +30,7 @@ def held(world: World) -> list[Campaign]:
     return campaigns
 
 
-def test_r6_client_requests_leases_individually_without_extending_them_if_resume_is_refused(
+def test_r6_client_requests_leases_one_by_one_if_the_node_refuses_to_resume_them(
     world: World, held: list[Campaign]
 ) -> None:
     (resume,) = of(world.connect(), wire.ResumeRequest)
@@ -40,7 +40,7 @@ def test_r6_client_requests_leases_individually_without_extending_them_if_resume
 
 
 @pytest.mark.usefixtures("held")
-def test_unanswered_resume_request_times_out_and_is_resent_even_if_keepalives_are_answered(world: World) -> None:
+def test_client_resends_an_unanswered_request_to_resume_its_leases(world: World) -> None:
     world.connect()
     assert world.after(PERIOD_MS - 0.5) == []
     (keepalive,) = world.hear(wire.KeptAlive(0, 0, asks=True))
@@ -51,7 +51,7 @@ def test_unanswered_resume_request_times_out_and_is_resent_even_if_keepalives_ar
 
 
 @pytest.mark.parametrize("is_released", [False, True], ids=["denied", "released"])
-def test_next_lease_is_requested_on_new_connection_once_previous_lease_is_released_or_denied(
+def test_released_or_denied_lease_does_not_stop_the_client_from_reacquiring_the_next_one(
     world: World, held: list[Campaign], is_released: bool
 ) -> None:
     (asked,) = of(world.connect(), wire.AcquireRequest)
@@ -62,7 +62,7 @@ def test_next_lease_is_requested_on_new_connection_once_previous_lease_is_releas
     assert [one.name for one in of(world.hear(answer), wire.AcquireRequest)] == [held[1].name]
 
 
-def test_resume_requests_are_split_at_size_limit_and_their_results_are_summed(
+def test_request_to_resume_leases_is_split_if_it_exceeds_the_size_limit(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.client.core.resumes.REQUEST_BYTES_MAX", 2 * (len("shop/a") + LEASE_BYTES))

@@ -24,7 +24,7 @@ def world() -> World:
     return World()
 
 
-def test_unrenewed_lease_is_given_up_at_soft_deadline(world: World) -> None:
+def test_holder_gives_up_an_unrenewed_lease_before_it_expires(world: World) -> None:
     """The loss is reported while 20% of the duration remains, and a late renewal cannot undo it."""
     campaign = world.hold()
     keepalive = world.after(1_000)[0]
@@ -62,7 +62,7 @@ def test_reply_with_unknown_sequence_number_does_not_extend_lease(world: World) 
     assert campaign.remaining_ms(world.now) == VALIDITY_MS - 1_000
 
 
-def test_stale_grant_is_ignored_and_requested_again(world: World) -> None:
+def test_client_ignores_a_stale_grant_and_requests_the_lease_again(world: World) -> None:
     """Validity is measured from when the request was sent, so a late grant leaves too little time (H17).
 
     The client repeats the request with the same nonce.
@@ -96,7 +96,7 @@ def test_client_requests_its_leases_again_with_same_nonce_after_failover(world: 
     assert waiting.phase is Phase.WANTED
 
 
-def test_sequence_number_from_previous_connection_does_not_extend_lease(world: World) -> None:
+def test_reply_with_a_sequence_number_from_an_old_connection_does_not_extend_the_lease(world: World) -> None:
     held = world.hold()
     last = world.core._keepalives.last
     world.core.close("cut", world.now)
@@ -133,7 +133,7 @@ def test_release_invalidates_lease_locally_before_request_is_sent(world: World) 
     assert world.told(Replied)[-1].request is request
 
 
-def test_release_request_is_retried_until_a_majority_confirms_it(world: World) -> None:
+def test_release_request_is_retried_until_a_majority_acknowledges_it(world: World) -> None:
     """Retries continue across reconnects and transient errors, even after the caller has stopped waiting."""
     held = world.hold()
     request = world.core.release(held, "", world.now)
@@ -232,7 +232,7 @@ def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> N
     assert "cluster c2" in world.told(Ended)[-1].reason
 
 
-def test_after_connection_loss_reads_are_retried_and_commands_fail_with_unknown_outcome(world: World) -> None:
+def test_client_retries_reads_but_not_commands_after_losing_its_connection(world: World) -> None:
     """The node may already have executed the command, so it is not safe to resend."""
     read = world.core.ask(wire.GetRequest(0, NAME), is_repeatable=True)
     command = world.core.ask(wire.RevokeRequest(0, NAME, 1), is_repeatable=False)
@@ -247,8 +247,11 @@ def test_after_connection_loss_reads_are_retried_and_commands_fail_with_unknown_
     assert command.message not in again
 
 
-def test_send_time_history_is_bounded_and_never_overestimates_a_send_time() -> None:
-    """Old send times are discarded. Messages that share one entry get the earliest of their send times."""
+def test_client_never_overestimates_when_a_message_was_sent() -> None:
+    """The history of send times is bounded, so old entries are discarded.
+
+    Messages that share one entry get the earliest of their send times.
+    """
     readings = Readings()
     for seq in range(1, 3 * READINGS_MAX):
         readings.note(seq, Instant(seq * 0.7, seq * 0.7))
@@ -259,7 +262,7 @@ def test_send_time_history_is_bounded_and_never_overestimates_a_send_time() -> N
         assert 0 <= seq * 0.7 - reading.raw_ms < 1.4
 
 
-def test_watch_buffer_overflow_is_reported_as_resync(world: World) -> None:
+def test_watch_reports_a_resync_when_its_buffer_overflows(world: World) -> None:
     watch = world.core.watch("shop/", False, 0)
     for term in range(1, WATCH_BUFFER_MAX + 2):
         world.hear(wire.Transition(watch.id, NAME, "acquired", term, ALICE, 0))
@@ -310,8 +313,13 @@ def test_holder_renews_at_declared_retry_period(world: World) -> None:
     ("deadline_ms", "gives_up_after_ms"),
     [(2_000, 2_000), (700, 700), (2_900, VALIDITY_MS - 600), (0, VALIDITY_MS - 600)],
 )
-def test_lease_is_given_up_at_the_declared_deadline(world: World, deadline_ms: int, gives_up_after_ms: float) -> None:
-    """The deadline counts from sending the last acknowledged renewal, and cannot exceed the default soft deadline."""
+def test_holder_gives_up_its_lease_at_the_declared_renew_deadline(
+    world: World, deadline_ms: int, gives_up_after_ms: float
+) -> None:
+    """The deadline is measured from when the last acknowledged renewal was sent.
+
+    A declared deadline cannot be later than the default one.
+    """
     campaign = held_as_declared(world, deadline_ms, 0)
     world.core.close("cut", world.now)
     world.after(gives_up_after_ms - 1)
@@ -321,8 +329,8 @@ def test_lease_is_given_up_at_the_declared_deadline(world: World, deadline_ms: i
     assert campaign.phase is Phase.ENDING
 
 
-def test_grant_arriving_after_renew_deadline_is_requested_again(world: World) -> None:
-    """The application is not notified until a second acquire request confirms the grant (H17)."""
+def test_client_requests_the_lease_again_if_the_grant_arrives_after_the_renew_deadline(world: World) -> None:
+    """The application is not notified until a second acquire request succeeds (H17)."""
     campaign, asked = world.ask()
     world.pause(800)
     late = msgspec.structs.replace(granted(asked), renew_deadline_ms=700)

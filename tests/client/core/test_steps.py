@@ -31,7 +31,7 @@ def _releases(messages: list[Any]) -> list[tuple[str, str]]:
     return [(one.name, one.nonce) for one in of(messages, wire.ReleaseRequest) if one.request > 0]
 
 
-def test_events_for_grant_step_down_request_and_lease_release_are_emitted_in_order() -> None:
+def test_session_emits_events_in_order_from_acquisition_to_release() -> None:
     world = World()
     campaign, asked = world.ask()
     assert (asked.is_waiting, campaign.term, campaign.reason, campaign.successor) == (True, 0, "", "")
@@ -46,7 +46,7 @@ def test_events_for_grant_step_down_request_and_lease_release_are_emitted_in_ord
     assert campaign.is_released
 
 
-def test_denied_candidate_gives_up_only_if_its_acquire_is_nonblocking() -> None:
+def test_candidate_gives_up_after_a_denial_only_in_nonblocking_mode() -> None:
     world = World()
     campaign, asked = world.ask(is_waiting=False)
     world.hear(_denied(asked))
@@ -71,7 +71,7 @@ def test_no_release_request_is_sent_if_acquire_request_never_reached_a_node() ->
     assert _releases(world.connect()) == []
 
 
-def test_backoff_doubles_after_unknown_outcome_and_resets_on_grant() -> None:
+def test_acquire_backoff_doubles_after_each_failure_and_resets_on_success() -> None:
     world = World()
     world.hold()
     for _ in range(2):
@@ -91,7 +91,7 @@ def test_retry_delay_is_measured_from_time_of_failure() -> None:
     assert campaign.due_ms(Instant(5, 5)) == 2 * RETRY_FIRST_MS - 5
 
 
-def test_loss_event_includes_reason_when_new_node_refuses_holder() -> None:
+def test_client_reports_why_its_lease_was_lost_when_the_new_node_rejects_it() -> None:
     world = World()
     campaign = world.hold(None)
     world.cut()
@@ -123,7 +123,7 @@ def test_h23_lost_lease_is_released_exactly_when_validity_expires() -> None:
 
 
 @pytest.mark.parametrize("is_denied_first", [False, True])
-def test_client_ignores_denial_and_releases_late_grant_after_cancelling_request(is_denied_first: bool) -> None:
+def test_client_releases_a_lease_that_is_granted_after_the_request_was_cancelled(is_denied_first: bool) -> None:
     world = World()
     campaign, asked = world.ask()
     world.core.abandon(campaign, world.now)
@@ -135,7 +135,7 @@ def test_client_ignores_denial_and_releases_late_grant_after_cancelling_request(
     assert _releases([answer]) == [(NAME, ALICE.nonce)]
 
 
-def test_denial_after_grant_for_same_request_is_ignored() -> None:
+def test_client_ignores_a_denial_of_a_request_that_was_already_granted() -> None:
     world = World()
     campaign, asked = world.ask()
     world.hear(granted(asked))
@@ -143,7 +143,7 @@ def test_denial_after_grant_for_same_request_is_ignored() -> None:
     assert (campaign.phase, campaign.request) == (Phase.HELD, 0)
 
 
-def test_s5_cancellation_is_not_confirmed_by_reply_to_keepalive_sent_before_it() -> None:
+def test_s5_reply_to_an_earlier_keepalive_does_not_acknowledge_a_cancellation() -> None:
     world = World()
     campaign, _ = world.ask()
     (keepalive,) = world.after(PERIOD_MS)
@@ -167,7 +167,7 @@ def test_background_release_of_lease_is_skipped_when_too_many_requests_are_pendi
     assert _releases(world.connect()) == []
 
 
-def test_only_the_latest_cancelled_nonces_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_remembers_only_the_nonces_of_recently_cancelled_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.client.core.session.CANCELLED_MAX", 1)
     world = World()
     for holder in (ALICE, BOB):
@@ -177,7 +177,7 @@ def test_only_the_latest_cancelled_nonces_are_remembered(monkeypatch: pytest.Mon
         world.ask(holder=BOB)
 
 
-def test_s9_release_request_is_retried_with_backoff_and_missing_majority_is_reported_once() -> None:
+def test_s9_release_request_is_retried_with_backoff_while_there_is_no_majority() -> None:
     world = World()
     request = world.core.release(world.hold(), "", world.now)
     for pause_ms in (2 * RETRY_FIRST_MS, 4 * RETRY_FIRST_MS):
@@ -196,7 +196,7 @@ def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:
     assert [replied.request for replied in world.told(Replied)] == requests
 
 
-def test_s9_pending_requests_fail_but_lease_releases_are_retried_when_node_rejects_session() -> None:
+def test_s9_only_release_requests_are_retried_after_a_node_rejects_the_session() -> None:
     world = World()
     world.core.release(world.hold(), "", world.now)
     request = world.core.ask(GET, is_repeatable=True)
@@ -207,7 +207,7 @@ def test_s9_pending_requests_fail_but_lease_releases_are_retried_when_node_rejec
     assert _releases(world.connect()) == [(NAME, ALICE.nonce)]
 
 
-def test_s8_declare_request_includes_previously_read_generation() -> None:
+def test_s8_client_reads_the_current_generation_before_it_updates_a_declaration() -> None:
     world = World()
     request = world.core.ask(wire.DeclareRequest(0, NAME, None), is_repeatable=True)
     world.sent()
@@ -216,7 +216,7 @@ def test_s8_declare_request_includes_previously_read_generation() -> None:
     assert world.told(Replied) == [Replied(request, done)]
 
 
-def test_watch_resumes_after_reconnect_and_reports_later_failure() -> None:
+def test_watch_resumes_where_it_left_off_after_a_reconnect() -> None:
     world = World()
     watch = world.core.watch(NAME, True, 0)
     world.hear(wire.Transition(watch.id, NAME, "acquired", 3, ALICE, 0))
@@ -228,7 +228,7 @@ def test_watch_resumes_after_reconnect_and_reports_later_failure() -> None:
     assert (first, last.watch, last.error.code) == (Observed(watch), watch, "refused")
 
 
-def test_next_wakeup_is_next_keepalive_or_reply_timeout() -> None:
+def test_session_wakes_up_when_a_keepalive_is_due_or_a_reply_times_out() -> None:
     world = World()
     assert world.after(IDLE.period_ms - 0.5) == []
     assert world.core.due_ms(world.now) == 0.5
@@ -241,7 +241,7 @@ def test_next_wakeup_is_next_keepalive_or_reply_timeout() -> None:
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS - 10
 
 
-def test_s11_after_goaway_holder_disconnects_once_it_releases_its_last_lease() -> None:
+def test_s11_holder_disconnects_from_a_draining_node_after_releasing_its_last_lease() -> None:
     world = World()
     campaign = world.hold()
     world.hear(wire.GoAway("shutting down"))
@@ -252,14 +252,14 @@ def test_s11_after_goaway_holder_disconnects_once_it_releases_its_last_lease() -
     assert not world.core.is_open
 
 
-def test_idle_client_disconnects_on_goaway_without_waiting_for_keepalive_reply() -> None:
+def test_idle_client_disconnects_immediately_when_the_node_sends_goaway() -> None:
     world = World()
     assert of(world.after(IDLE.period_ms), wire.KeepAlive)
     world.hear(wire.GoAway("shutting down"))
     assert not world.core.is_open
 
 
-def test_client_sends_token_and_waits_for_new_handshake_reply_after_reconnect() -> None:
+def test_client_sends_its_token_in_the_handshake_when_it_reconnects() -> None:
     world = World()
     world.cut()
     world.core.use_token("secret")
@@ -268,7 +268,7 @@ def test_client_sends_token_and_waits_for_new_handshake_reply_after_reconnect() 
     assert not world.core.is_greeted
 
 
-def test_session_emits_event_when_node_announces_endpoints() -> None:
+def test_session_emits_an_event_when_the_node_sends_a_list_of_endpoints() -> None:
     world = World()
     world.hear(endpoints := Endpoints(()))
     assert world.told(Announced) == [Announced(endpoints)]
@@ -282,7 +282,7 @@ def test_h18_lost_lease_is_not_requested_after_reconnect() -> None:
     assert of(world.connect(), wire.AcquireRequest) == []
 
 
-def test_h23_releasing_another_clients_lease_fails_if_older_node_would_free_it_immediately() -> None:
+def test_h23_lease_of_another_client_cannot_be_released_through_an_outdated_node() -> None:
     world = World()
     world.cut()
     request = world.core.ask(wire.ReleaseRequest(0, NAME, BOB.nonce, is_holder=False), is_repeatable=True)
@@ -303,7 +303,7 @@ def test_s1_pending_release_does_not_disrupt_renewal_of_other_leases() -> None:
     assert world.left(kept) == full
 
 
-def test_s1_released_lease_is_not_requested_again_when_node_no_longer_lists_it() -> None:
+def test_s1_client_does_not_try_to_reacquire_a_lease_that_it_released() -> None:
     world = vouching.World()
     released = world.win("a")
     keepalive = world.keepalive(PERIOD_MS)
@@ -313,7 +313,7 @@ def test_s1_released_lease_is_not_requested_again_when_node_no_longer_lists_it()
     assert world.hear(world.kept(asks_for_list)) == []
 
 
-def test_session_with_older_node_does_not_accumulate_released_leases() -> None:
+def test_released_leases_do_not_accumulate_when_the_node_runs_an_older_version() -> None:
     world = World()
     campaign = world.hold()
     (keepalive,) = world.after(PERIOD_MS)

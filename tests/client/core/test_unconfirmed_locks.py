@@ -8,7 +8,7 @@ from leaderlease.wire import session as wire
 from support.session import World, granted
 
 
-def test_blocked_lock_request_stays_pending_and_reason_is_reported_once() -> None:
+def test_client_reports_only_once_why_its_lock_request_is_blocked() -> None:
     world = World()
     campaign, asked = world.ask(None)
     for _ in range(2):
@@ -19,7 +19,7 @@ def test_blocked_lock_request_stays_pending_and_reason_is_reported_once() -> Non
 
 
 @pytest.mark.parametrize("is_cut", [False, True], ids=["confirmed", "disconnected"])
-def test_lock_request_is_no_longer_marked_blocked_once_locks_are_unblocked_or_client_disconnects(is_cut: bool) -> None:
+def test_blocked_status_is_cleared_when_the_node_unblocks_the_request_or_disconnects(is_cut: bool) -> None:
     world = World()
     campaign, asked = world.ask(None)
     world.hear(wire.Waits(asked.request, "confirm the era"))
@@ -30,7 +30,7 @@ def test_lock_request_is_no_longer_marked_blocked_once_locks_are_unblocked_or_cl
     assert (campaign.obstacle, len(world.told(Blocked))) == ("", 1)
 
 
-def test_confirm_locks_request_is_not_sent_to_node_of_older_version() -> None:
+def test_request_to_unblock_locks_is_not_sent_to_a_node_that_does_not_support_it() -> None:
     request = wire.ConfirmLocksRequest(1, 1)
     assert "upgrade" in unsendable(request, wire.Hello("node", 1, 1, level=wire.LOCKS_LEVEL - 1))
     assert unsendable(request, wire.own_hello("node")) == ""

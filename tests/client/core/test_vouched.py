@@ -25,7 +25,7 @@ def test_r6_keepalive_reply_extends_only_leases_acknowledged_by_majority(world: 
     assert world.left(first, second) == [VALIDITY_MS, VALIDITY_MS - 1_000]
 
 
-def test_r6_lease_unknown_to_node_is_requested_again_instead_of_extended(world: World) -> None:
+def test_r6_client_requests_a_lease_again_if_the_node_has_no_record_of_it(world: World) -> None:
     """The keepalive reply shows that the node's lease set differs, so the client requests the node's full list.
 
     The client extends no lease until the list arrives. It then extends the listed leases, and requests the missing
@@ -46,7 +46,7 @@ def test_r6_lease_unknown_to_node_is_requested_again_instead_of_extended(world: 
     assert world.left(kept, forgotten) == [VALIDITY_MS] * 2
 
 
-def test_r6_lease_unknown_to_node_is_lost_when_request_to_reacquire_it_is_denied(world: World) -> None:
+def test_r6_client_loses_a_lease_if_the_node_has_no_record_of_it_and_refuses_to_regrant_it(world: World) -> None:
     campaign = world.win("a")
     world.node.nonces.clear()
     (again,) = world.hear(world.node.kept(world.keepalive(1_000)))
@@ -55,7 +55,7 @@ def test_r6_lease_unknown_to_node_is_lost_when_request_to_reacquire_it_is_denied
     assert world.left(campaign) == [0]
 
 
-def test_r6_client_and_node_agree_on_leases_despite_grant_or_release_during_keepalive(world: World) -> None:
+def test_r6_concurrent_grant_or_release_does_not_invalidate_a_keepalive_reply(world: World) -> None:
     """The reply extends the leases that it renewed, but not a lease granted in the meantime."""
     old, ending = world.win("a"), world.win("b")
     answer = world.node.kept(world.keepalive(1_000))
@@ -69,7 +69,7 @@ def test_r6_client_and_node_agree_on_leases_despite_grant_or_release_during_keep
     assert world.left(old, new) == [VALIDITY_MS] * 2
 
 
-def test_r6_client_and_node_agree_on_leases_while_release_request_is_unconfirmed(world: World) -> None:
+def test_r6_keepalive_reply_extends_other_leases_while_a_release_is_pending(world: World) -> None:
     """The node still renews the lease for a keepalive that was sent before the release."""
     staying, ending = world.win("a"), world.win("b")
     keepalive = world.keepalive(1_000)
@@ -91,7 +91,7 @@ def test_r6_out_of_order_keepalive_reply_is_ignored(world: World) -> None:
     assert world.left(first, campaign) == before
 
 
-def test_r6_keepalive_reply_without_renewals_extends_no_lease(world: World) -> None:
+def test_r6_client_does_not_extend_its_lease_if_the_node_reports_no_renewals(world: World) -> None:
     """A node sets the reply's ``ordinal`` field to 0 when more renewals failed than one reply can list."""
     campaign = world.win("a")
     keepalive = world.keepalive(1_000)
@@ -104,7 +104,7 @@ def test_r6_keepalive_reply_without_renewals_extends_no_lease(world: World) -> N
     [(0, 7, True), (0, 0, False), (1, 7, False)],
     ids=["too many failures to list", "nothing to renew", "lease sets differ"],
 )
-def test_s11_keepalive_reply_without_renewals_counts_against_node_only_if_renewals_failed(
+def test_s11_client_suspects_a_node_only_if_the_keepalive_reply_shows_that_renewals_failed(
     world: World, ordinal: int, mark: int, is_suspect: bool
 ) -> None:
     world.win("a")
@@ -112,7 +112,7 @@ def test_s11_keepalive_reply_without_renewals_counts_against_node_only_if_renewa
     assert (world.core.doubt_ms(world.now) == 0) is is_suspect
 
 
-def test_r6_client_extends_all_leases_once_full_list_from_node_resolves_mismatch(world: World) -> None:
+def test_r6_client_extends_its_leases_after_checking_them_against_the_list_from_the_node(world: World) -> None:
     campaign = world.win("a")
     keepalive = world.keepalive(1_000)
     (again,) = world.hear(wire.KeptAlive(keepalive.seq, 1, (), 7))
@@ -121,7 +121,7 @@ def test_r6_client_extends_all_leases_once_full_list_from_node_resolves_mismatch
     assert world.left(campaign) == [VALIDITY_MS]
 
 
-def test_r6_client_disconnects_when_node_renews_an_unknown_lease(world: World) -> None:
+def test_r6_client_disconnects_if_the_node_renews_a_lease_that_the_client_does_not_hold(world: World) -> None:
     """If the client stayed connected, the node would renew the orphaned lease for as long as the session lasts."""
     campaign = world.win("a")
     world.node.nonces.append("f" * 32)
@@ -132,7 +132,7 @@ def test_r6_client_disconnects_when_node_renews_an_unknown_lease(world: World) -
     assert [asked.term for asked in of(world.connect(), wire.AcquireRequest)] == [1]
 
 
-def test_r6_only_one_lease_list_request_is_pending_at_a_time(world: World) -> None:
+def test_r6_client_does_not_request_the_lease_list_again_while_a_request_is_pending(world: World) -> None:
     """Replies to earlier keepalives show the same lease set mismatch, and must not trigger more list requests."""
     world.win("a")
     keepalives = [world.keepalive(1_000), world.core._keepalives.message(world.now)]
@@ -150,8 +150,8 @@ def test_r6_duplicate_grant_does_not_prevent_renewal(world: World) -> None:
     assert world.left(campaign) == [VALIDITY_MS]
 
 
-def test_client_answers_liveness_probe_with_immediate_keepalive(world: World) -> None:
-    """A node probes a session that has been silent for a second before granting it a lease."""
+def test_client_sends_a_keepalive_immediately_when_the_node_asks_for_one(world: World) -> None:
+    """If a session has been silent for a second, the node asks it for a keepalive before granting it a lease."""
     world.want("a")
     (answer,) = world.hear(wire.KeptAlive(0, 0, asks=True))
     assert (type(answer), answer.wants_list) == (wire.KeepAlive, False)
@@ -168,7 +168,7 @@ def test_r6_keepalive_reply_from_older_node_extends_the_lease(world: World) -> N
     assert world.left(campaign) == [VALIDITY_MS]
 
 
-def test_number_of_dropped_leases_per_keepalive_is_limited() -> None:
+def test_keepalive_lists_only_a_limited_number_of_leases_to_stop_renewing() -> None:
     """Leases beyond the limit are listed in the next keepalive, which is due immediately."""
     keepalives, now = KeepAlives(), Instant(0.0, 0.0)
     for number in range(DROPPED_MAX + 1):

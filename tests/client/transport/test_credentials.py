@@ -30,7 +30,7 @@ def mounted() -> Iterator[threading.Event]:
     event.set()
 
 
-async def test_holder_switches_nodes_with_cached_token_while_token_function_hangs(
+async def test_holder_fails_over_using_its_cached_token_if_the_token_function_hangs(
     quorum: FakeQuorum, mounted: threading.Event
 ) -> None:
     first, second = await quorum.node(), await quorum.node()
@@ -93,7 +93,7 @@ async def test_token_is_refreshed_without_reconnecting(quorum: FakeQuorum, monke
     assert client._credentials._timer.cancelled()
 
 
-async def test_refresh_loads_renewed_certificates_without_blocking_on_hung_mount(
+async def test_certificate_reload_does_not_block_on_a_hung_filesystem(
     tmp_path: Path, mounted: threading.Event, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ca, stamp = tmp_path / "ca.crt", tls.stamp
@@ -109,7 +109,7 @@ async def test_refresh_loads_renewed_certificates_without_blocking_on_hung_mount
     assert len(given.tls.renewed.get_ca_certs()) == 2
 
 
-async def test_number_of_hung_token_function_calls_is_limited_and_late_results_are_ignored(
+async def test_hung_token_function_uses_a_bounded_number_of_threads(
     mounted: threading.Event, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = iter([lambda: mounted.wait(60) and "old", lambda: "new", *[lambda: mounted.wait(60) and ""] * 99])

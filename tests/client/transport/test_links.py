@@ -42,7 +42,7 @@ def test_holder_stays_on_same_node_and_keeps_leases_when_all_nodes_pause(level: 
     assert len(mover.sent(wire.AcquireRequest, "1")) == 3, "no lease was requested again"
 
 
-def test_spare_connection_is_reused_and_closed_after_idle_timeout() -> None:
+def test_spare_connection_is_reused_until_its_idle_timeout_expires() -> None:
     mover = Mover(Cluster()).hold()
     for _ in range(2):
         mover.hung = {"1"}
@@ -55,7 +55,7 @@ def test_spare_connection_is_reused_and_closed_after_idle_timeout() -> None:
     assert (mover.connected(), mover.lost) == (["1"], 0)
 
 
-def test_one_resume_request_renews_all_leases_while_old_connection_stays_open() -> None:
+def test_holder_renews_all_leases_in_one_request_to_another_node_when_its_node_hangs() -> None:
     mover = Mover(Cluster()).hold(20)
     mover.hung = {"1"}
     mover.run(900)
@@ -68,7 +68,7 @@ def test_one_resume_request_renews_all_leases_while_old_connection_stays_open() 
     assert len(mover.sent(wire.ResumeRequest, "2")) == 1
 
 
-def test_r6_validity_of_resumed_lease_starts_when_request_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_r6_validity_after_failover_counts_from_when_the_renewal_was_sent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(core, "MOVING_MAX", 0)  # Prevent a later grant from replacing the validity.
     cluster = Cluster()
     mover = Mover(cluster).hold()
@@ -82,7 +82,7 @@ def test_r6_validity_of_resumed_lease_starts_when_request_is_sent(monkeypatch: p
     assert mover.held[0].remaining_ms(mover.now) == validity_ms(3_000) - 310
 
 
-def test_r6_lease_that_node_cannot_resume_is_not_extended() -> None:
+def test_r6_lease_is_not_extended_if_the_node_cannot_resume_it() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(2)
     del cluster[2].driver.acceptor.registers["l/shop/l1"]
@@ -94,7 +94,7 @@ def test_r6_lease_that_node_cannot_resume_is_not_extended() -> None:
 
 @pytest.mark.parametrize("others", sorted({order.index("2") for order in permutations("2345")}))
 @pytest.mark.parametrize("duration_ms", [1_000, 3_000])
-def test_holder_survives_partition_of_two_of_five_nodes_in_any_endpoint_order(others: int, duration_ms: int) -> None:
+def test_holder_keeps_its_lease_when_two_of_five_nodes_are_partitioned(others: int, duration_ms: int) -> None:
     cluster, order = Cluster(5), list("345")
     order.insert(others, "2")
     mover = Mover(cluster, ["1", *order]).hold(2, duration_ms)
@@ -123,7 +123,7 @@ def test_holder_immediately_skips_node_that_reports_no_majority() -> None:
     assert mover.held[0].remaining_ms(mover.now) > 2_500
 
 
-def test_holder_reaches_last_of_many_endpoints_before_losing_lease() -> None:
+def test_holder_reaches_the_last_of_many_endpoints_in_time_to_keep_its_lease() -> None:
     dark = [f"dark-{number}" for number in range(30)]
     mover = Mover(Cluster(), ["1", *dark, "2"]).hold()
     mover.dark, mover.hung = set(dark), {"1"}
@@ -131,7 +131,7 @@ def test_holder_reaches_last_of_many_endpoints_before_losing_lease() -> None:
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_load_balancer_is_redialed_while_earlier_connections_hang() -> None:
+def test_holder_reconnects_through_a_load_balancer_until_a_node_responds() -> None:
     mover = Mover(Cluster(), ["lb"])
     mover.balanced = list("1112")
     mover.hold().hung = {"1"}
@@ -139,8 +139,8 @@ def test_load_balancer_is_redialed_while_earlier_connections_hang() -> None:
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_node_startup_delay_after_power_loss_exceeds_client_reconnect_delay() -> None:
-    """The simulator's checks assume that the startup delay is longer when they tolerate a lost new connection."""
+def test_node_waits_longer_after_power_loss_than_a_client_waits_to_reconnect() -> None:
+    """The simulator relies on the node's wait being longer when it tolerates the loss of a new connection."""
     assert heir_wait_s(PROOF_MIN_S) * 1_000 > STABLE_MS
 
 
@@ -164,7 +164,7 @@ def test_holder_waits_for_handshake_reply_from_busy_node() -> None:
     assert [cable.node for cable in mover.cables].count("2") == 1
 
 
-def test_keepalive_sent_late_has_shorter_timeout() -> None:
+def test_briefly_paused_holder_still_fails_over_in_time_to_keep_its_lease() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold()
     mover.hung = {"1"}
@@ -173,7 +173,7 @@ def test_keepalive_sent_late_has_shorter_timeout() -> None:
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_holder_switches_nodes_once_and_keeps_leases_while_all_disks_stall() -> None:
+def test_holder_switches_nodes_only_once_while_all_disks_are_stalled() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold(3)
     for node in cluster.nodes.values():
@@ -184,7 +184,7 @@ def test_holder_switches_nodes_once_and_keeps_leases_while_all_disks_stall() -> 
     assert (mover.lost, [cable.node for cable in mover.cables]) == (0, ["1", "2"])
 
 
-def test_leases_move_to_new_node_in_batches_while_the_rest_stay_renewed(
+def test_holder_keeps_all_leases_while_moving_them_to_another_node_in_batches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(core, "MOVING_MAX", 2)
@@ -203,7 +203,7 @@ def test_leases_move_to_new_node_in_batches_while_the_rest_stay_renewed(
     assert (mover.lost, len(mover.sent(wire.ResumeRequest, "2"))) == (0, resumed)
 
 
-def test_failover_batch_limit_does_not_apply_to_leases_that_need_a_new_ballot(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leases_that_need_a_new_ballot_fail_over_without_waiting_for_a_batch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(core, "MOVING_MAX", 0)
     cluster = Cluster()
     mover = Mover(cluster).hold(3)
@@ -244,7 +244,7 @@ def test_holder_stays_connected_after_goaway_while_other_nodes_are_down(reason: 
     assert (mover.lost, mover.node) == (0, node)
 
 
-def test_holder_switches_nodes_when_renewal_fails_without_goaway() -> None:
+def test_holder_leaves_a_partitioned_node_even_if_the_node_sends_no_goaway() -> None:
     cluster = Cluster()
     mover = Mover(cluster).hold()
     # An older node does not send GoAway to a recently opened session.

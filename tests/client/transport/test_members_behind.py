@@ -32,7 +32,7 @@ def _is_renewed_within(mover: Mover, elapsed_ms: float) -> bool:
 
 
 @DURATIONS
-def test_renewal_by_new_ballot_does_not_wait_for_a_hung_member(duration_ms: int) -> None:
+def test_hung_member_does_not_block_a_renewal_that_needs_a_new_ballot(duration_ms: int) -> None:
     mover = _one_of_three_has_restarted(duration_ms)
     _hang(mover, "2")
     assert _is_renewed_within(mover, duration_ms / 15)
@@ -41,7 +41,7 @@ def test_renewal_by_new_ballot_does_not_wait_for_a_hung_member(duration_ms: int)
 
 
 @DURATIONS
-def test_holder_fails_over_early_from_hung_node_if_leases_need_new_ballots(duration_ms: int) -> None:
+def test_holder_leaves_a_hung_node_in_time_when_another_node_has_just_restarted(duration_ms: int) -> None:
     mover = _one_of_three_has_restarted(duration_ms)
     _hang(mover, "1")
     assert _is_renewed_within(mover, duration_ms * (1 / 6 + 1 / 10) + 25)
@@ -49,7 +49,7 @@ def test_holder_fails_over_early_from_hung_node_if_leases_need_new_ballots(durat
     assert not mover.lost
 
 
-def test_renewal_succeeds_through_slow_member_when_new_ballots_fail() -> None:
+def test_late_reply_from_a_slow_member_still_renews_the_lease() -> None:
     mover = _one_of_three_has_restarted(3_000)
     mover.cluster.loses, mover.cluster.holds = of_kind(Prepare), of_kind(Renewed, source="2")
     assert not _is_renewed_within(mover, 400)
@@ -77,7 +77,7 @@ def test_holder_keeps_lease_after_failover_to_node_that_has_no_record_of_it() ->
     assert (mover.lost, mover.node) == (0, "2")
 
 
-def test_node_with_stalled_disk_completes_new_ballot_through_other_members() -> None:
+def test_holder_keeps_its_lease_after_failing_over_to_a_node_with_a_stalled_disk() -> None:
     cluster = Cluster()
     mover = Mover(cluster, "12").hold(1)
     cluster.loses = of_kind(SyncPage)
@@ -114,7 +114,7 @@ def test_newly_connected_holder_is_redirected_when_node_has_no_majority() -> Non
     assert (mover.node, bool(mover.core.trust.sent_away)) == ("2", True)
 
 
-def test_node_that_refused_connection_is_retried_in_next_failover() -> None:
+def test_failover_retries_a_node_that_refused_an_earlier_connection() -> None:
     mover = Mover(Cluster(5), "12345").hold(1)
     mover.refusing = {"2"}
     mover.kill("1")

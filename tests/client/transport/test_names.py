@@ -61,7 +61,7 @@ async def test_unresponsive_address_does_not_block_other_addresses(
             one.close()
 
 
-async def test_holder_keeps_lease_during_node_switch_despite_stale_addresses(quorum: FakeQuorum) -> None:
+async def test_holder_keeps_its_lease_during_failover_despite_stale_dns_records(quorum: FakeQuorum) -> None:
     """After a rolling restart of five nodes, DNS returns four stale addresses. The Service is the last endpoint."""
     leaving, service = await quorum.node(), await quorum.node()
     old = [f"127.0.0.{number}" for number in range(2, 6)]

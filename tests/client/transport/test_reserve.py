@@ -15,7 +15,7 @@ def _dialed(mover: Mover) -> list[str]:
 
 
 @pytest.mark.parametrize("fault", ["killed", "hung"])
-def test_holder_fails_over_to_reserve_connection_and_later_opens_a_new_one(fault: str) -> None:
+def test_holder_opens_a_new_reserve_connection_after_using_one_to_fail_over(fault: str) -> None:
     mover = Mover(Cluster(), turns=DialSchedule()).hold()
     assert mover.connected() == ["1", "2"]
     mover.kill("1") if fault == "killed" else mover.hung.add("1")
@@ -25,14 +25,14 @@ def test_holder_fails_over_to_reserve_connection_and_later_opens_a_new_one(fault
     assert (mover.lost, mover.connected()) == (0, ["2", "3"])
 
 
-def test_holder_skips_reserve_connection_whose_node_also_hangs() -> None:
+def test_failover_skips_the_reserve_connection_if_it_leads_to_a_hung_node() -> None:
     mover = Mover(Cluster(5), "12345", DialSchedule()).hold()
     mover.hung = {"1", "2"}
     mover.run(3_000)
     assert (mover.lost, mover.node) == (0, "3")
 
 
-def test_reserve_connection_is_kept_alive_and_replaced_when_unresponsive() -> None:
+def test_reserve_connection_is_replaced_when_it_stops_responding() -> None:
     mover = Mover(Cluster(), turns=DialSchedule()).hold()
     mover.run(3 * IDLE_PERIOD_MS)
     assert (_dialed(mover), len(mover.sent(wire.ResumeRequest, "2"))) == (["1", "2"], 3)
@@ -56,7 +56,7 @@ def test_reserve_connection_is_closed_after_last_lease_is_released() -> None:
     assert (mover.connected(), _dialed(mover)) == (["1"], ["1", "2"])
 
 
-def test_reserve_connection_attempts_within_a_process_are_staggered() -> None:
+def test_reserve_connections_in_one_process_are_opened_at_staggered_times() -> None:
     turns = DialSchedule()
     assert [turns.take(Instant(0, 0)) for _ in range(3)] == [0, TURN_MS, 2 * TURN_MS]
     assert turns.take(Instant(1_000, 1_000)) == 0

@@ -36,14 +36,14 @@ def tokens_at(node: FakeNode) -> set[str]:
     return {message.token for at, message in node.quorum.log if at is node and isinstance(message, wire.Hello)}
 
 
-def test_configured_endpoints_are_always_ordered_before_learned_ones() -> None:
+def test_configured_endpoints_always_come_before_discovered_ones() -> None:
     routes = Routes(parse_endpoints("a:1,b:1"), has_tls=False)
     routes.learn(members(b="b:1", c="c:1", d="d:1"))
     assert order(routes) == ["a:1", "b:1", "c:1", "d:1"]
     assert [str(route) for route in routes.in_order(routes.learned[1])] == ["a:1", "b:1", "d:1", "c:1"]
 
 
-def test_endpoint_update_drops_former_members_and_keeps_last_known_addresses() -> None:
+def test_client_drops_the_endpoints_of_former_members() -> None:
     routes = Routes(parse_endpoints("a:1"), has_tls=False)
     routes.learn(members(b="b:1", c="c:1", d="d:1"))
     routes.learn(members(c="", d="d:2", e=""))
@@ -58,7 +58,7 @@ def test_invalid_and_excess_endpoints_are_ignored() -> None:
     assert len(routes.learned) == LEARNED_MAX
 
 
-async def test_holder_fails_over_to_learned_endpoint_but_sends_no_token_without_tls(quorum: FakeQuorum) -> None:
+async def test_token_is_not_sent_to_a_discovered_endpoint_without_tls(quorum: FakeQuorum) -> None:
     own, other = await quorum.node(), await quorum.node()
     async with leaderlease.connect(own.endpoint, token=TOKEN) as client:
         lease = await client.acquire("shop/x", "alice", duration="30s")
@@ -68,7 +68,7 @@ async def test_holder_fails_over_to_learned_endpoint_but_sends_no_token_without_
     assert (tokens_at(own), tokens_at(other)) == ({TOKEN}, {""})
 
 
-async def test_learned_endpoint_of_another_cluster_is_rejected(quorum: FakeQuorum) -> None:
+async def test_discovered_endpoint_is_rejected_if_it_belongs_to_another_cluster(quorum: FakeQuorum) -> None:
     own, other = await quorum.node(), await quorum.node()
     other.hello = replace(HELLO, cluster="another")
     async with leaderlease.connect(own.endpoint) as client:
@@ -77,7 +77,7 @@ async def test_learned_endpoint_of_another_cluster_is_rejected(quorum: FakeQuoru
         assert list(client._session.unreachable().reasons) == [own.endpoint]
 
 
-async def test_client_pinned_to_one_node_ignores_announced_endpoints(quorum: FakeQuorum) -> None:
+async def test_client_pinned_to_one_node_ignores_the_endpoints_of_other_members(quorum: FakeQuorum) -> None:
     own, other = await quorum.node(), await quorum.node()
     async with NodeClient(own.endpoint) as client:
         await announce_and_stop(client, own, members(other=other.endpoint))
@@ -96,7 +96,7 @@ async def test_client_pinned_to_one_node_ignores_announced_endpoints(quorum: Fak
         ("127.0.0.1", "127.0.0.1", "another CA", False),
     ],
 )
-async def test_token_is_sent_to_learned_endpoint_only_after_tls_verification(
+async def test_token_is_sent_to_a_discovered_endpoint_only_after_tls_verification(
     quorum: FakeQuorum, own_host: str, peer_host: str, certified: str, is_accepted: bool
 ) -> None:
     authority, trusting = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

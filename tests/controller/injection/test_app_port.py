@@ -40,7 +40,7 @@ def watched(*containers: Pod, spec: Any = None, **annotations: str) -> str | Non
         ({"readinessProbe": http(81, path=REWRITTEN)}, "81"),
     ],
 )
-def test_watched_port_defaults_to_port_of_application_probe(probes: Pod, port: str | None) -> None:
+def test_app_port_defaults_to_the_port_that_kubernetes_probes(probes: Pod, port: str | None) -> None:
     assert watched({"name": "app", "ports": PORTS, **probes}) == port
 
 

@@ -57,7 +57,9 @@ AFTER_A = evicted([A, B], Progress(), 0.0)
         ({"metadata": {}}, ""),
     ],
 )
-def test_pod_is_evictable_only_if_its_owner_recreates_it_with_inject_label(body: dict[str, Any], expected: str) -> None:
+def test_pod_is_evictable_only_if_its_replacement_would_have_the_inject_label(
+    body: dict[str, Any], expected: str
+) -> None:
     assert workload_of(body) == expected
 
 
@@ -83,12 +85,12 @@ def test_no_second_pod_is_evicted_until_the_first_is_replaced() -> None:
     assert next_eviction([B], AFTER_A, 10 * FORGET_S) == (None, AFTER_A)
 
 
-def test_eviction_state_of_empty_workload_is_kept_until_timeout() -> None:
+def test_eviction_state_expires_when_a_workload_has_no_pods() -> None:
     assert next_eviction([], AFTER_A, FORGET_S - 1) == (None, AFTER_A)
     assert next_eviction([], AFTER_A, FORGET_S) == (None, None)
 
 
-def test_eviction_of_ready_pod_waits_for_ready_replacement_or_timeout() -> None:
+def test_ready_pod_is_not_evicted_until_the_previous_replacement_is_ready_or_times_out() -> None:
     starting = member("new", "injected", is_ready=False)
     assert next_eviction([B, starting], AFTER_A, READY_WAIT_S - 1)[0] is None
     assert next_eviction([B, starting], AFTER_A, READY_WAIT_S)[0] == B
@@ -112,7 +114,7 @@ def test_evictions_back_off_and_stop_when_replacements_also_lack_sidecar() -> No
     assert times == [0, 1 + FAILURE_PAUSES_S[0], 2 + sum(FAILURE_PAUSES_S)]
 
 
-def test_replacement_with_sidecar_resets_failure_count() -> None:
+def test_failure_count_is_reset_when_a_replacement_pod_has_a_sidecar() -> None:
     assert next_eviction([B, member("new", "injected")], replace(AFTER_A, failures=2), 1.0) == (B, Progress())
 
 

@@ -78,7 +78,7 @@ def test_identity_volume_contains_service_account_token_and_ca() -> None:
     assert flags(pod)["--token-file"] == ["/var/run/secrets/leaderlease.dev/token"]
 
 
-def test_identity_volume_and_flags_are_omitted_if_neither_ca_nor_token_audience_is_set() -> None:
+def test_identity_volume_is_omitted_when_there_is_no_ca_or_token_audience() -> None:
     pod = inject(make(), Injection(image="agent:1", endpoints=("node:7400",), audience=""))
     assert {one["name"] for one in pod["spec"]["volumes"]} == {"leaderlease", "leaderlease-state"}
     assert not {"--tls-ca", "--token-file"} & flags(pod).keys()

@@ -14,7 +14,9 @@ EXCLUDED = "traffic.sidecar.istio.io/excludeInboundPorts"
 @pytest.mark.parametrize(
     ("before", "after"), [(None, "5051"), ("", "5051"), ("15020,50510", "15020,50510,5051"), ("80, 5051", "80, 5051")]
 )
-def test_sidecar_port_is_excluded_from_already_injected_istio_proxy(name: str, before: str | None, after: str) -> None:
+def test_sidecar_port_bypasses_an_istio_proxy_that_was_injected_first(
+    name: str, before: str | None, after: str
+) -> None:
     """The proxy's arguments must be edited, because Istio has already generated them from its exclusion annotation.
 
     After Istio's injection, only its CNI plugin reads the annotation.

@@ -9,7 +9,7 @@ DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 
 @pytest.mark.parametrize(("key", "value"), [("drain", "tcp:8081"), ("app-port", "8081")])
-def test_port_not_declared_by_pod_produces_warning(key: str, value: str) -> None:
+def test_annotation_that_names_an_undeclared_port_produces_a_warning(key: str, value: str) -> None:
     [warning] = read_parameters(make(**{key: value})).warnings
     assert all(words in warning for words in (f"leaderlease.dev/{key}", "8081", "8080"))
 

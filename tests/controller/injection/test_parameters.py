@@ -76,7 +76,7 @@ def test_injected_arguments_produce_expected_sidecar_configuration() -> None:
     assert config.preference == "lowest-ordinal"
 
 
-def test_each_successor_preference_reaches_the_sidecar() -> None:
+def test_successor_preference_annotation_is_passed_to_the_sidecar_as_a_flag() -> None:
     for preference in SUCCESSOR_PREFERENCES:
         assert flags(inject(make(successor_preference=preference), INJECTION))["--successor-preference"] == [preference]
 
@@ -175,7 +175,7 @@ def test_quantities_are_parsed_with_kubernetes_suffixes() -> None:
         ),
     ],
 )
-def test_invalid_annotation_error_names_field_value_and_allowed_values(pod: Pod, what: str | tuple[str, ...]) -> None:
+def test_error_for_an_invalid_annotation_lists_the_allowed_values(pod: Pod, what: str | tuple[str, ...]) -> None:
     with pytest.raises(ConfigError) as error:
         inject(pod, INJECTION)
     refused(error.value, "invalid", what)
@@ -183,7 +183,7 @@ def test_invalid_annotation_error_names_field_value_and_allowed_values(pod: Pod,
 
 
 @pytest.mark.parametrize("key", ["status", "ca", "role", "term", "hint", "warning"])
-def test_annotations_written_by_operator_are_ignored_as_parameters(key: str) -> None:
+def test_annotations_written_by_the_operator_do_not_affect_injection_parameters(key: str) -> None:
     assert read_parameters(make(**{key: "7"})) == read_parameters(make())
 
 

@@ -31,7 +31,7 @@ def test_sidecar_request_is_reduced_to_fit_pod_level_limit(init: list[Any], left
     assert read_parameters(make("billing", spec)).resources["requests"]["cpu"] == left
 
 
-def test_request_annotation_exceeding_pod_level_resources_is_rejected() -> None:
+def test_sidecar_resource_request_is_rejected_if_it_exceeds_pod_level_resources() -> None:
     spec = {"resources": {"requests": {"cpu": "60m"}}, "containers": [container("50m")]}
     with pytest.raises(
         ConfigError, match=r"resources-requests-cpu .* sidecar.*spec.resources allows a request of at most 10m"
@@ -88,6 +88,6 @@ def test_suggested_resources_for_guaranteed_pod_satisfy_limit_range(policies: Po
 @pytest.mark.parametrize(
     ("most", "advice"), [("1", "limits-cpu to 100m"), ("60m", "limits-cpu to 60m"), ("20m", "allow it 100m")]
 )
-def test_low_cpu_limit_warning_takes_limit_range_into_account(most: str, advice: str) -> None:
+def test_warning_about_a_low_cpu_limit_takes_the_limit_range_into_account(most: str, advice: str) -> None:
     [warning] = read_parameters(make(), policies=limited(default={"cpu": "20m"}, max={"cpu": most})).warnings
     assert advice in warning

@@ -28,7 +28,7 @@ def test_conflicting_container_port_is_rejected_unless_sidecar_port_is_changed(p
     assert outcome(probed(None, [port], port="5050")) == ("127.0.0.1:5050", ":5051", "")
 
 
-def test_probe_of_local_sidecar_port_causes_warning_without_changing_ports() -> None:
+def test_container_probe_on_the_localhost_port_of_the_sidecar_causes_a_warning() -> None:
     """An application can listen on its pod IP and still hard-code ``localhost:4040`` as the sidecar's address."""
     pod = probed({"tcpSocket": {"port": 4040}})
     local, public, warning = outcome(pod)
@@ -37,7 +37,7 @@ def test_probe_of_local_sidecar_port_causes_warning_without_changing_ports() -> 
     assert {"name": "LEADERLEASE_URL", "value": "http://127.0.0.1:4040"} in pod["spec"]["containers"][0]["env"]
 
 
-def test_probed_port_is_used_as_app_port_when_sidecar_port_is_overridden() -> None:
+def test_application_can_use_port_4040_if_the_sidecar_is_moved_to_another_port() -> None:
     pod = probed({"tcpSocket": {"port": 4040}}, port="5050")
     assert outcome(pod) == ("127.0.0.1:5050", ":5051", "")
     assert variables(pod)["LEADERLEASE_APP_PORT"] == "4040"
@@ -51,7 +51,7 @@ def test_probed_port_is_used_as_app_port_when_sidecar_port_is_overridden() -> No
         {"httpGet": {"port": 4041, "scheme": "HTTPS"}},
     ],
 )
-def test_probe_unsupported_by_sidecar_causes_warning_without_changing_ports(probe: Any) -> None:
+def test_container_probe_that_the_sidecar_cannot_answer_causes_a_warning(probe: Any) -> None:
     local, public, warning = outcome(probed(probe))
     assert (local, public) == ("127.0.0.1:4040", ":4041")
     assert "cannot answer" in warning
@@ -59,12 +59,12 @@ def test_probe_unsupported_by_sidecar_causes_warning_without_changing_ports(prob
 
 
 @pytest.mark.parametrize("path", ["/leader", "leader?lease=billing", "/v1/leases/billing"])
-def test_probe_of_leader_endpoint_keeps_default_ports_without_warning(path: str) -> None:
+def test_container_probe_of_the_leader_endpoint_causes_no_warning(path: str) -> None:
     assert outcome(probed({"httpGet": {"port": 4041, "path": path}})) == ("127.0.0.1:4040", ":4041", "")
 
 
 @pytest.mark.parametrize("probe", [{"tcpSocket": {"port": 4041}}, {"httpGet": {"port": 4041, "path": "/readyz"}}])
-def test_ambiguous_probe_of_sidecar_port_warns_unless_port_is_annotated(probe: Any) -> None:
+def test_container_probe_that_may_reach_the_sidecar_by_mistake_causes_a_warning(probe: Any) -> None:
     local, public, warning = outcome(probed(probe))
     assert (local, public) == ("127.0.0.1:4040", ":4041")
     assert "leaderlease.dev/pod-port" in warning

@@ -47,7 +47,7 @@ def test_event_explains_why_pod_is_excluded_from_injection(pod: Pod, namespace: 
     assert why in note
 
 
-def test_lease_not_found_event_lists_missing_leases_of_pod() -> None:
+def test_event_lists_the_leases_that_a_pod_requests_but_that_do_not_exist() -> None:
     pod = inject(make("billing.carts", lease="reports"), INJECTION)
     [(reason, note)] = events(pod, "billing")
     assert reason == "LeaseNotFound"

@@ -143,8 +143,8 @@ def test_spec_change_and_deletion_trigger_urgent_reconcile(seen: Seen) -> None:
     assert seen.take() == [(BILLING, True)]
 
 
-def test_operator_writes_trigger_only_non_urgent_reconcile(seen: Seen) -> None:
-    """The operator writes the mirrored Lease and the status, which does not change the generation."""
+def test_writes_by_the_operator_itself_do_not_trigger_an_urgent_reconcile(seen: Seen) -> None:
+    """The operator writes the mirror Lease and the status. Neither write changes ``metadata.generation``."""
     seen.put(LEADER_LEASE, "billing", generation=1)
     seen.put(LEASE, "billing", labels={LABEL_LEASE: "billing"})
     assert seen.take() == [(BILLING, False), (BILLING, False)]

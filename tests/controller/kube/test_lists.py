@@ -31,7 +31,7 @@ def test_message_about_many_unreadable_namespaces_fits_in_an_event() -> None:
     assert len(found.message) <= EVENT_NOTE_BYTES_MAX
 
 
-def test_only_namespace_outside_watch_list_is_reported_as_unwatched() -> None:
+def test_namespace_is_reported_as_unwatched_only_if_it_is_not_in_the_watch_list() -> None:
     assert "does not watch namespace other" in lists_of(empty_cache(), "shop").why_unserved("other")
     assert lists_of(empty_cache(), "shop").why_unserved("shop") == ""
     assert lists_of(empty_cache()).why_unserved("other") == ""

@@ -83,8 +83,8 @@ async def test_urgent_keys_are_processed_before_other_queued_keys() -> None:
     assert looks == ["a", "a", "c", "e", "b", "d"]
 
 
-async def test_retry_backoff_is_bounded_and_skipped_when_key_is_added_again() -> None:
-    """The delay doubles after each failure and is reset by a success."""
+async def test_adding_a_key_again_skips_its_retry_backoff() -> None:
+    """The delay doubles after each failure, up to a limit, and is reset by a success."""
     queue: Queue[str] = Queue()
     pauses = [queue._backoff_s("a") for _ in range(20)]
     assert BACKOFF_FIRST_S / 2 <= pauses[0] <= BACKOFF_FIRST_S
@@ -152,7 +152,7 @@ async def test_tenants_are_served_round_robin() -> None:
 
 
 @pytest.mark.parametrize(("bound_s", "order"), [(3_600, ["a1", "a2", "b1"]), (0, ["a1", "b1", "a2"])])
-async def test_urgent_keys_delay_other_tenants_only_for_bounded_time(
+async def test_urgent_keys_of_one_tenant_cannot_starve_other_tenants(
     monkeypatch: pytest.MonkeyPatch, bound_s: float, order: list[str]
 ) -> None:
     """Without a limit, a tenant whose pods keep changing would block status updates for all tenants."""

@@ -18,7 +18,7 @@ from support.observations import AT_MS, LATER, done, ended, held, holder, observ
         ("Unknown", "LeaderLost"),
     ],
 )
-def test_end_of_term_emits_one_event_with_matching_reason(reason: str, told: str) -> None:
+def test_one_event_reports_why_a_term_ended(reason: str, told: str) -> None:
     seen = done(observed(held(), pods=(pod(),)))
     after = msgspec.structs.replace(seen, history=ended(reason), holder_pod=None)
     assert reasons(after) == [told]

@@ -66,7 +66,7 @@ class World:
         return self._decision.pause_s
 
 
-def test_starting_holder_hands_over_quickly_to_already_ready_pod() -> None:
+def test_holder_that_is_still_starting_hands_over_quickly_if_another_pod_is_ready() -> None:
     """The handover request is repeated only after ``ASK_AGAIN_S`` seconds."""
     world = World(UNREADY, STANDBY)
     assert (world.after(0), world.pause_s) == (None, STARTING_S)
@@ -112,7 +112,7 @@ def test_holder_hands_over_immediately_when_its_application_exits(changes: Any) 
     assert world.after(0) == "billing-1"
 
 
-def test_terminating_holder_hands_over_immediately_to_pod_of_new_template() -> None:
+def test_terminating_holder_hands_over_immediately_to_an_updated_pod() -> None:
     """The other pods of the old template will be deleted next."""
     old, new = {"pod-template-hash": "old"}, {"pod-template-hash": "new"}
     world = World(candidate(0, is_terminating=True, labels=old), candidate(1, labels=old), candidate(2, labels=new))
@@ -126,7 +126,7 @@ def test_draining_holder_is_not_asked_to_hand_over(changes: Any) -> None:
     assert [world.after(0), world.after(ASK_AGAIN_S)] == [None, None]
 
 
-def test_drain_setting_does_not_prevent_handover_unless_pod_is_terminating() -> None:
+def test_unready_holder_hands_over_even_if_drain_on_shutdown_is_enabled() -> None:
     world = World(candidate(0, is_ready=False, drains=True), STANDBY)
     assert [world.after(0), world.after(STARTING_S)] == [None, "billing-1"]
 
@@ -211,7 +211,7 @@ async def test_failed_handover_request_is_retried() -> None:
     assert asked == [("default", "shop/billing", "billing-1")]
 
 
-async def test_unresponsive_successor_is_skipped_for_next_candidate() -> None:
+async def test_handover_tries_the_next_candidate_if_the_successor_does_not_respond() -> None:
     asked = []
 
     async def ask(quorum: str, name: str, decision: Decision) -> None:
@@ -233,7 +233,7 @@ def test_unresponsive_successor_becomes_eligible_again_after_timeout() -> None:
     assert [decide(seen, pods, known, now_s=now_s, unix_s=0).successor for now_s in (49.0, 50.0)] == ["", STANDBY.name]
 
 
-async def test_handover_request_for_ended_term_is_not_an_error() -> None:
+async def test_handover_request_is_not_an_error_if_the_term_has_already_ended() -> None:
     async def ask(quorum: str, name: str, decision: Decision) -> None:
         raise NotHolder("its term is 2")
 

@@ -17,7 +17,7 @@ def mirrored(seen: Observed) -> tuple[str, int]:
     return mirror.body["metadata"]["annotations"]["leaderlease.dev/term"], mirror.body["spec"]["leaseTransitions"]
 
 
-def test_new_grant_that_repeats_a_large_term_counts_as_one_transition() -> None:
+def test_reused_term_number_counts_as_one_leader_transition() -> None:
     again = LeaseHistory((Term(FIRST, replace(holder(), nonce="f" * 32), AT_MS),))
     seen = replace(done(observed(held(term=FIRST))), history=again)
     assert status(seen)["transitions"] == 2

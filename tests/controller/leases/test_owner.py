@@ -82,7 +82,7 @@ async def test_current_owner_keeps_service_even_if_older_lease_requests_it(store
     assert isinstance((await store.observe("billing")).service, dict)
 
 
-async def test_uncached_owner_is_looked_up_before_service_is_treated_as_orphaned(store: Store) -> None:
+async def test_service_is_not_treated_as_orphaned_when_its_owner_is_missing_from_the_cache(store: Store) -> None:
     store.lease("late", "2026-01-03T00:00:00Z", is_watched=False)
     store.child(SERVICE, "billing-leader", "late")
     seen = await store.observe("orders")
@@ -103,7 +103,7 @@ async def test_oldest_lease_gets_unclaimed_service_name(store: Store) -> None:
     assert (await store.observe("billing")).service == Foreign("orders")
 
 
-def test_lease_waiting_for_service_name_is_reconciled_when_service_or_its_owner_is_deleted(store: Store) -> None:
+def test_lease_is_reconciled_when_the_service_name_it_needs_becomes_free(store: Store) -> None:
     store.child(SERVICE, "billing-leader", "orders")
     for kind, name in ((SERVICE, "billing-leader"), (LEADER_LEASE, "orders")):
         store.asked.clear()
@@ -126,7 +126,7 @@ ANOTHER = {"kind": "Deployment", "name": "orders", "uid": "1"}
     ],
     ids=["no owner", "another owner", "another controller", "another lease", "one label only"],
 )
-async def test_service_is_adopted_only_with_operator_labels_and_no_controller(
+async def test_service_is_adopted_only_if_it_has_the_operator_labels_and_no_controller(
     store: Store, labels: Json, owners: list[Json], is_adopted: bool
 ) -> None:
     """An adopted object is deleted with its LeaderLease, so a user's own Service must never be adopted."""
@@ -135,7 +135,7 @@ async def test_service_is_adopted_only_with_operator_labels_and_no_controller(
     assert (seen.service, seen.strays) == (found if is_adopted else Foreign(), ())
 
 
-async def test_service_that_operator_may_not_read_is_reported_and_treated_as_not_owned(
+async def test_operator_does_not_claim_a_service_that_it_is_forbidden_to_read(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An object that cannot be read may have another owner."""

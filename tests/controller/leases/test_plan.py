@@ -144,7 +144,7 @@ def test_deleted_lease_is_withdrawn_and_role_labels_are_removed() -> None:
     assert plan_gone("q", "shop/billing", None, ()) == []
 
 
-def test_kubernetes_writes_wait_until_quorum_accepts_or_rejects_lease_declaration() -> None:
+def test_lease_is_declared_before_any_kubernetes_object_is_written() -> None:
     """The status is written only once, after the quorum has accepted or rejected the spec."""
     seen = observed(held(), declared=None)
     assert [type(action) for action in plan(seen)] == [Declare]
@@ -169,7 +169,7 @@ def endpoints(seen: Observed) -> list[Any]:
     return list(action.body["endpoints"])
 
 
-def test_endpoint_slice_is_written_before_labels_mirror_events_and_status() -> None:
+def test_endpoint_slice_is_updated_before_the_pod_labels_and_the_status() -> None:
     kinds = [
         action.kind.name if isinstance(action, Apply) else type(action).__name__
         for action in plan(served(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(),))))
@@ -243,7 +243,7 @@ def test_orphaned_objects_are_deleted_by_uid() -> None:
     assert of(Delete, plan(observed(strays=((SERVICE, stray),)))) == [Delete(SERVICE, "shop", "old", "u")]
 
 
-def test_h37_mirror_lease_is_marked_as_informational_and_manual_edits_are_reverted() -> None:
+def test_h37_manual_edits_to_the_mirror_lease_are_reverted() -> None:
     """Editing the mirror Lease changes neither the status nor traffic routing."""
     seen = done(observed(held(), {"leaderService": SERVICE_SPEC}, pods=(pod(),)))
     (mirror,) = of(LEASE, plan(observed(held(), pods=(pod(),))))

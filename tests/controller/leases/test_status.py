@@ -92,9 +92,7 @@ ASKS = {"injected": frozenset({"billing"}), "account": "billing"}
         ({}, "NoCandidate", ""),
     ],
 )
-def test_status_distinguishes_ineligible_candidates_from_having_no_candidates(
-    candidates: Any, expected: str, named: str
-) -> None:
+def test_status_explains_why_no_pod_is_eligible_to_lead(candidates: Any, expected: str, named: str) -> None:
     """The message names the field that excludes the pods, because users are unlikely to check the sidecar's log."""
     seen = observed(spec={"candidates": candidates}, pods=(pod(**ASKS), pod("billing-1", **ASKS)))
     assert condition(seen, "LeaderElected") == ("False", expected)
@@ -113,7 +111,7 @@ def test_observed_generation_does_not_advance_when_declaring_the_lease_fails() -
     assert status(WORLDS["declaration failed"])["observedGeneration"] == 0
 
 
-def test_handover_between_reconciles_keeps_last_transition_time() -> None:
+def test_handover_does_not_change_the_last_transition_time_of_conditions() -> None:
     """The status of each condition stays the same; only the message changes."""
     seen = done(observed(held(), pods=(pod(), pod("billing-1"))))
     next_term = held("billing-1", 2, Term(1, holder(), AT_MS, AT_MS, "Transferred"))
@@ -121,7 +119,7 @@ def test_handover_between_reconciles_keeps_last_transition_time() -> None:
     assert {c["lastTransitionTime"] for c in found["conditions"]} == {NOW}
 
 
-def test_unobserved_terms_count_as_transitions() -> None:
+def test_transition_count_includes_terms_that_the_operator_missed() -> None:
     """Counting starts at the term that the first reconcile observes."""
     seen = done(observed(held(term=5)))
     assert seen.body["status"]["transitions"] == 1
@@ -175,7 +173,7 @@ def test_status_does_not_expose_holder_nonce() -> None:
     assert holder().nonce not in str(status(observed(held())))
 
 
-def test_retracted_expiry_is_removed_from_history() -> None:
+def test_falsely_reported_expiry_is_removed_from_the_history() -> None:
     """One node reported an expiry, but the other nodes renewed the lease, so the holder keeps its term."""
     seen = done(observed(ended("Expired"), pods=(pod(),)))
     found = status(msgspec.structs.replace(seen, history=held(), holder_pod=pod()))
@@ -189,7 +187,7 @@ def test_status_is_unchanged_when_holder_pod_is_deleted_before_lease_expires() -
     assert plan(msgspec.structs.replace(seen, holder_pod=None, pods=())) == []
 
 
-def test_status_keeps_holder_and_history_until_operator_has_read_leases() -> None:
+def test_status_keeps_the_last_known_holder_until_the_operator_has_read_the_lease() -> None:
     seen = done(observed(held(), pods=(pod(),)))
     found = status(msgspec.structs.replace(seen, is_history_known=False, history=LeaseHistory()))
     assert found["holder"]["identity"] == "billing-0"
@@ -246,13 +244,13 @@ def test_status_term_does_not_decrease_after_quorum_recovery() -> None:
         ("name taken", ("False", "NameTaken")),
     ],
 )
-def test_lease_without_leader_is_ready_if_spec_only_requires_it_to_be_declared(name: str, ready: Any) -> None:
+def test_vacant_lease_is_ready_if_its_spec_does_not_require_a_leader(name: str, ready: Any) -> None:
     """Any problem other than a missing leader still sets Ready to false."""
     spec = msgspec.structs.replace(WORLDS[name].spec, ready_when="Declared")
     assert condition(msgspec.structs.replace(WORLDS[name], spec=spec), "Ready") == ready
 
 
-def test_write_failure_message_is_truncated_and_lists_service_failure_first() -> None:
+def test_message_about_failed_writes_is_truncated_and_lists_the_service_first() -> None:
     """The API server rejects the whole status if a message is longer than 32,768 characters."""
     failures = [Failure(Target("Label", "Pod", "shop", f"pod-{n}"), "Refused", "x" * 9_000) for n in range(100)]
     failures.append(Failure(Target("Apply", "Service", "shop", "web"), "NoAnswer", "slow"))

@@ -52,8 +52,8 @@ def test_endpoint_slice_with_wrong_address_family_is_recreated() -> None:
     assert second in of(ENDPOINT_SLICE, [second])
 
 
-def test_healthy_node_count_is_written_only_with_next_status_change() -> None:
-    """The loss of one node must not trigger a status write for every lease."""
+def test_losing_one_node_does_not_trigger_a_lease_status_write() -> None:
+    """Otherwise every lease would be written at once. The node count is updated with the next status change."""
     seen = done(observed(held(), pods=(pod(),)))
     degraded = msgspec.structs.replace(HEALTHY, healthy=2, can_lose=0)
     assert plan(msgspec.structs.replace(seen, quorum=degraded)) == []

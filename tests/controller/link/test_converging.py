@@ -62,7 +62,7 @@ async def until_vacant(nodes: LocalQuorum) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_expiry_is_recorded_once_when_watched_node_expires_lease_first(nodes: LocalQuorum) -> None:
+async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_different_times(nodes: LocalQuorum) -> None:
     """The test restarts the nodes that the operator does not watch, which delays their lease timers.
 
     When those timers expire, the watched node sends no event.
@@ -96,7 +96,7 @@ async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: Lo
         assert link.history(NAME).terms[0].reason == "Expired"
 
 
-async def test_new_operator_replica_ignores_expired_holder_from_restarted_node(nodes: LocalQuorum) -> None:
+async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(nodes: LocalQuorum) -> None:
     async with doomed(nodes, "3s"):
         pass
     await until_vacant(nodes)
@@ -108,7 +108,7 @@ async def test_new_operator_replica_ignores_expired_holder_from_restarted_node(n
 
 
 @pytest.mark.nightly
-async def test_holder_is_cleared_if_lease_was_compacted_while_operator_was_disconnected(nodes: LocalQuorum) -> None:
+async def test_reconnected_operator_clears_the_holder_of_a_lease_removed_by_compaction(nodes: LocalQuorum) -> None:
     with Relay(nodes.endpoints) as relay:
         async with following(relay.endpoints) as (link, named), leaderlease.connect(nodes.endpoints) as client:
             lease = await client.acquire(NAME, "a", timeout=PATIENCE_S)

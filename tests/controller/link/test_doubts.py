@@ -15,7 +15,7 @@ SAYS_HELD = LeaseInfo("shop/billing", "held", A, 4, 3_000, 300, 100)
 SAYS_VACANT = replace(SAYS_HELD, state="vacant", holder=None, remaining_ms=0)
 
 
-def test_expiry_reported_by_one_node_is_recorded_only_after_majority_confirms_it() -> None:
+def test_expiry_reported_by_one_node_is_recorded_only_if_a_majority_agrees() -> None:
     history, doubt = resolve(HELD, EXPIRY, SAYS_HELD, 0.0)
     assert history == HELD
     assert doubt is not None
@@ -27,7 +27,7 @@ def test_previous_term_is_marked_expired_when_next_term_has_started() -> None:
     assert (history.terms, doubt) == ((Term(5, B, 950), *EXPIRED.terms), None)
 
 
-def test_reported_expiry_is_discarded_if_lease_stays_held_beyond_its_duration() -> None:
+def test_expiry_report_is_discarded_if_a_majority_keeps_reporting_the_lease_as_held() -> None:
     _, doubt = resolve(HELD, EXPIRY, SAYS_HELD, 0.0)
     assert doubt is not None
     assert resolve(HELD, doubt, SAYS_HELD, 6.0) == (HELD, None)
@@ -41,13 +41,13 @@ def test_expired_holder_is_not_restored_when_nodes_briefly_report_lease_as_held(
     assert resolve(history, doubt, SAYS_VACANT, 3.3) == (EXPIRED, None)
 
 
-def test_expired_term_is_restored_if_lease_stays_held_beyond_its_duration() -> None:
+def test_recorded_expiry_is_undone_if_a_majority_keeps_reporting_the_lease_as_held() -> None:
     _, doubt = resolve(EXPIRED, Doubt(), SAYS_HELD, 0.0)
     assert doubt is not None
     assert resolve(EXPIRED, doubt, SAYS_HELD, 6.0) == (HELD, None)
 
 
-def test_permanent_lock_recorded_as_expired_is_restored_at_once_if_majority_reports_it_held() -> None:
+def test_false_expiry_of_a_permanent_lock_is_corrected_immediately() -> None:
     assert resolve(EXPIRED, Doubt(), replace(SAYS_HELD, duration_ms=None, remaining_ms=None), 0.0) == (HELD, None)
 
 
@@ -60,11 +60,11 @@ def test_majority_read_is_repeated_if_lease_is_in_transition() -> None:
     assert resolve(HELD, Doubt(), replace(SAYS_HELD, state="in transition"), 0.0) == (HELD, Doubt())
 
 
-def test_first_majority_read_initializes_empty_history() -> None:
+def test_empty_history_is_filled_in_by_the_first_majority_read() -> None:
     assert resolve(EMPTY, Doubt(), SAYS_HELD, 0.0) == (HELD, None)
 
 
-def test_recheck_delay_follows_remaining_lease_time_within_bounds() -> None:
+def test_delay_before_rechecking_a_lease_depends_on_its_remaining_time() -> None:
     assert again_in_s(SAYS_HELD, 0) == 0.3
     assert again_in_s(replace(SAYS_HELD, remaining_ms=3_600_000), 0) == AGAIN_MAX_S
     assert (again_in_s(None, 0), again_in_s(None, 10_000)) == (AGAIN_MIN_S, AGAIN_MAX_S)

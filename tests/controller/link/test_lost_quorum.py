@@ -53,8 +53,8 @@ async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
             await seen.link.stop()
 
 
-def test_view_callback_fires_on_availability_change_but_not_on_new_ballot() -> None:
-    """Every election increases the highest ballot, which must not trigger a reconciliation of all objects."""
+def test_operator_is_notified_of_availability_changes_but_not_of_new_ballots() -> None:
+    """Every election increases the highest ballot. That increase must not cause all objects to be reconciled."""
     told: list[str] = []
     link = QuorumLink("default", ["127.0.0.1:1"], {}, lambda name: None, told.append)
     for changes, news in (

@@ -39,7 +39,7 @@ class Replicas:
 ORDERS = ["".join(order) for order in itertools.permutations("abc")]
 
 
-def test_replicas_that_reach_a_majority_write_nothing() -> None:
+def test_operator_replicas_report_no_outage_while_they_can_reach_a_majority() -> None:
     replicas = Replicas("abc")
     assert (replicas.run(60, blind=""), replicas.writes) == (set(), 0)
 
@@ -60,7 +60,7 @@ def test_exactly_one_replica_reports_an_outage_promptly(order: str) -> None:
 
 
 @pytest.mark.parametrize("order", ORDERS)
-def test_one_replica_takes_over_outage_reporting_when_reporting_replica_dies(order: str) -> None:
+def test_another_replica_takes_over_when_the_replica_reporting_an_outage_dies(order: str) -> None:
     replicas = Replicas(order)
     (first,) = replicas.run(100, "abc")
     del replicas.standings[first]

@@ -44,14 +44,16 @@ def told(mode: str, renew_before_days: float) -> dict[str, str]:
         ({}, 8, 2),
     ],
 )
-def test_warning_begins_when_the_renewal_is_overdue(annotations: dict[str, str], days: float, warns_at: float) -> None:
+def test_expiry_warning_appears_when_certificate_renewal_is_overdue(
+    annotations: dict[str, str], days: float, warns_at: float
+) -> None:
     assert plan_expiry([("It", lasting(days, left=warns_at + 0.01))], annotations, NOW_S) is None
     found = plan_expiry([("It", lasting(days, left=warns_at - 0.01))], annotations, NOW_S)
     assert found is not None
     assert (found.type, found.status, found.reason) == ("CertificateExpiresSoon", "True", "NotRenewed")
 
 
-def test_message_names_each_overdue_certificate_once_and_does_not_change_with_time() -> None:
+def test_expiry_warning_lists_each_overdue_certificate_once() -> None:
     found = [("A", lasting(90, left=5)), ("A", lasting(90, left=1)), ("B", lasting(90, left=60))]
     condition = plan_expiry(found, {}, NOW_S)
     assert condition is not None

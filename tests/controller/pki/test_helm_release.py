@@ -19,7 +19,7 @@ def secret(certificate: str, changed_at: str | None, **annotations: str) -> Json
 
 
 @pytest.mark.parametrize("changed_at", ["4", "5", None, "soon"])
-def test_stale_secret_update_keeps_existing_data_and_certificate_annotations(changed_at: str | None) -> None:
+def test_stale_secret_update_does_not_overwrite_a_newer_certificate(changed_at: str | None) -> None:
     data, annotations = plan_keep(secret("new", "5", team="a"), secret("old", changed_at, team="b"))
     assert data["value"] == {"tls.crt": "new"}
     assert annotations["value"] == {"team": "b", END: "new", ANNOTATION_CHANGED: "5"}
@@ -31,13 +31,13 @@ def test_secret_update_is_allowed_if_it_has_newer_data_or_changes_only_metadata(
 
 
 @pytest.mark.parametrize(("before", "after"), [(None, "1000"), ("5", "1000"), ("2000", "2001")])
-def test_secret_write_always_advances_timestamp_and_pins_resource_version(before: str | None, after: str) -> None:
+def test_writing_a_secret_always_advances_its_timestamp_annotation(before: str | None, after: str) -> None:
     metadata = plan_write("shop", secret("new", None), secret("old", before), NOW)["metadata"]
     assert (metadata["annotations"][ANNOTATION_CHANGED], metadata["resourceVersion"]) == (after, "7")
 
 
 @pytest.mark.parametrize("managers", [["helm", MANAGER], [MANAGER]])
-def test_operator_gives_up_field_ownership_idempotently(managers: list[str]) -> None:
+def test_operator_gives_up_ownership_of_the_secret_data_in_managed_fields(managers: list[str]) -> None:
     owners = [{"manager": one, "fieldsV1": {"f:data": {}}} for one in managers]
     patch = plan_disown({"metadata": {"resourceVersion": "7", "managedFields": owners}})
     assert patch is not None

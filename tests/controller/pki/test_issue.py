@@ -175,7 +175,7 @@ def test_webhook_ca_bundle_contains_both_cas_during_rotation() -> None:
 
 
 @pytest.mark.parametrize("step", range(4))
-def test_nodes_at_adjacent_steps_of_ca_rotation_trust_each_other(step: int, tmp_path: Path) -> None:
+def test_nodes_trust_each_other_when_they_are_one_step_apart_in_a_ca_rotation(step: int, tmp_path: Path) -> None:
     found: dict[str, Json | None] = {}
     began = NOW - 4 * OVERLAP  # the handshake uses the real clock
     issue(found, began)

@@ -49,7 +49,7 @@ async def test_renewed_certificate_is_loaded_when_its_expiry_is_unknown(tmp_path
     assert certificate.ends_at_s == before
 
 
-def test_expired_certificate_is_reported_with_file_name_expiry_time_and_remedy(tmp_path: Path) -> None:
+def test_report_of_an_expired_certificate_names_the_file_and_suggests_a_fix(tmp_path: Path) -> None:
     ended = datetime(2030, 1, 1, tzinfo=UTC)
     certificate = Certificate(*write_certificate(tmp_path, trustme.CA(), not_after=ended))
     assert certificate.check(ended.timestamp() - 1) == "ok"

@@ -103,7 +103,7 @@ def test_restart_order_preserves_the_majority(seen: NodeSet, quorum: QuorumView,
         ({}, NOW_S - 61, ""),
     ],
 )
-def test_last_node_restart_waits_until_other_nodes_reach_each_other(
+def test_last_node_is_not_restarted_until_the_other_nodes_can_reach_each_other(
     reached: dict[str, str], ready_s: float, waits_for: str
 ) -> None:
     seen = nodes(node(0), node(1, "new", ready_s=ready_s), node(2, "new"))
@@ -119,7 +119,7 @@ def test_restart_is_blocked_while_another_node_has_stalled_disk(stalled: str, po
 
 
 @pytest.mark.parametrize("waited_s", [1.0, heir_wait_s(PROOF_S), heir_wait_s(PROOF_MAX_S)])
-def test_operator_does_not_restart_nodes_during_their_wait_after_power_loss(waited_s: float) -> None:
+def test_operator_does_not_restart_nodes_that_are_still_starting_after_power_loss(waited_s: float) -> None:
     waiting = {"ready_s": 0.0, "started_s": NOW_S - waited_s}
     for seen, quorum in (
         (nodes(*(node(i, "new", **waiting) for i in range(3))), view(*NAMES)),
@@ -129,7 +129,7 @@ def test_operator_does_not_restart_nodes_during_their_wait_after_power_loss(wait
         assert next_restart(seen, quorum, NOW_S).pod is None
 
 
-def test_five_node_update_continues_despite_one_lost_disk() -> None:
+def test_rolling_update_of_five_nodes_continues_despite_one_lost_disk() -> None:
     """The lost disk will not come back, and the remaining nodes keep a majority during a restart."""
     lost = node(0, "new", is_disk_lost=True, **DOWN)
     names = tuple(f"node-{i}" for i in range(5))

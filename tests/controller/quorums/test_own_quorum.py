@@ -64,7 +64,7 @@ def test_quorum_keeps_owner_reference_when_owner_cannot_be_read() -> None:
     assert action.body["metadata"]["ownerReferences"] == [owner]
 
 
-def test_scaled_quorum_keeps_its_size_until_configured_size_changes() -> None:
+def test_manual_scaling_is_preserved_until_the_configured_quorum_size_changes() -> None:
     """Other changes are applied with the current size, using the resource version as a precondition."""
 
     def quorum(installed: int, replicas: int, **metadata: object) -> Json:

@@ -39,7 +39,7 @@ def waiting(reason: str, message: str = "") -> dict[str, Any]:
         (waiting("InvalidImageName", "no"), {}, 0, "cannot start (InvalidImageName): no"),
     ],
 )
-def test_reported_pod_failure_is_stable_across_restart_phases(
+def test_crash_looping_pod_is_reported_with_the_same_cause_while_it_restarts(
     key: str, state: Any, last: Any, age_s: float, expected: str
 ) -> None:
     status = {key: [{"image": "agent:x", "state": state, "lastState": last}]}
@@ -52,5 +52,5 @@ def test_unschedulable_pod_is_reported_only_after_grace_period() -> None:
     assert trouble_of(status, seconds(THEN) + SCHEDULED_S) == "cannot be scheduled: 0/3 nodes"
 
 
-def test_operator_recognizes_node_error_message_for_unwritable_volume() -> None:
+def test_operator_recognizes_an_unwritable_volume_from_the_error_message_of_a_node() -> None:
     assert NOT_WRITABLE in str(explain(Path("/data"), PermissionError(errno.EACCES, os.strerror(errno.EACCES))))

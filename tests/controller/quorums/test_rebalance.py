@@ -68,7 +68,7 @@ def test_rebalancing_waits_until_quorum_is_healthy_and_stable(nodes: NodeSet, vi
     assert not is_calm(nodes, view, NOW_S)
 
 
-def test_ineffective_moves_back_off_and_stop_until_hosts_or_placement_change() -> None:
+def test_rebalancing_stops_after_several_ineffective_moves() -> None:
     attempts, moves = Attempts(), []
     for now_s in range(0, 10_000, 10):
         move = plan_move(on("aab"), anywhere("abc"), still_failed(attempts, on("aab")), now_s)

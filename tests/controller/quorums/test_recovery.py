@@ -89,8 +89,8 @@ def test_bootstrap_is_not_permitted_unless_every_node_is_blank_and_ready(answer:
     assert settle(None, (pod("node-0"), *others)).permit is None
 
 
-def test_only_one_bootstrap_permit_is_issued_per_recovery_era() -> None:
-    """The nodes may already have used the first permit with their previous disks, without the operator noticing."""
+def test_operator_does_not_permit_a_second_bootstrap_when_the_disks_are_replaced() -> None:
+    """The nodes may already have bootstrapped on their previous disks without the operator noticing."""
     first = settle(None, blanks())
     second = settle(first.record, blanks(disk="other"))
     assert (second.permit, second.reason) == (first.permit, "DisksLost")
@@ -107,13 +107,13 @@ def test_quorum_is_neither_created_nor_recovered_when_bootstrap_is_disabled() ->
 # --- give-up -------------------------------------------------------------------------------------------------
 
 
-def test_nodes_waiting_after_power_loss_are_not_reported_as_lost_disks() -> None:
+def test_disks_are_not_reported_as_lost_while_nodes_wait_to_start_after_power_loss() -> None:
     waiting = tuple(replace(saying(one, state=WAITING), is_ready=False) for one in voters())
     plan = settle(running(), waiting)
     assert (plan.reason, plan.restart, plan.permit, plan.era) == ("", (), None, 0)
 
 
-def test_two_lost_disks_are_reported_and_suggested_command_recovers_quorum() -> None:
+def test_suggested_command_recovers_the_quorum_after_two_disks_are_lost() -> None:
     lost = settle(running(), two_lost())
     assert (lost.reason, lost.era) == ("DisksLost", 0)
     assert "(node-1, node-2)" in lost.message
@@ -165,14 +165,14 @@ def test_recovery_request_stays_rejected_even_if_rejection_was_not_saved() -> No
 
 
 @pytest.mark.parametrize("value", [UID, "true", "/restored", cluster_of(UID, 2), f"{UID}/restored", "x" * 10_000])
-def test_recovery_request_for_another_cluster_or_era_is_rejected(value: str) -> None:
+def test_recovery_request_with_the_wrong_cluster_id_is_rejected(value: str) -> None:
     plan = settle(running(1), two_lost(1), give_up=value)
     assert plan.era == 1
     assert f"which is {cluster_of(UID, 1)}" in plan.refusal
     assert len(plan.refusal) < 1_000
 
 
-def test_recovery_request_for_restored_disks_is_accepted_despite_healthy_quorum() -> None:
+def test_healthy_quorum_can_be_recovered_if_its_disks_are_marked_as_restored() -> None:
     plan = settle(running(), voters(), give_up=f" {UID.upper()}/restored ")
     assert (plan.era, plan.restart) == (1, voters())
 
@@ -189,7 +189,7 @@ def test_accepted_recovery_continues_even_if_old_quorum_returns() -> None:
     assert (plan.era, plan.restart) == (1, voters())
 
 
-def test_new_recovery_era_is_higher_than_any_era_recorded_by_a_node() -> None:
+def test_recovery_counter_is_set_above_the_highest_value_on_any_node() -> None:
     pods = (saying(voters()[0], state=STOPPED, mark=4), *SILENT[1:])
     value = settle(running(), pods).command.rpartition("=")[2]
     assert settle(running(), pods, give_up=value).era == 5
@@ -202,7 +202,7 @@ def test_new_recovery_request_supersedes_stuck_bootstrap() -> None:
     assert (again.era, again.permit, len(again.restart)) == (2, None, 3)
 
 
-def test_recovery_request_history_is_bounded_and_still_allows_new_request() -> None:
+def test_recovery_can_still_be_requested_when_the_request_history_is_full() -> None:
     plan = settle(running(), voters())
     for _ in range(2 * VERDICTS_MAX):
         plan = settle(plan.record, voters(), give_up=plan.command.rpartition("=")[2])
@@ -218,7 +218,7 @@ def test_pod_started_with_outdated_settings_is_restarted() -> None:
         assert (plan.restart, plan.permit) == ((stale,), None)
 
 
-def test_node_is_restarted_once_if_a_pod_of_the_old_quorum_blocked_its_bootstrap() -> None:
+def test_node_is_restarted_once_if_a_former_member_blocked_its_bootstrap() -> None:
     accepted = settle(running(), (*SILENT, pod("node-3")), give_up=UID).record
     first, *others = blanks(1)
 
@@ -238,7 +238,7 @@ def test_node_is_restarted_once_if_a_pod_of_the_old_quorum_blocked_its_bootstrap
 
 
 @pytest.mark.parametrize("era", [0, 3])
-def test_reinstall_with_blank_disks_increments_recovery_era(era: int) -> None:
+def test_reinstalling_with_blank_disks_increments_the_recovery_counter(era: int) -> None:
     begun = settle(running(era), blanks(), installation="second")
     assert (begun.era, begun.permit, begun.restart) == (era + 1, None, blanks())
     assert begun.data is not None
@@ -246,7 +246,7 @@ def test_reinstall_with_blank_disks_increments_recovery_era(era: int) -> None:
     assert settle(begun.record, blanks(), installation="third").era == era + 1
 
 
-def test_reinstall_with_existing_disks_keeps_current_recovery_era() -> None:
+def test_reinstalling_with_existing_disks_does_not_change_the_recovery_counter() -> None:
     plan = settle(running(2), voters(2), installation="second")
     assert (plan.era, plan.restart, plan.permit) == (2, (), None)
     assert plan.data is not None
@@ -254,7 +254,7 @@ def test_reinstall_with_existing_disks_keeps_current_recovery_era() -> None:
     assert settle(plan.record, blanks(), installation="second").reason == "DisksLost"
 
 
-def test_blank_disks_without_reinstall_require_manual_recovery() -> None:
+def test_losing_all_disks_of_an_existing_installation_requires_manual_recovery() -> None:
     plan = settle(running(), blanks())
     assert (plan.era, plan.permit, plan.reason) == (0, None, "DisksLost")
 
@@ -270,17 +270,17 @@ def test_blank_disks_without_reinstall_require_manual_recovery() -> None:
     ],
     ids=["silent", "has data", "fewer pods", "a pod is missing", "host"],
 )
-def test_reinstall_waits_while_an_old_member_may_still_exist(more: dict[str, Any]) -> None:
+def test_reinstalled_quorum_is_not_bootstrapped_while_an_old_member_may_still_exist(more: dict[str, Any]) -> None:
     plan = settle(running(), installation="second", **more)
     assert (plan.era, plan.permit, plan.restart) == (0, None, ())
 
 
-def test_reinstall_reports_which_node_it_is_waiting_for() -> None:
+def test_operator_reports_which_node_it_is_waiting_for_after_a_reinstall() -> None:
     plan = settle(running(), (SILENT[0], *blanks()[1:]), installation="second")
     assert (plan.reason, "disks of node-0 are" in plan.message, plan.command in plan.message) == ("NewEra", True, True)
 
 
-def test_reinstall_checks_readiness_of_previous_hosts_instead_of_current_ones() -> None:
+def test_operator_checks_that_the_previous_hosts_are_ready_after_a_reinstall() -> None:
     moved = tuple(replace(one, host="spare") for one in blanks())
     plan = settle(running(), moved, installation="second", ready_hosts=frozenset({"spare", "host of node-0"}))
     assert plan.unready_hosts == ("host of node-1", "host of node-2")
@@ -288,13 +288,13 @@ def test_reinstall_checks_readiness_of_previous_hosts_instead_of_current_ones() 
     assert plan.command in plan.message
 
 
-def test_unused_bootstrap_permit_is_reused_after_reinstall_with_same_disks() -> None:
+def test_pending_bootstrap_is_still_permitted_after_reinstalling_on_the_same_disks() -> None:
     first = settle(None, blanks())
     assert settle(first.record, blanks(), installation="second").permit == first.permit
     assert settle(first.record, blanks(disk="other"), installation="second").era == 1
 
 
-def test_reinstall_under_new_helm_release_name_increments_recovery_era() -> None:
+def test_reinstalling_under_a_new_helm_release_name_increments_the_recovery_counter() -> None:
     waiting = settle(None, blanks(), predecessor=running(2), ready_hosts=frozenset())
     assert (waiting.permit, waiting.reason) == (None, "DisksLost")
     plan = settle(waiting.record, blanks(), predecessor=running(2))
@@ -304,7 +304,7 @@ def test_reinstall_under_new_helm_release_name_increments_recovery_era() -> None
 # --- earlier releases ----------------------------------------------------------------------------------------
 
 
-def test_recovery_record_is_initialized_from_data_of_older_operator() -> None:
+def test_recovery_state_written_by_an_older_operator_is_migrated() -> None:
     data = {"clusters": f"{UID}\n{cluster_of(UID, 1)}\n", "era": "1", "longest-grant": "90.5", "locks-ended": "true"}
     plan = settle(None, blanks(1), data=data, give_up=UID, locks_ended="true")
     assert (plan.era, plan.permit, plan.reason, plan.refusal) == (1, None, "DisksLost", "")
@@ -320,7 +320,7 @@ def test_recovery_started_by_older_operator_is_completed() -> None:
     assert plan.permit is not None
 
 
-def test_existing_quorum_status_prevents_second_bootstrap() -> None:
+def test_quorum_is_not_bootstrapped_again_if_its_status_already_has_a_cluster_id() -> None:
     plan = settle(None, blanks(), shown_cluster=cluster_of(UID, 2))
     assert (plan.era, plan.permit, plan.reason) == (2, None, "DisksLost")
 
@@ -332,7 +332,7 @@ def test_quorum_reinstalled_with_older_version_keeps_running() -> None:
     assert settle(plan.record, SILENT, installation="second", give_up=UID).era == 3
 
 
-def test_nodes_running_an_earlier_version_are_recorded_with_their_hosts() -> None:
+def test_operator_records_the_hosts_of_nodes_that_run_an_older_version() -> None:
     old = tuple(saying(one, configuration=None, is_inferred=True) for one in voters())
     assert settle(None, old).record.members == running().members
 
@@ -353,24 +353,24 @@ def test_manual_edits_to_recovery_settings_of_healthy_quorum_are_reverted(text: 
 # --- permanent locks -----------------------------------------------------------------------------------------
 
 
-def test_confirming_end_of_permanent_locks_applies_only_to_latest_recovery_and_restarts_no_pod() -> None:
+def test_annotation_that_unblocks_permanent_locks_applies_only_to_the_latest_recovery() -> None:
     for value, confirms in (("", None), ("1", None), ("2", 2), ("3", None), ("true", 2), ("false", None)):
         plan = settle(running(2), voters(2), locks_ended=value)
         assert (plan.confirms, plan.restart) == (confirms, ())
 
 
 @pytest.mark.parametrize("value", ["1", "true"])
-def test_old_confirmation_that_permanent_locks_have_ended_does_not_apply_to_later_recovery(value: str) -> None:
+def test_permanent_locks_must_be_unblocked_again_after_each_recovery(value: str) -> None:
     confirmed = settle(running(1), voters(1), locks_ended=value)
     plan = settle(confirmed.record, two_lost(1), locks_ended=value, give_up=cluster_of(UID, 1))
     assert plan.data is not None
     assert (plan.era, plan.confirms, plan.data["locks-ended"]) == (2, None, "false")
 
 
-def test_end_of_permanent_locks_can_be_confirmed_before_or_after_recovery_request() -> None:
-    """The confirming annotation is set to ``true`` instead of the number of a recovery era.
+def test_annotation_that_unblocks_permanent_locks_can_be_set_before_or_after_recovery_starts() -> None:
+    """The annotation states that all former lock holders have stopped.
 
-    Nodes of older versions read the confirmation from the ConfigMap.
+    Here its value is ``true`` instead of a recovery counter. Older nodes read the setting from the ConfigMap.
     """
     before = settle(running(), two_lost(), locks_ended="true").record
     after = settle(running(), two_lost(), give_up=UID).record
@@ -380,7 +380,7 @@ def test_end_of_permanent_locks_can_be_confirmed_before_or_after_recovery_reques
         assert (plan.confirms, plan.data["locks-ended"]) == (1, "true")
 
 
-def test_confirmation_that_permanent_locks_have_ended_does_not_carry_over_to_next_outage() -> None:
+def test_annotation_left_over_from_an_earlier_outage_does_not_unblock_permanent_locks() -> None:
     in_outage = settle(running(), SILENT, locks_ended="true")
     recovered = settle(in_outage.record, voters(), locks_ended="true")
     assert settle(recovered.record, two_lost(), locks_ended="true", give_up=UID).confirms is None

@@ -40,7 +40,7 @@ def report(view: QuorumView, recovery: Plan | None = None, old: Json | None = No
     return patch.status, [one.body["reason"] for one in events if isinstance(one, Post)]
 
 
-def test_two_learners_without_majority_are_reported_as_lost_disks() -> None:
+def test_status_reports_lost_disks_when_two_of_three_nodes_return_as_learners() -> None:
     members = (WORKS.members[0], *(replace(one, health="Unreachable") for one in WORKS.members[1:]))
     learners = tuple(Learner(name, "new", 0) for name in NAMES[1:])
     status, _ = report(replace(WORKS, healthy=1, is_available=False, members=members, learners=learners))
@@ -62,7 +62,7 @@ def test_rejected_recovery_request_is_reported_until_its_annotation_is_removed()
     assert not find(report(WORKS, Plan(record=Record()), refused)[0], "GiveUpRefused")
 
 
-def test_status_shows_command_to_confirm_that_permanent_locks_have_ended() -> None:
+def test_status_shows_the_command_that_unblocks_permanent_locks_after_recovery() -> None:
     waiting, events = report(replace(WORKS, era=2, locks_wait=True))
     command = "kubectl annotate --overwrite leaderquorum default leaderlease.dev/locks-ended=2"
     assert (find(waiting, "LocksWaiting")["message"].endswith(command), events) == (True, ["LocksWaiting"])
@@ -101,7 +101,7 @@ def test_corrupt_recovery_record_raises_error(text: str) -> None:
         read_record(body)
 
 
-def test_recovery_record_is_inherited_from_most_recent_previous_helm_release_of_same_quorum() -> None:
+def test_new_helm_release_inherits_the_latest_recovery_record_of_its_quorum() -> None:
     others = [stored(Record(highest=9), quorum="second", nodes="a/b"), stored(Record(), nodes="never/ran")]
     bodies = [*others, stored(Record(highest=8)), *(stored(Record(highest=n), nodes=f"old/{n}") for n in (2, 1))]
     assert predecessor_among(bodies, "default", "system/node") == Record(highest=2)

@@ -68,7 +68,7 @@ def test_resize_plan_chooses_replica_count_and_members_to_add_or_remove(case: st
 
 
 @pytest.mark.parametrize("open_epoch", [1, 3])
-def test_pods_are_not_removed_unless_reported_membership_is_in_effect(open_epoch: int) -> None:
+def test_pods_are_not_removed_until_the_new_membership_is_in_effect(open_epoch: int) -> None:
     """The new members may still be copying state from the removed members, or the membership report may be stale."""
     assert plan_resize(3, pods(5), report("012"), open_epoch).pods is None
 
@@ -107,7 +107,7 @@ def write(status: Json, seen: QuorumView, wanted: int = 3, now: str = NOW) -> tu
     return patch.status, [one.body["reason"] for one in posts if isinstance(one, Post)]
 
 
-def test_resize_is_reported_in_status_and_one_event() -> None:
+def test_resize_updates_the_status_and_emits_one_event() -> None:
     """The status shows each learner's progress and the time at which each member's role changed."""
     status, reasons = write({}, replace(view(), learners=(Learner("node-3", "first disk", 40),)), 5)
     assert (status["members"][3]["role"], status["members"][3]["progressPercent"], reasons) == ("Learner", 40, [])

@@ -40,7 +40,7 @@ def first_values(*disks: list[Record]) -> dict[str, Value | None]:
     return {one.key: one.value for one in first_records(merge(carry(disk, 0) for disk in disks), era(1))}
 
 
-def test_recovery_keeps_only_lease_declarations_withdrawals_held_locks_and_token_keys() -> None:
+def test_recovery_keeps_only_declarations_held_locks_and_token_verification_keys() -> None:
     kept = {KEYS_KEY: Value(1, None, None, body=b"{}"), "l/held": LOCK, "s/a": declaration(1_000), "s/b": WITHDRAWAL}
     dropped = {
         "l/timed": Value(1, ALICE),
@@ -55,7 +55,7 @@ def test_recovery_keeps_only_lease_declarations_withdrawals_held_locks_and_token
     assert first_values(disk)[KEYS_KEY] == kept[KEYS_KEY]
 
 
-def test_merging_registers_prefers_value_from_later_recovery_then_higher_ballot() -> None:
+def test_merging_registers_keeps_the_most_recent_value() -> None:
     old, new = carry([record("s/a", declaration(1_000), 9)], 0), carry([record("s/a", declaration(2_000), 2)], 1)
     newest = carry([record("s/a", declaration(500), 3)], 1)
     assert merge([new, old]) == new
@@ -112,7 +112,7 @@ def test_recovered_lock_does_not_keep_original_holder_identity_or_term() -> None
     assert (lock.holder.name, lock.holder.pod_uid) == ("alice (era 0)", "")
 
 
-def test_holder_name_of_recovered_lock_is_truncated_to_identity_limit() -> None:
+def test_recovery_truncates_a_holder_name_that_would_be_too_long() -> None:
     holder = Holder("x" * IDENTITY_CHARS_MAX, "", ALICE.nonce)
     lock = first_values([record("l/a", Value(1, holder, None))])["l/a"]
     assert (len(lock.holder.name), lock.holder.name[-9:]) == (IDENTITY_CHARS_MAX, "x (era 0)")
@@ -129,7 +129,7 @@ def test_recovery_creates_lock_only_if_lease_was_last_declared_as_permanent() ->
     assert [key for key, value in first_values(old, new).items() if is_carried_lock(value)] == ["l/a"]
 
 
-def test_permanent_lock_survives_second_recovery_if_locks_were_never_confirmed() -> None:
+def test_permanent_lock_survives_two_consecutive_recoveries() -> None:
     disk = first_records(carry([record("l/a", LOCK)], 0), era(1))
     _, lock = first_records(carry(disk, 1), era(2))
     assert (lock.value.holder.name, lock.value.term) == ("alice (era 0)", era(2).floor)

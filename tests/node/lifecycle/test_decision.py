@@ -75,7 +75,7 @@ def waits(result: Decision, words: str) -> Wait:
 # --- the rows of F1 --------------------------------------------------------------------------------------------------
 
 
-def test_empty_node_listed_in_existing_cluster_copies_state_from_member() -> None:
+def test_empty_node_copies_state_from_a_peer_if_it_is_one_of_the_initial_members() -> None:
     founded = members("a2", "b2", "c2")
     assert decision(node(), voter("b2", founded)) == Found(founded, ("b:7401",), is_copy=True)
     later = founded.next(founded.members)
@@ -100,26 +100,26 @@ def test_cluster_is_created_when_all_initial_members_are_ready_and_empty() -> No
     waits(decision(facts, b, founder("c1", 1, has_data=True)), "set their data aside")
 
 
-def test_bootstrap_waits_until_operator_grants_permission_for_same_era_and_members() -> None:
+def test_bootstrap_waits_for_a_matching_permit_from_the_operator() -> None:
     facts = after(node(bootstrap=True, await_permit=True), founder("b2"), founder("c2"))
     for permit in (None, Permit(1, ("a2", "b2", "c2")), Permit(0, ("a2", "b2", "c1"))):
         waits(decide(replace(facts, permit=permit)), "permit")
     assert isinstance(decide(replace(facts, permit=Permit(0, ("a2", "b2", "c2")))), Found)
 
 
-def test_restarted_member_resumes_after_dialing_each_peer_once_unless_recovery_is_requested() -> None:
+def test_restarted_member_tries_to_contact_each_peer_before_it_resumes_voting() -> None:
     waits(decide(node(OLD)), "tries each member once")
     assert decision(node(OLD, bootstrap=True), waited_s=0) == Resume()
     assert waits(decision(node(OLD, era=1)), "without --era").needs_person
 
 
-def test_stale_disk_is_set_aside_when_join_is_enabled_and_majority_is_up() -> None:
+def test_node_with_join_flag_moves_its_stale_data_aside_when_a_majority_is_up() -> None:
     later = members("b2", "c2", "d2", era=1)
     result = decision(node(OLD, join=True), voter("b2", later), voter("c2", later))
     assert result == SetAside("before-era-1", result.reason)
 
 
-def test_node_keeps_stale_disk_and_stops_without_join_flag_or_majority() -> None:
+def test_node_with_stale_data_stops_if_it_cannot_rejoin_the_cluster() -> None:
     later = members("b2", "c2", "d2", era=1)
     assert isinstance(decision(node(OLD, join=True), voter("b2", later)), Stop)
     assert isinstance(decision(node(OLD), voter("b2", later), voter("c2", later)), Stop)
@@ -180,19 +180,19 @@ def test_bootstrap_waits_for_peer_with_mismatched_settings(fields: dict[str, Any
     waits(decision(node(bootstrap=True, era=1), founder("b2", 1), replace(founder("c2", 1), **fields)), words)
 
 
-def test_wiped_former_member_is_not_ready_to_bootstrap_unless_recovery_is_requested() -> None:
+def test_wiped_member_may_bootstrap_again_only_if_recovery_is_requested() -> None:
     assert not standing_of(after(node(mark=0))).is_ready
     assert standing_of(after(node(mark=0, era=1))).is_ready
 
 
-def test_recovery_is_blocked_when_node_with_same_name_still_votes_at_old_address() -> None:
+def test_recovery_is_blocked_if_a_member_is_still_voting_at_its_old_address() -> None:
     facts = after(node(bootstrap=True, era=1), founder("b2", 1), founder("c2", 1))
     assert hear(facts, voter("b1")).veto == ""
     assert hear(facts, voter("b2", address="alias:7401")).veto == ""
     waits(decide(hear(facts, voter("b1", address="old:7401"))), "b at old:7401 was voting")
 
 
-def test_recovery_delay_is_measured_from_last_contact_with_voting_member_of_old_cluster() -> None:
+def test_recovery_delay_starts_at_the_last_contact_with_the_old_cluster() -> None:
     facts = hear(node(bootstrap=True, era=1), voter("b1"), at_s=3.0)
     others = founder("b2", 1), founder("c2", 1)
     waits(decision(facts, *others, waited_s=GRANT_S + 2), "begins after")
@@ -200,7 +200,7 @@ def test_recovery_delay_is_measured_from_last_contact_with_voting_member_of_old_
 
 
 @pytest.mark.parametrize("state", [VOTING, STOPPED])
-def test_empty_node_without_cluster_uid_does_not_bootstrap_after_contacting_member(state: str) -> None:
+def test_empty_node_without_cluster_uid_does_not_bootstrap_once_it_has_found_a_cluster(state: str) -> None:
     facts = node(cluster="")
     assert standing_of(after(facts, founder("b2"))).is_ready
     facts = after(after(facts, voter("d1", members("d1", "e1"), state=state)))
@@ -233,7 +233,7 @@ def test_corrupt_disk_is_kept_until_other_nodes_form_majority() -> None:
     assert isinstance(decision(node(DAMAGED, join=True), voter("b1"), voter("c1")), SetAside)
 
 
-def test_bootstrap_sets_corrupt_disk_aside_only_in_recovery_with_evidence_of_previous_cluster() -> None:
+def test_bootstrap_moves_corrupt_data_aside_only_when_recovering_a_known_cluster() -> None:
     alone = {"bootstrap": True, "peers": PEERS[:1]}
     assert isinstance(decision(node(DAMAGED, era=1, **alone)), Exit)
     assert isinstance(decision(node(DAMAGED, known_clusters=Path("known"), **alone)), Exit)
@@ -255,13 +255,13 @@ def test_node_restored_from_empty_snapshot_does_not_rejoin_under_old_identity() 
 @pytest.mark.parametrize(
     ("start", "is_proof"), [((1, "before"), False), ((2, "now"), False), ((2, "other"), True), ((3, "later"), True)]
 )
-def test_disk_is_stale_if_peer_knows_of_restart_that_disk_has_not_recorded(
+def test_disk_is_considered_stale_if_it_has_no_record_of_a_restart_that_a_peer_saw(
     start: tuple[int, str], is_proof: bool
 ) -> None:
     assert bool(proof_against(hear(node(OLD), voter("b1", starts=(Start("a1", *start),))))) is is_proof
 
 
-def test_node_considers_itself_replaced_only_if_an_up_to_date_voter_reports_the_replacement() -> None:
+def test_node_considers_itself_replaced_only_if_an_up_to_date_member_reports_it() -> None:
     replaced = ERA_0.next(members("a2", "b1", "c1").members)
     later = replaced.next(replaced.members)
     assert proof_against(hear(node(OLD), voter("b1", later)))

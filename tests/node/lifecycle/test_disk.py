@@ -53,8 +53,8 @@ async def test_learner_with_outdated_member_list_discovers_current_members(
 
 
 @running
-async def test_rolled_back_disk_is_set_aside_and_node_rejoins_as_learner(three: Three, tmp_path: Path) -> None:
-    """This also covers a copy of a disk whose original was used after the copy was made."""
+async def test_node_with_a_rolled_back_disk_rejoins_as_a_learner(three: Three, tmp_path: Path) -> None:
+    """The node moves its old data aside. The same applies to a cloned disk if the original was used after cloning."""
     shutil.copytree(three.data[2], tmp_path / "snapshot")
     await three.start(2)
     await three.joined()
@@ -66,7 +66,7 @@ async def test_rolled_back_disk_is_set_aside_and_node_rejoins_as_learner(three: 
 
 
 @running
-async def test_excluded_node_stops_voting_but_keeps_data_until_majority_is_up(three: Three) -> None:
+async def test_node_excluded_by_a_peer_leaves_its_data_in_place_until_a_majority_is_up(three: Three) -> None:
     """A single ``EXCLUDED`` reply from a peer stops the node from voting, whereas other rejections do not."""
     node = three.nodes[0]
     one, other = (link.member for link in node.peers.links.values())
@@ -84,7 +84,7 @@ async def test_excluded_node_stops_voting_but_keeps_data_until_majority_is_up(th
 
 
 @running
-async def test_corrupt_disk_is_set_aside_only_with_replace_damaged_flag(three: Three) -> None:
+async def test_corrupt_data_is_moved_aside_only_if_the_replace_damaged_flag_is_set(three: Three) -> None:
     """Without --replace-damaged, the node exits and leaves the data in place."""
     (three.data[2] / DATABASE).write_bytes(DAMAGE)
     with pytest.raises(CorruptRecord):
@@ -112,7 +112,7 @@ async def test_removed_member_rejoins_as_learner_with_replace_damaged_flag(
 
 
 @running
-async def test_disk_of_another_member_is_set_aside_only_when_majority_is_up(three: Three) -> None:
+async def test_node_moves_the_data_of_another_member_aside_only_when_a_majority_is_up(three: Three) -> None:
     """Node 2 has a copy of node 1's disk. While node 1 is down, that copy may be the only way to regain a majority."""
     await three.stop(1)
     shutil.copytree(three.data[1], three.data[2], dirs_exist_ok=True)
@@ -125,7 +125,7 @@ async def test_disk_of_another_member_is_set_aside_only_when_majority_is_up(thre
 
 
 @running
-async def test_recovery_sets_aside_intact_and_corrupt_disks_of_old_cluster(three: Three, tmp_path: Path) -> None:
+async def test_recovery_moves_old_data_aside_whether_it_is_intact_or_corrupt(three: Three, tmp_path: Path) -> None:
     """Old disks are intact if all nodes were restored from a backup. After the recovery, ``--era`` is not needed."""
     await three.stop(0, 1)
     (three.data[2] / DATABASE).write_bytes(DAMAGE)
@@ -141,7 +141,7 @@ async def test_recovery_sets_aside_intact_and_corrupt_disks_of_old_cluster(three
         await three.start(2, era=1, replace_damaged=True, known_clusters=tmp_path / "known")
 
 
-def test_interrupted_data_move_is_completed_and_replaces_older_backup(tmp_path: Path) -> None:
+def test_node_finishes_moving_old_data_aside_after_an_interruption(tmp_path: Path) -> None:
     """The node gets a new identity, so it never runs as the old member with partially moved files."""
     Owner().open(tmp_path).close()
     set_aside(tmp_path, "before-era-1")

@@ -25,7 +25,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_short_admin_action_sequences_cause_only_documented_violations(name: str) -> None:
+def test_short_sequences_of_admin_actions_cause_no_undocumented_safety_violations(name: str) -> None:
     scenario = SCENARIOS[name]
     harms = explore(scenario, scenario.short).harms
     assert set(harms) <= set(scenario.harms), harms
@@ -34,7 +34,7 @@ def test_short_admin_action_sequences_cause_only_documented_violations(name: str
 @pytest.mark.nightly
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_long_admin_action_sequences_cause_exactly_the_documented_violations(name: str) -> None:
+def test_long_sequences_of_admin_actions_cause_exactly_the_documented_safety_violations(name: str) -> None:
     """The search must find every expected violation, which shows that the corresponding check works."""
     scenario = SCENARIOS[name]
     harms = explore(scenario, scenario.full).harms
@@ -65,7 +65,7 @@ def test_reinstall_restores_quorum_without_manual_steps(actions: str, era: int) 
         ("found abc 0, damage a, wipe b, found abc 1, wait", 1),
     ],
 )
-def test_bootstrap_and_recovery_form_quorum_without_extra_steps(actions: str, era: int) -> None:
+def test_bootstrap_and_recovery_each_create_exactly_one_quorum(actions: str, era: int) -> None:
     assert [quorum.era for quorum in quorums(run(actions))] == [era]
 
 
@@ -76,6 +76,6 @@ def test_unsafe_bootstrap_attempts_create_no_new_quorum(name: str) -> None:
     assert run(actions, before).founded == before.founded
 
 
-def test_leftover_locks_ended_flag_does_not_unblock_locks_after_next_recovery() -> None:
+def test_flag_left_over_from_an_earlier_recovery_does_not_unblock_permanent_locks() -> None:
     (quorum,) = quorums(run("found abc 0, found abc 1, wait, confirm bare, wipe a, found abc 2, wait"))
     assert (quorum.era, is_confirmed(quorum)) == (2, False)

@@ -43,7 +43,7 @@ def test_adding_cluster_preserves_entries_of_manually_edited_file(tmp_path: Path
 
 
 @pytest.mark.parametrize("era", [1, 3, 5_000])
-def test_recorded_era_prevents_bootstrap_of_all_earlier_eras(tmp_path: Path, era: int) -> None:
+def test_recording_a_recovered_cluster_also_marks_its_predecessors_as_known(tmp_path: Path, era: int) -> None:
     """A node that joined after a recovery must not bootstrap the pre-recovery cluster when its disk is wiped."""
     known = tmp_path / "known"
     record_eras(known, CLUSTER, _founded(era))

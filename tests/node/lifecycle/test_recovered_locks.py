@@ -38,7 +38,7 @@ def cli(quorum: LocalQuorum, *arguments: str | Path) -> subprocess.CompletedProc
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
 
-def test_recovery_keeps_lease_declarations_and_blocks_permanent_locks_until_admin_unblocks_them(
+def test_permanent_locks_stay_blocked_after_recovery_until_an_admin_unblocks_them(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as former:
@@ -82,7 +82,7 @@ def test_recovery_keeps_lease_declarations_and_blocks_permanent_locks_until_admi
 
 
 @pytest.mark.nightly
-def test_recovery_blocks_permanent_locks_until_admin_unblocks_them_even_if_all_disks_were_lost(tmp_path: Path) -> None:
+def test_recovery_blocks_permanent_locks_even_if_all_disks_were_lost(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints, timeout=PATIENCE_S) as client:
         alice = client.acquire(LOCK, "alice", duration="never")
         with recovered(old, lost=3):
@@ -94,7 +94,7 @@ def test_recovery_blocks_permanent_locks_until_admin_unblocks_them_even_if_all_d
 
 
 @pytest.mark.nightly
-def test_locks_ended_flag_applies_to_only_one_recovery(tmp_path: Path) -> None:
+def test_flag_that_unblocks_permanent_locks_applies_to_only_one_recovery(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as client:
         client.acquire(LOCK, "alice", duration="never")
         until("the surviving node has the lock", client.list)

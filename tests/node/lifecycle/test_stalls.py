@@ -51,7 +51,7 @@ def _stalled_files(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @running
-async def test_voter_keeps_serving_while_metadata_write_is_stalled(
+async def test_member_keeps_serving_while_a_metadata_write_is_stalled(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hello = three.nodes[1].hello()
@@ -65,7 +65,7 @@ async def test_voter_keeps_serving_while_metadata_write_is_stalled(
 
 
 @running
-async def test_excluded_node_stops_voting_immediately_and_persists_reason_before_exit(
+async def test_excluded_node_stops_voting_immediately_even_if_its_disk_is_stalled(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = three.nodes[0]
@@ -81,7 +81,7 @@ async def test_excluded_node_stops_voting_immediately_and_persists_reason_before
 
 
 @running
-async def test_voter_serves_recovery_data_to_late_peer_without_reading_disk(
+async def test_member_serves_recovery_data_to_a_peer_even_if_its_disk_is_stalled(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asking = msgspec.structs.replace(three.nodes[1].hello(), inquiry=Inquiry(carried_from=0))
@@ -89,7 +89,7 @@ async def test_voter_serves_recovery_data_to_late_peer_without_reading_disk(
         assert three.nodes[0].lifecycle.carried_part(asking) is not None
 
 
-async def test_stalled_metadata_write_raises_disk_failed_after_timeout(
+async def test_stalled_metadata_write_times_out_with_a_disk_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     writer = MemoryWriter(tmp_path, lambda error: None)
@@ -122,7 +122,7 @@ async def test_known_clusters_file_is_read_even_if_no_thread_can_be_started(thre
 
 
 @running
-async def test_node_waiting_for_previous_disk_owner_reports_reason_and_accepts_no_peers(
+async def test_node_accepts_no_peers_while_another_process_may_still_be_using_its_disk(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shutil.copytree(three.data[1], crashed := three.data[1].with_name("crashed"))
@@ -137,11 +137,11 @@ async def test_node_waiting_for_previous_disk_owner_reports_reason_and_accepts_n
     assert three.nodes[1].listeners.peers is None
 
 
-def test_message_about_waiting_for_previous_disk_owner_includes_duration_and_end_time() -> None:
+def test_message_about_waiting_for_the_disk_includes_the_duration_and_end_time() -> None:
     assert "50.5 s, until 01:00:50 UTC" in reason_to_wait(Path("data"), 50.5, 3_600.0)
 
 
-async def test_wait_for_previous_disk_owner_is_not_shortened_by_fast_event_loop_clock() -> None:
+async def test_fast_event_loop_clock_does_not_shorten_the_wait_to_take_over_a_disk() -> None:
     readings = [0.0, 0.0, 0.009, 0.01]
     left: list[int] = []
     storage = SimpleNamespace(wait_s=0.01, settle=lambda done: (left.append(len(readings)), done()))

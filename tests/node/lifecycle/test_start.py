@@ -68,7 +68,7 @@ async def test_learner_data_from_older_version_prevents_second_bootstrap(three: 
 
 
 @running
-async def test_corrupt_era_metadata_file_is_not_treated_as_empty(three: Three) -> None:
+async def test_corrupt_metadata_file_is_not_treated_as_empty(three: Three) -> None:
     (three.data[2] / files.MARKS).write_text("{")
     with pytest.raises(CorruptRecord, match="Remove it while the other members are running"):
         await three.start(2)
@@ -104,7 +104,7 @@ async def test_increasing_era_option_on_only_one_node_does_not_start_recovery(th
 
 
 @running
-async def test_node_refuses_recovery_after_contacting_active_voter(three: Three) -> None:
+async def test_node_refuses_to_start_recovery_after_finding_a_member_that_still_votes(three: Three) -> None:
     """The node still refuses to recover after the voting members have stopped. It checks again only after a restart."""
     alone = {"peers": three.peers[2:], "era": 1}
     three.launch(2, **alone)
@@ -237,7 +237,7 @@ def _unknown_name(place: names.Place, on_answer: Callable[[names.Answer], None])
 
 
 @running
-async def test_every_node_reports_loss_of_majority_of_disks(three: Three) -> None:
+async def test_every_node_reports_that_a_majority_of_disks_was_lost(three: Three) -> None:
     """Learners also report the lost disks, and mention them in the error that they return to clients."""
     await three.stop(1)
     _wipe(three, 1, 2)
@@ -249,7 +249,7 @@ async def test_every_node_reports_loss_of_majority_of_disks(three: Three) -> Non
 
 
 @running
-async def test_members_warn_while_one_member_could_bootstrap_second_quorum(three: Three) -> None:
+async def test_node_warns_if_the_flags_of_a_peer_would_let_it_bootstrap_a_second_quorum(three: Three) -> None:
     await three.start(2, peers=three.peers[2:])
     await until_async(lambda: three.nodes[0].standing().warnings)
     (warning,) = (await ask_standing(three.endpoints[0], timeout_s=WAIT_S)).warnings

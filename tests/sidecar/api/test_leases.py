@@ -71,7 +71,7 @@ class Raw:
         return found
 
 
-def test_root_returns_legacy_name_field_and_lease_status(leader: Sidecar) -> None:
+def test_root_endpoint_returns_the_leader_name_and_the_lease_status(leader: Sidecar) -> None:
     """``name`` is provided for compatibility with the legacy leader-elector sidecar."""
     document = leader.document()
     assert (document["name"], document["leader"], document["is_leader"]) == ("pod-a", "pod-a", True)
@@ -86,7 +86,7 @@ def test_root_returns_legacy_name_field_and_lease_status(leader: Sidecar) -> Non
 
 @pytest.mark.parametrize("path", ["/", "/leader", "/v1/leases", "/v1/leases/first", "/livez", "/readyz", "/metrics"])
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
-def test_get_head_and_options_return_same_status(leader: Sidecar, path: str, method: str) -> None:
+def test_get_head_and_options_requests_return_the_same_status_code(leader: Sidecar, path: str, method: str) -> None:
     """Some load balancers use HEAD or OPTIONS for health checks."""
     reply = leader.ask(method, path)
     assert reply.status == 200
@@ -215,7 +215,7 @@ def test_pipelined_requests_are_answered_in_order(leader: Sidecar) -> None:
     assert re.findall(rb"HTTP/1.1 (\d+)", answer) == [b"200", b"409", b"404", b"200"]
 
 
-def test_expect_100_continue_gets_interim_response(leader: Sidecar) -> None:
+def test_server_sends_100_continue_when_the_client_expects_it(leader: Sidecar) -> None:
     """Without the interim response, curl waits one second before sending the body."""
     with Raw(leader.port) as raw:
         raw.send(b"POST /v1/leases/no/release HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
@@ -350,7 +350,7 @@ def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Cal
     assert listen(sidecar.port, last_id="1").until("state")[0][0] == "resync"
 
 
-def test_event_id_lists_term_of_each_lease_when_stream_covers_multiple_leases(
+def test_event_id_contains_the_term_of_every_lease_in_the_stream(
     leader: Sidecar, listen: Callable[..., Events]
 ) -> None:
     kind, number, _ = listen(leader.port).next()

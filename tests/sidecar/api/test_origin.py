@@ -58,7 +58,7 @@ def _asked(api: Api, method: str, path: str, **headers: str) -> int:
         ("", {"host": "10.0.0.7:4040", "origin": "https://evil.example"}, 403),
     ],
 )
-def test_cross_site_browser_requests_to_release_lease_or_step_down_are_rejected(
+def test_cross_site_requests_cannot_make_the_leader_give_up_its_lease(
     listens_at: str, headers: dict[str, str], status: int
 ) -> None:
     """Non-browser clients and pages served from localhost are allowed."""
@@ -83,7 +83,7 @@ def test_lease_path_accepts_name_with_or_without_namespace(path: str) -> None:
         ("http://a?x=1", "/"),
     ],
 )
-async def test_absolute_form_request_target_is_accepted(target: str, path: str) -> None:
+async def test_request_with_an_absolute_url_is_accepted(target: str, path: str) -> None:
     """RFC 9112, section 3.2.2, requires servers to accept an absolute URL as the request target."""
     seen: list[Request] = []
 
@@ -118,7 +118,7 @@ def test_error_for_rejected_origin_omits_credentials() -> None:
         ({}, b'{"successor": "pod a, pod b"}', "pod a, pod b"),
     ],
 )
-async def test_successor_is_parsed_as_single_identity_without_trailing_newline(
+async def test_trailing_newline_is_stripped_from_the_successor_name(
     query: dict[str, str], body: bytes, successor: str
 ) -> None:
     asked: list[str] = []
@@ -151,7 +151,7 @@ async def test_invalid_successor_in_release_request_is_ignored(body: bytes) -> N
 @pytest.mark.parametrize(
     ("leader", "is_stale", "term"), [("pod-b", False, 7), ("pod-b", True, None), ("", False, None)]
 )
-async def test_step_down_request_from_standby_includes_term_only_if_leader_is_known(
+async def test_standby_adds_the_term_to_a_step_down_request_only_if_it_knows_the_leader(
     leader: str, is_stale: bool, term: Any
 ) -> None:
     terms: list[int | None] = []

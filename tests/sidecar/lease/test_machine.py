@@ -96,7 +96,7 @@ def _outcome(before: State, event: events.Event, **context: Any) -> str:
 
 
 @pytest.mark.parametrize(("row", "phase", "cell"), _cells())
-def test_event_has_outcome_shown_in_state_table(row: str, phase: str, cell: str) -> None:
+def test_state_machine_matches_the_transition_table(row: str, phase: str, cell: str) -> None:
     term, causes, context = ROWS[row]
     for event in causes:
         assert _outcome(_in_phase(phase, term), event, **context) == cell, event
@@ -146,7 +146,9 @@ def test_sidecar_state_machine_returns_expected_effects_for_each_event_sequence(
         ("ABANDONED", EXITS, ""),
     ],
 )
-def test_successor_depends_on_how_term_ends(phase: str, event: events.Event, successor: str | None) -> None:
+def test_choice_of_successor_depends_on_why_the_lease_is_released(
+    phase: str, event: events.Event, successor: str | None
+) -> None:
     state, effects = _after(_in_phase(phase), event)
     effects += _after(state, events.TimePassed(), now_ms=10_000)[1]
     assert effects[-1] == ReleaseTerm(TIMED, successor)
@@ -185,7 +187,7 @@ def test_sidecar_state_includes_reason_why_leadership_ended(
         ("ABANDONED", "ABANDONED", 10_000),
     ],
 )
-def test_h23_lease_is_not_released_early_after_application_stops_if_leader_file_still_shows_leadership(
+def test_h23_lease_is_not_released_early_while_the_leader_file_still_claims_leadership(
     phase: str, after: str, due_ms: float
 ) -> None:
     state, effects = _after(_in_phase(phase), WORK_ENDED, now_ms=2_000, is_in_file=True)
@@ -193,28 +195,33 @@ def test_h23_lease_is_not_released_early_after_application_stops_if_leader_file_
     assert effects == [MarkRecord(due_ms - 2_000), PublishState()]
 
 
-def test_h18_sidecar_does_not_resume_released_permanent_lock_when_application_becomes_healthy_again() -> None:
+def test_h18_released_permanent_lock_is_not_resumed_when_the_application_recovers() -> None:
     state, _ = _after(_in_phase("LEADING", PERMANENT), UNHEALTHY, WORK_ENDED, is_in_file=True)
     assert _outcome(state, HEALTHY) == ""
 
 
-def test_sidecar_keeps_planned_release_time_if_it_loses_lease_while_stepping_down() -> None:
+def test_losing_the_lease_during_a_step_down_does_not_reschedule_the_release() -> None:
     state, _ = _after(_in_phase("STOPPING"), LOST, now_ms=5_000, remaining_ms=0, remaining_max_ms=9_000)
     assert machine.due_ms(state) == 10_000
 
 
 @pytest.mark.parametrize(("event", "outcome"), [(PORT_CLOSES, "expire"), (LOCK_FREED, "release")])
-def test_restarted_sidecar_detects_crash_at_first_check(event: events.Event, outcome: str) -> None:
+def test_restarted_sidecar_needs_only_one_check_to_detect_that_the_application_crashed(
+    event: events.Event, outcome: str
+) -> None:
     assert _outcome(_in_phase("RESUMING", seen=()), event) == outcome
 
 
-def test_resumed_term_takes_lock_delay_from_new_grant() -> None:
+def test_resumed_lease_uses_the_lock_delay_that_the_node_returns() -> None:
     state, _ = _after(_in_phase("RESUMING"), events.TermGranted(DELAYED))
     assert _outcome(state, LOCK_FREED) == "expire"
 
 
-def test_new_leader_steps_down_if_application_stays_down_unless_lock_is_permanent() -> None:
-    """An open port is not enough while the lock file is still free."""
+def test_new_leader_steps_down_if_its_application_does_not_recover() -> None:
+    """The application counts as down until it holds its lock file, even if its port is open.
+
+    In contrast to other leaders, the holder of a permanent lock does not step down.
+    """
     crashed, late_ms = (LOCK_TAKEN, LOCK_FREED), CONTEXT.now_ms + machine.START_MS
     state, _ = _after(_in_phase("LEADING", TIMED, crashed), PORT_OPENS)
     state, _ = _after(state, events.TimePassed(), now_ms=late_ms)

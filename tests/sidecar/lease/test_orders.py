@@ -274,9 +274,7 @@ def explore(rules: Rules, *, uses_lock: bool) -> int:
     [Rules(), Rules(limits=(1,)), Rules(has_lock_delay=True), Rules(is_permanent=True, limits=(1,))],
     ids=["timed", "limited", "lock delay", "permanent"],
 )
-def test_h23_lease_is_never_released_before_published_deadline_in_any_event_order(
-    rules: Rules, uses_lock: bool
-) -> None:
+def test_h23_no_order_of_events_releases_the_lease_before_the_published_deadline(rules: Rules, uses_lock: bool) -> None:
     assert explore(rules, uses_lock=uses_lock) > 0
 
 
@@ -284,14 +282,14 @@ def test_h23_lease_is_never_released_before_published_deadline_in_any_event_orde
 @pytest.mark.parametrize(
     "rules", [Rules(limits=(1, math.inf)), Rules(is_down_at_grant=True)], ids=["another limit", "down at the grant"]
 )
-def test_h23_published_deadline_is_honored_when_deadline_limit_changes(
+def test_h23_sidecar_honors_a_published_deadline_even_if_later_deadlines_are_shorter(
     rules: Rules, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(machine, "WHILE_DOWN_MS", 1)
     assert explore(rules, uses_lock=True) > 0
 
 
-def test_search_detects_faulty_sidecar_that_releases_lease_after_grace_period_despite_deadline(
+def test_model_checker_detects_a_sidecar_that_releases_its_lease_too_early(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(machine, "_last_deadline_ms", lambda state, context: context.now_ms + context.grace_ms)

@@ -138,7 +138,7 @@ def test_superseded_change_log_entries_are_pruned_in_batches() -> None:
     assert list(changes.after(0)) == list(zip(keys, range(5 * len(keys) + 1, changes.last + 1), strict=True))
 
 
-def test_held_leases_add_no_per_lease_objects_tracked_by_garbage_collector() -> None:
+def test_number_of_gc_tracked_objects_does_not_grow_with_held_leases() -> None:
     gc.collect()
     before = len(gc.get_objects())
     cluster, client = with_leases(MANY)
@@ -147,7 +147,7 @@ def test_held_leases_add_no_per_lease_objects_tracked_by_garbage_collector() -> 
     assert len(gc.get_objects()) - before < MANY // 2, cluster
 
 
-def test_waiting_client_gets_one_liveness_check_when_several_leases_become_free() -> None:
+def test_node_pings_a_waiting_client_only_once_when_several_leases_become_free() -> None:
     cluster, holder = with_leases(5)
     waiter = cluster[1].client()
     for number in range(5):
@@ -163,7 +163,9 @@ def test_waiting_client_gets_one_liveness_check_when_several_leases_become_free(
     assert len(waiter.got(wire.Granted)) == 5
 
 
-def test_new_lease_declaration_is_applied_to_long_candidate_queue_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_waiting_candidates_are_rechecked_in_batches_when_a_lease_is_redeclared(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     for module in ("requests.admission", "grants.leases"):
         monkeypatch.setattr(f"leaderlease.node.engine.{module}.STEP_ITEMS", 2)
     cluster = Cluster(1)

@@ -70,13 +70,13 @@ def test_expiry_of_earlier_term_does_not_affect_current_term() -> None:
     assert not watched.values.views[NAME].ended
 
 
-def test_release_of_unknown_lease_in_term_1_does_not_trigger_resync() -> None:
+def test_watcher_need_not_resync_if_the_first_event_is_a_release_in_term_1() -> None:
     watched = Watched()
     watched.chosen(1, 1, None, "released")
     assert watched.told() == [("released", 1)]
 
 
-def test_unknown_lease_with_term_above_1_triggers_resync() -> None:
+def test_watcher_must_resync_if_the_node_missed_earlier_terms_of_the_lease() -> None:
     """A watcher that saw term 1 on another node has missed the start of term 2 and must reread the lease."""
     for holder, reason in ((None, "revoked"), (BOB, "acquired")):
         watched = Watched()
@@ -97,7 +97,7 @@ def test_leaderless_time_counts_only_the_gap_between_holders() -> None:
     assert watched.stats.leaderless_ms == 200
 
 
-def test_watch_from_term_older_than_retained_history_gets_resync() -> None:
+def test_watcher_must_resync_if_its_last_term_is_no_longer_in_the_history() -> None:
     watched = Watched()
     for term in range(1, HISTORY_MAX + 10):
         watched.chosen(term, term, ALICE if term % 2 else BOB)
@@ -109,8 +109,7 @@ def test_watch_from_term_older_than_retained_history_gets_resync() -> None:
     assert [transition.kind for transition in late] == ["resync"]
 
 
-def test_resumed_watch_reports_end_of_last_seen_term() -> None:
-    """The watcher saw term 1 begin but was disconnected when it ended."""
+def test_resumed_watch_reports_that_a_term_ended_while_the_watcher_was_disconnected() -> None:
     watched = Watched()
     watched.chosen(1, 1)
     watched.values.ended(NAME, 1, "released")

@@ -59,7 +59,7 @@ def test_restarted_node_rejects_prepare_below_persisted_ballot_ceiling() -> None
     assert [type(reply) for reply in sent if isinstance(reply, Nack | Promise)] == [Nack]
 
 
-def test_restarted_node_reserves_lease_for_holder_for_full_duration_after_startup() -> None:
+def test_restarted_node_treats_a_stored_lease_as_held_for_its_full_duration() -> None:
     """After a restart, the lease timer counts from the clock reading at startup (H6, R5)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
@@ -135,8 +135,11 @@ def test_client_message_from_peer_raises_protocol_error() -> None:
         Cluster()[1].driver.on_message("2", KeepAlive(1))
 
 
-def test_request_to_resume_invalid_term_is_denied_immediately_when_ballot_is_prepared() -> None:
-    """The prepared ballot fails as soon as it tries to propose, so the client waits for no timeout (H18, R6)."""
+def test_request_to_resume_an_invalid_term_is_denied_immediately() -> None:
+    """The node has a prepared ballot, which fails as soon as it tries to propose a value.
+
+    The client therefore does not have to wait for a timeout (H18, R6).
+    """
     cluster = Cluster()
     client = cluster[1].client()
     client.acquire(ALICE)
@@ -191,7 +194,7 @@ def test_messages_to_self_are_batched_into_one_event_loop_callback() -> None:
     assert len(cluster.soon) == 1
 
 
-def test_members_get_replies_and_non_members_get_member_list() -> None:
+def test_node_answers_a_request_from_a_non_member_with_the_member_list() -> None:
     """Node 9 is not a member, so it receives the current configuration instead of a reply (K8)."""
     cluster = Cluster()
     driver, sent = cluster[1].driver, _replies(cluster, "1")

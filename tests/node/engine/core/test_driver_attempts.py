@@ -54,8 +54,8 @@ def _promise_more(cluster: Cluster, member: int, key: str = FIRST) -> None:
 
 
 @pytest.mark.parametrize("intent", [WRITE, None])
-def test_ballot_timeout_doubles_per_register_until_ballot_succeeds(intent: Intent | None) -> None:
-    """With a fixed timeout, members with slow disks might never reply in time."""
+def test_ballot_timeout_doubles_after_each_failure_until_a_ballot_succeeds(intent: Intent | None) -> None:
+    """With a fixed timeout, members with slow disks might never reply in time. Each register has its own timeout."""
     cluster = Cluster()
     assert [_timeout_ms(cluster) for _ in range(6)] == [500, 1_000, 2_000, 4_000, ATTEMPT_MAX_MS, ATTEMPT_MAX_MS]
     assert _timeout_ms(cluster, SECOND) == ATTEMPT_TIMEOUT_MS
@@ -92,8 +92,8 @@ def test_each_ballot_times_out_at_its_own_deadline() -> None:
     assert [started.ends for started in ballots] == [[(ATTEMPT_TIMEOUT_MS, None)]] * 3
 
 
-def test_ballot_reports_no_outcome_if_timeout_callback_of_another_ballot_abandons_it() -> None:
-    """Both ballots have the same deadline."""
+def test_abandoned_ballot_does_not_report_a_timeout() -> None:
+    """Two ballots have the same deadline, and the timeout callback of the first abandons the second."""
     cluster = Cluster()
     cluster.loses = of_kind(Prepare)
     driver = cluster[1].driver
@@ -118,7 +118,7 @@ def test_unanswered_accept_is_resent_unchanged_until_deadline(is_prepared: bool)
     assert (started.accepts_ms, started.ends) == ([0], [(ATTEMPT_MAX_MS, None)])
 
 
-def test_accept_is_not_resent_without_connected_majority() -> None:
+def test_accept_is_not_resent_unless_a_majority_is_connected() -> None:
     """Failing early lets clients try another node sooner."""
     cluster = Cluster()
     cluster.loses = of_kind(Accepted)

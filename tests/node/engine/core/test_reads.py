@@ -86,7 +86,7 @@ def test_h16_read_request_ids_are_not_reused_after_restart() -> None:
     assert first != second
 
 
-def test_r3_next_ballot_exceeds_promise_seen_in_read() -> None:
+def test_r3_next_ballot_is_higher_than_any_promise_returned_by_a_quorum_read() -> None:
     """A lower ballot would be rejected by the member that reported the promise."""
     cluster = Cluster()
     number, _ = _read(cluster)
@@ -129,8 +129,8 @@ def test_read_result_includes_highest_ballot_and_responding_members() -> None:
     assert evaluate({"1": new, "2": new}, quorum) == Reading(ReadState.CHOSEN, ballot, VALUE, False, 500, both)
 
 
-def test_read_finishes_at_first_timeout_if_responding_majority_disagrees() -> None:
-    """The node does not retry the third member."""
+def test_read_is_not_retried_when_a_majority_replies_with_different_values() -> None:
+    """The read finishes at the first timeout, although the third member has not replied."""
     cluster = Cluster()
     number, readings = _read(cluster)
     cluster[1].driver.on_message("2", _peeked(1, VALUE, request=number))
@@ -138,7 +138,7 @@ def test_read_finishes_at_first_timeout_if_responding_majority_disagrees() -> No
     assert [reading.state for reading in readings] == [ReadState.IN_TRANSITION]
 
 
-def test_k7_restarted_reads_ignore_earlier_replies_and_complete_once() -> None:
+def test_k7_restarted_read_ignores_replies_to_its_previous_attempt() -> None:
     """A majority replies late, with the request IDs that the reads had before they were restarted."""
     cluster = Cluster()
     reads = [_read(cluster), _read(cluster)]
@@ -188,7 +188,7 @@ def test_k7_restarted_reads_get_unique_request_ids() -> None:
     ("guarding", "is_third_up", "reads", "is_vacant"),
     [("", True, 1, True), ("12", True, 1, False), ("2", True, 2, True), ("23", True, 2, False), ("2", False, 1, False)],
 )
-def test_check_for_vacant_lease_reads_all_members_only_if_first_majority_disagrees(
+def test_node_asks_all_members_whether_a_lease_is_vacant_only_if_the_first_replies_differ(
     guarding: str, is_third_up: bool, reads: int, is_vacant: bool
 ) -> None:
     cluster, readings = Cluster(), []

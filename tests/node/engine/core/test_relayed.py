@@ -36,7 +36,7 @@ def test_successor_name_in_release_is_sanitized(name: str, plain: str) -> None:
     assert [release.successor for release in sent.messages] == [plain]
 
 
-def test_candidate_name_from_older_node_is_sanitized() -> None:
+def test_candidate_name_is_sanitized_when_it_comes_from_an_older_node_version() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(60_000, preference="Priority"))
     alice = holding(cluster)
@@ -45,7 +45,7 @@ def test_candidate_name_from_older_node_is_sanitized() -> None:
     assert [asked.successor for asked in alice.got(wire.StepDownRequested)] == ["bob\\nFORGED"]
 
 
-def test_holder_name_from_older_node_is_sanitized() -> None:
+def test_holder_name_is_sanitized_when_it_comes_from_an_older_node_version() -> None:
     cluster = Cluster()
     ballot, value = Ballot(5, "2", 1), Value(1, Holder("a\nb", "c\x1bd", ALICE.nonce), 60_000)
     for member in "123":
@@ -62,7 +62,7 @@ def test_holder_name_from_older_node_is_sanitized() -> None:
     assert client.session.name == "name\\nFORGED"
 
 
-def test_error_quoting_oversized_request_fits_in_one_frame() -> None:
+def test_error_reply_to_an_oversized_request_fits_in_one_frame() -> None:
     client = Cluster()[1].client()
     client.acquire(Holder("\x1b" * 500_000, "", ALICE.nonce))
     [failed] = CLIENT.decoder().feed(NODE.encode(client.inbox))

@@ -80,7 +80,9 @@ def test_cancelled_watch_receives_no_events() -> None:
         (7, [_told("state", 6, ALICE)]),
     ],
 )
-def test_resumed_watch_receives_all_missed_events_or_resync(since: int, expected: list[Transition]) -> None:
+def test_resumed_watch_either_replays_all_missed_events_or_requests_a_resync(
+    since: int, expected: list[Transition]
+) -> None:
     """This node's history of the lease starts at the end of term 3."""
     known = Known()
     known.choose(3, None)
@@ -92,14 +94,14 @@ def test_resumed_watch_receives_all_missed_events_or_resync(since: int, expected
     assert known.stats.leader_changes == {"acquired": 2, "transferred": 1}
 
 
-def test_full_history_drops_only_its_oldest_transition() -> None:
+def test_oldest_event_is_dropped_when_the_watch_history_is_full() -> None:
     known, terms = Known(), list(range(1, HISTORY_MAX + 2))
     for term in terms:
         known.choose(term, ALICE)
     assert [one.term for one in known.watch(1)] == terms[1:]
 
 
-def test_lease_dropped_by_compaction_is_reported_to_active_and_resumed_watches() -> None:
+def test_watchers_are_notified_when_compaction_removes_a_lease() -> None:
     """Compaction keeps a lease whose term is higher than the compaction's term threshold, ``floor`` (K9)."""
     known = Known()
     assert known.watch(1) == []
@@ -128,7 +130,7 @@ def test_restored_lease_is_held_unless_it_was_released(
 
 
 @pytest.mark.parametrize(("holder", "leaderless_ms"), [(BOB, 0), (None, 50)])
-def test_value_copied_in_membership_change_replaces_holder_that_was_never_chosen(
+def test_watchers_must_resync_when_a_membership_change_corrects_the_stored_holder(
     holder: Holder | None, leaderless_ms: int
 ) -> None:
     known = Known()
@@ -157,7 +159,7 @@ def test_failover_time_is_measured_from_last_renewal() -> None:
     ("term", "holder", "reason", "has_released"),
     [(4, None, "released", True), (5, BOB, "transferred", True), (4, None, "revoked", False), (5, BOB, "", False)],
 )
-def test_holder_counts_as_having_released_lease_only_after_release_or_transfer(
+def test_term_counts_as_voluntarily_ended_only_after_a_release_or_transfer(
     term: int, holder: Holder | None, reason: str, has_released: bool
 ) -> None:
     """A holder whose term ends without a release or a transfer may still request the lease again (H18)."""

@@ -58,7 +58,7 @@ def test_undecodable_declaration_pauses_lease_until_it_is_redeclared() -> None:
     assert alice.got(wire.Granted)[0].term == 1
 
 
-def test_messages_from_older_versions_decode_without_newer_fields() -> None:
+def test_messages_from_older_versions_are_decoded_despite_missing_fields() -> None:
     granted = msgspec.msgpack.encode(["G", 1, NAME, ALICE.nonce, 7, 3_000, 2, 1])
     assert msgspec.msgpack.decode(granted, type=wire.Granted) == wire.Granted(1, NAME, ALICE.nonce, 7, 3_000, 2, 1)
     asked = msgspec.msgpack.encode(["acq", 1, 2, NAME, ["alice", "", ALICE.nonce], 0, True, 7])
@@ -141,7 +141,9 @@ def test_identity_from_older_client_is_stored_without_control_characters(sent: H
 
 
 @pytest.mark.parametrize(("identity", "is_admitted"), [("host-1\n", True), ("host-1", True), ("host-2\n", False)])
-def test_trailing_newline_in_declared_identity_is_ignored_for_admission(identity: str, is_admitted: bool) -> None:
+def test_allowed_identity_still_matches_if_it_was_declared_with_a_trailing_newline(
+    identity: str, is_admitted: bool
+) -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(wire.DeclareRequest(99, NAME, wire.Spec(3_000, identities=("host-1\n",))))
@@ -161,8 +163,8 @@ def test_trailing_newline_is_stripped_from_successor_in_step_down_request() -> N
     assert [asked.successor for asked in holder.got(wire.StepDownRequested)] == ["host-1"]
 
 
-def test_holder_can_resume_by_nonce_when_lease_is_paused() -> None:
-    """A restarted sidecar sends its nonce but no term (S4)."""
+def test_holder_keeps_its_lease_if_the_lease_is_paused_while_it_reconnects() -> None:
+    """The holder sends its nonce but no term, as a restarted sidecar does (S4)."""
     cluster = Cluster()
     holding(cluster, who=ALICE).cut()
     cluster.holds = of_kind(Prepare, source="2")

@@ -78,8 +78,8 @@ def test_delayed_write_does_not_overwrite_newer_declaration() -> None:
     assert _look_up(cluster) == [(NEW, "")]
 
 
-def test_identical_concurrent_requests_share_one_write_up_to_limit() -> None:
-    """Conflicting requests and requests over the limit get a retryable error."""
+def test_identical_concurrent_declarations_are_merged_into_one_write() -> None:
+    """A request gets a retryable error if it conflicts with the write, or if too many requests are already waiting."""
     cluster = Cluster()
     cluster.holds = of_kind(Prepare)
     equal = [_declare(cluster, OLD, 0)]
@@ -91,7 +91,7 @@ def test_identical_concurrent_requests_share_one_write_up_to_limit() -> None:
     assert equal == [[(1, "", "")]] * ASKED_MAX
 
 
-def test_write_without_majority_fails_before_starting_ballot() -> None:
+def test_declaring_a_lease_fails_without_starting_a_ballot_if_no_majority_is_reachable() -> None:
     """The test covers both unresponsive and disconnected members."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(Prepare), lost=of_kind(Peek))
@@ -105,7 +105,7 @@ def test_write_without_majority_fails_before_starting_ballot() -> None:
 
 
 @pytest.mark.parametrize("lost", [of_kind(Prepare), of_kind(Accept)], ids=["prepare", "accept"])
-def test_write_reports_unknown_outcome_after_retry_deadline(lost: Filter) -> None:
+def test_node_reports_an_unknown_outcome_when_writing_a_declaration_times_out(lost: Filter) -> None:
     cluster = Cluster()
     cluster.loses = lost
     ends = _declare(cluster, OLD)
@@ -170,7 +170,7 @@ def test_cache_of_undeclared_names_is_cleared_when_full(monkeypatch: pytest.Monk
     assert [peek.key for peek in sent.messages] == [SPEC + name for name in "abca"]
 
 
-def test_failed_read_is_not_treated_as_undeclared_lease() -> None:
+def test_lease_is_not_treated_as_undeclared_when_its_declaration_cannot_be_read() -> None:
     """Falling back to auto-declare would admit candidates that the stored lease declaration excludes."""
     cluster = Cluster()
     cluster.loses = of_kind(Peek)
@@ -225,7 +225,7 @@ def test_undecodable_declaration_is_logged_with_lease_name_and_cause(caplog: pyt
     names(caplog.text, NAME, "`int`")
 
 
-def test_f7_status_reports_longest_duration_plus_lock_delay_ever_declared() -> None:
+def test_f7_status_reports_the_longest_duration_ever_declared_including_lock_delay() -> None:
     cluster = Cluster()
     for spec, longest_ms in ((Spec(None), 0), (Spec(2_000, 500), 2_500), (OLD, 2_500), (None, 2_500)):
         _declare(cluster, spec)

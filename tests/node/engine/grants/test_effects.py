@@ -49,7 +49,7 @@ def test_replies_identify_their_request_and_lease() -> None:
 
 
 @pytest.mark.parametrize("lost", [Promise, Accepted, Renewed, Peeked])
-def test_request_without_majority_reports_how_many_nodes_replied(lost: type) -> None:
+def test_quorum_error_reports_how_many_nodes_replied(lost: type) -> None:
     cluster = _declared(5)
     if lost in (Renewed, Peeked):
         holding(cluster, 2)
@@ -65,7 +65,7 @@ def test_request_without_majority_reports_how_many_nodes_replied(lost: type) -> 
 @pytest.mark.parametrize(
     ("duration_ms", "late", "count"), [(1_000, Accepted, 2), (1_000, Promise, 1), (None, Accepted, 0)]
 )
-def test_releasing_lease_also_releases_in_flight_ballot_that_may_have_been_accepted(
+def test_release_takes_effect_even_if_a_ballot_for_the_holder_is_in_flight(
     duration_ms: int | None, late: type, count: int
 ) -> None:
     """A permanent lock is released by a write, so it needs no Release messages (S7)."""
@@ -84,7 +84,7 @@ def test_releasing_lease_also_releases_in_flight_ballot_that_may_have_been_accep
     assert not cluster[2].is_live()
 
 
-def test_event_triggered_by_effect_is_handled_after_remaining_effects() -> None:
+def test_node_finishes_handling_one_event_before_it_handles_a_nested_event() -> None:
     cluster = _declared()
     client = cluster[1].client()
     cluster[1].leases.on_granted = lambda key: client.release(ALICE)
@@ -127,7 +127,7 @@ def test_nodes_start_elections_at_staggered_times_after_lease_expires(member: in
 
 
 @pytest.mark.parametrize("size", [3, 5])
-def test_node_lets_other_members_propose_first_after_reaching_limit_on_consecutive_grants(size: int) -> None:
+def test_node_lets_other_members_propose_first_after_too_many_grants_in_a_row(size: int) -> None:
     cluster = Cluster(size)
     client = cluster[1].client()
     holders = [Holder("app", "", f"{number + 1:032x}") for number in range(CONSECUTIVE_GRANTS_MAX + 1)]
@@ -140,7 +140,7 @@ def test_node_lets_other_members_propose_first_after_reaching_limit_on_consecuti
     assert lease_at(cluster).check_ms == pytest.approx(cluster.now_ms + wait_ms, abs=0.01)
 
 
-def test_delay_before_ballot_is_retried_depends_on_random_number() -> None:
+def test_ballot_is_retried_after_a_random_delay() -> None:
     def retry_ms(random: float) -> int:
         cluster = _declared()
         cluster[1].ports.random = lambda: random
@@ -211,7 +211,7 @@ def test_closing_session_is_not_granted_any_lease(monkeypatch: pytest.MonkeyPatc
         ("transferred", Value(1, ALICE, None), False),
     ],
 )
-def test_pending_acquire_fails_when_same_client_releases_lease_through_another_node_h18(
+def test_pending_acquire_fails_if_the_client_releases_the_lease_at_another_node_h18(
     reason: str, value: Value, is_refused: bool
 ) -> None:
     cluster = Cluster()
@@ -233,7 +233,7 @@ def test_watchers_on_local_and_remote_nodes_are_notified_of_revocation(member: i
     assert watcher.inbox[-1].kind == "revoked"
 
 
-def test_prepared_ballot_limit_counts_both_completed_and_in_flight_prepares(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_in_flight_prepares_count_toward_the_limit_on_prepared_ballots(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 2)
     begun: list[str] = []
     leases, promises = PreparedLeases(begun.append), Prepared(Ballot(1, "1", 1), frozenset("12"), ZERO, None)
@@ -254,7 +254,7 @@ def test_single_node_grants_released_lease_to_waiting_candidate() -> None:
     assert [granted.term for granted in bob.got(wire.Granted)] == [2]
 
 
-def test_internal_release_does_not_invoke_callback_of_unrelated_request() -> None:
+def test_release_initiated_by_the_node_does_not_complete_an_unrelated_request() -> None:
     cluster, ends = Cluster(), []
     alice = holding(cluster)
     cluster[1].leases.caller(lambda *end: ends.append(end))
@@ -268,7 +268,7 @@ def test_holder_nonce_is_hidden_from_non_admin_clients_h19() -> None:
     assert session.shown(Holder("alice", "uid", ALICE.nonce)) == Holder("alice", "uid", "")
 
 
-def test_learner_does_not_grant_request_to_resume_nonexistent_term() -> None:
+def test_client_cannot_resume_a_nonexistent_term_through_a_learner() -> None:
     cluster = Cluster()
     client = cluster.add_learner(4).client()
     request = client.acquire(ALICE, held_term=1, is_waiting=False)
@@ -277,7 +277,7 @@ def test_learner_does_not_grant_request_to_resume_nonexistent_term() -> None:
     assert not client.got(wire.Granted)
 
 
-def test_repeatedly_acquired_lease_respects_limit_on_prepared_ballots(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_keeps_no_prepared_ballots_when_their_limit_is_zero(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 0)
     cluster = Cluster()
     for who in (ALICE, BOB):
@@ -286,7 +286,7 @@ def test_repeatedly_acquired_lease_respects_limit_on_prepared_ballots(monkeypatc
     assert cluster[1].leases.prepared.prepared == {}
 
 
-def test_waiting_candidate_acquires_lease_even_if_announcements_of_chosen_values_are_lost() -> None:
+def test_waiting_candidate_gets_the_lease_even_if_commit_notifications_are_lost() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
     alice, bob = holding(cluster, 2), cluster[1].client()
@@ -301,7 +301,9 @@ def test_waiting_candidate_acquires_lease_even_if_announcements_of_chosen_values
 
 
 @pytest.mark.parametrize(("duration_ms", "releases"), [(60_000, 1), (None, 0)])
-def test_release_is_resent_when_late_ballot_is_chosen_for_former_holder(duration_ms: int | None, releases: int) -> None:
+def test_node_releases_the_lease_again_if_a_delayed_ballot_reelects_the_former_holder(
+    duration_ms: int | None, releases: int
+) -> None:
     """A permanent lock has no timers to stop, so only a write can release it (S7)."""
     cluster = Cluster()
     holding(cluster).release(ALICE)

@@ -131,7 +131,7 @@ def test_local_expiry_timer_wakes_waiting_candidate() -> None:
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
-def test_successive_terms_expire_while_a_longer_lease_is_held() -> None:
+def test_short_lease_can_expire_repeatedly_while_a_longer_lease_is_held() -> None:
     """When one timer fires, the others keep running, and the expired lease can get a new timer."""
     cluster = Cluster()
     holding(cluster, name="shop/long", duration_ms=5_000)
@@ -144,7 +144,7 @@ def test_successive_terms_expire_while_a_longer_lease_is_held() -> None:
     assert "expired" in _kinds(long)
 
 
-def test_longer_lease_expires_after_shorter_one_without_further_grants() -> None:
+def test_long_lease_still_expires_after_a_shorter_lease_has_expired() -> None:
     """The timer must be rearmed for the longer lease when the shorter lease expires."""
     cluster = Cluster()
     holding(cluster, name="shop/short", duration_ms=500)
@@ -154,7 +154,7 @@ def test_longer_lease_expires_after_shorter_one_without_further_grants() -> None
     assert "expired" in _kinds(seen)
 
 
-def test_short_term_expires_on_time_after_long_term_is_released() -> None:
+def test_lease_expires_on_time_when_it_is_granted_again_with_a_shorter_duration() -> None:
     """The expiry heap still contains the entry for the released term."""
     cluster = Cluster()
     holding(cluster, duration_ms=60_000).release(ALICE)
@@ -193,7 +193,7 @@ def test_node_without_majority_removes_released_lease_from_expiry_heap() -> None
     assert cluster[3].expiries._heap == []
 
 
-def test_prepare_for_client_that_already_released_lease_starts_no_expiry_timer() -> None:
+def test_late_prepare_does_not_start_an_expiry_timer_for_a_released_lease() -> None:
     """Promising a ballot clears the register's released flag, but must not start an expiry timer."""
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).release(ALICE)

@@ -51,7 +51,7 @@ def test_r3_node_runs_one_ballot_at_a_time_per_lease() -> None:
     assert cluster[1].leases.states == {}, "no lease state should remain"
 
 
-def test_no_ballot_starts_for_declared_lease_without_majority() -> None:
+def test_node_does_not_start_a_ballot_when_it_cannot_reach_a_majority() -> None:
     """The node already has the declaration, but a ballot could not succeed (R6)."""
     cluster = Cluster()
     _prefer(cluster)
@@ -81,7 +81,7 @@ def test_h35_restarted_node_recognizes_holder_from_disk() -> None:
     assert [granted.term for granted in again.got(Granted)] == [1]
 
 
-def test_r1_candidate_skips_queue_when_quorum_read_shows_it_is_the_holder() -> None:
+def test_r1_reconnecting_holder_skips_the_queue_once_a_quorum_read_identifies_it() -> None:
     """The lease has a candidate preference, so the node starts with a quorum read, which reveals the holder."""
     cluster = Cluster()
     _prefer(cluster)
@@ -112,7 +112,7 @@ def test_candidate_that_cancels_during_quorum_read_is_skipped() -> None:
     assert [granted.term for granted in charlie.got(Granted)] == [1]
 
 
-def test_candidate_that_cancels_during_another_candidates_ballot_is_skipped() -> None:
+def test_queued_candidate_is_skipped_if_it_cancels_while_a_ballot_is_running() -> None:
     cluster = Cluster()
     alice, bob, charlie = (cluster[1].client(name) for name in ("alice", "bob", "charlie"))
     cluster.holds = of_kind(Accept)
@@ -172,7 +172,7 @@ def _held_ballot(cluster: Cluster) -> Ballot:
 
 
 def test_releasing_permanent_lock_wakes_candidates_on_other_nodes() -> None:
-    """Releasing the lock writes a value without a holder, which is then announced to the waiting candidate's node."""
+    """The release writes a value without a holder. The node of the waiting candidate is then notified of that value."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = cluster[3].client("bob")
@@ -222,7 +222,7 @@ def test_only_one_node_prepares_a_ballot_for_an_expired_lease() -> None:
     assert _ballots(cluster) == before + 1
 
 
-def test_ballots_prepared_in_advance_are_limited_in_concurrency_and_total_count(
+def test_node_limits_the_number_of_ballots_that_it_prepares_in_advance(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Thousands of leases can become free at once. Client requests take priority, and prepared ballots use memory."""
@@ -251,7 +251,7 @@ def test_ballots_prepared_in_advance_are_limited_in_concurrency_and_total_count(
 
 
 @pytest.mark.parametrize("why", ["held", "waited for", "busy", "prepared", "guarded"])
-def test_lease_in_use_or_already_prepared_is_not_prepared_in_advance(why: str) -> None:
+def test_node_prepares_no_ballot_in_advance_if_the_lease_is_in_use_or_already_has_one(why: str) -> None:
     """Running phase 1 in advance must not disturb a holder or an acquisition in progress (R1)."""
     cluster = Cluster()
     node = cluster[1]
@@ -323,8 +323,8 @@ def test_reconnecting_holder_is_rejected_only_if_its_own_term_has_ended(
 
 
 @pytest.mark.parametrize("spec", [Spec(60_000, mode="Paused"), Spec(60_000, identities=("charlie",))])
-def test_holder_that_is_switching_nodes_is_not_rejected_after_lease_is_redeclared(spec: Spec) -> None:
-    """Node 2 missed the grant, so it needs a majority to confirm the holder. The other candidate is rejected (S4)."""
+def test_holder_keeps_its_lease_if_the_lease_is_redeclared_while_it_switches_nodes(spec: Spec) -> None:
+    """Node 2 missed the grant, so it must ask a majority who holds the lease. The other candidate is rejected (S4)."""
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="2")
     holding(cluster).cut()

@@ -50,7 +50,7 @@ def locks_wait(cluster: Cluster) -> list[bool]:
     return [node.sessions.status().locks_wait for node in cluster.nodes.values()]
 
 
-def test_cluster_that_was_never_recovered_does_not_block_permanent_locks() -> None:
+def test_permanent_locks_are_not_blocked_in_a_new_cluster() -> None:
     cluster = Cluster()
     assert ask(cluster, is_waiting=False).got(wire.Granted)
     assert confirm(cluster, era=0) == DONE
@@ -58,7 +58,7 @@ def test_cluster_that_was_never_recovered_does_not_block_permanent_locks() -> No
     assert LOCKS_KEY not in cluster[1].disk.records
 
 
-def test_candidate_learns_that_recovery_blocks_permanent_locks_and_gets_lock_once_they_are_unblocked() -> None:
+def test_candidate_waits_after_recovery_until_an_admin_unblocks_permanent_locks() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -72,7 +72,7 @@ def test_candidate_learns_that_recovery_blocks_permanent_locks_and_gets_lock_onc
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_older_client_gets_no_explanation_while_permanent_locks_are_blocked_after_disaster_recovery() -> None:
+def test_older_client_is_not_notified_that_permanent_locks_are_blocked() -> None:
     cluster = recovered()
     bob = client_at(cluster, 2, level=wire.LOCKS_LEVEL - 1)
     bob.acquire(BOB, duration_ms=None)
@@ -82,7 +82,7 @@ def test_older_client_gets_no_explanation_while_permanent_locks_are_blocked_afte
     assert [type(one) for one in bob.inbox] == [wire.KeptAlive, wire.Granted]
 
 
-def test_unresponsive_candidate_is_skipped_when_permanent_locks_are_unblocked_after_recovery() -> None:
+def test_unresponsive_candidate_is_skipped_when_permanent_locks_are_unblocked() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.run(LONG_MS)
@@ -93,12 +93,12 @@ def test_unresponsive_candidate_is_skipped_when_permanent_locks_are_unblocked_af
     assert bob.got(wire.Granted)
 
 
-def test_nonblocking_acquire_after_recovery_fails_and_suggests_the_confirm_locks_command() -> None:
+def test_nonblocking_request_for_a_permanent_lock_is_rejected_after_recovery() -> None:
     (failed,) = ask(recovered(), is_waiting=False).inbox
     assert (failed.code, COMMAND in failed.text, NAME in failed.text) == ("refused", True, True)
 
 
-def test_acquire_fails_with_quorum_error_if_node_cannot_read_whether_permanent_locks_are_blocked() -> None:
+def test_acquire_fails_if_the_node_cannot_check_whether_locks_are_blocked() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Peek)
     bob = ask(cluster, is_waiting=False)
@@ -106,7 +106,7 @@ def test_acquire_fails_with_quorum_error_if_node_cannot_read_whether_permanent_l
     assert [failed.code for failed in bob.inbox] == ["quorum"]
 
 
-def test_timed_lease_is_granted_after_recovery_while_earlier_request_for_permanent_lock_is_blocked() -> None:
+def test_blocked_request_for_a_permanent_lock_does_not_delay_a_timed_lease() -> None:
     cluster = recovered()
     bob = ask(cluster, 1)
     holding(cluster, 1, duration_ms=1_000)
@@ -115,9 +115,7 @@ def test_timed_lease_is_granted_after_recovery_while_earlier_request_for_permane
 
 @pytest.mark.parametrize("successor", ["", BOB.name], ids=["standby", "transfer"])
 @pytest.mark.parametrize("member", [1, 2])
-def test_handover_does_not_grant_permanent_lock_while_locks_are_blocked_after_recovery(
-    member: int, successor: str
-) -> None:
+def test_successor_does_not_get_a_permanent_lock_while_locks_are_blocked(member: int, successor: str) -> None:
     cluster = recovered()
     for node in cluster.nodes.values():
         node.ping()
@@ -129,7 +127,7 @@ def test_handover_does_not_grant_permanent_lock_while_locks_are_blocked_after_re
     assert cluster[1].holder() == ALICE.name
 
 
-def test_holder_resuming_pre_recovery_term_is_not_chosen_as_successor() -> None:
+def test_lease_is_not_handed_to_a_client_that_claims_a_term_from_before_recovery() -> None:
     cluster = recovered()
     alice = holding(cluster, 1)
     cluster.loses = about(KEY, Prepare)
@@ -143,7 +141,7 @@ def test_holder_resuming_pre_recovery_term_is_not_chosen_as_successor() -> None:
     assert [type(one) for one in bob.inbox] == [wire.Denied]
 
 
-def test_waiting_candidate_is_blocked_after_recovery_when_lease_is_redeclared_as_permanent() -> None:
+def test_making_a_lease_permanent_after_recovery_blocks_its_waiting_candidate() -> None:
     cluster = recovered()
     alice, bob = holding(cluster, 1), ask(cluster, duration_ms=1_000)
     declare(cluster, wire.Spec(None))
@@ -155,7 +153,7 @@ def test_waiting_candidate_is_blocked_after_recovery_when_lease_is_redeclared_as
     assert [grant.duration_ms for grant in bob.got(wire.Granted)] == [1_000]
 
 
-def test_nonblocking_acquire_is_rejected_when_lease_is_redeclared_as_permanent() -> None:
+def test_pending_nonblocking_acquire_fails_if_the_lease_is_made_permanent_after_recovery() -> None:
     cluster = recovered()
     cluster.loses = about(KEY, Prepare)
     bob = ask(cluster, duration_ms=1_000, is_waiting=False)
@@ -166,7 +164,7 @@ def test_nonblocking_acquire_is_rejected_when_lease_is_redeclared_as_permanent()
     assert COMMAND in bob.inbox[0].text
 
 
-def test_all_queued_candidates_are_blocked_at_once_when_lease_is_redeclared_as_permanent(
+def test_making_a_lease_permanent_after_recovery_blocks_all_candidates_at_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for module in ("requests.admission", "grants.leases"):
@@ -189,7 +187,7 @@ def test_holder_can_switch_nodes_after_timed_lease_is_redeclared_as_permanent() 
     assert [grant.duration_ms for grant in alice.inbox] == [60_000]
 
 
-def test_holder_is_not_asked_to_step_down_for_candidate_whose_lock_request_is_blocked_after_recovery() -> None:
+def test_preferred_candidate_does_not_preempt_the_holder_while_locks_are_blocked() -> None:
     cluster = recovered()
     alice = holding(cluster, 1)
     declare(cluster, wire.Spec(None, preference="Priority"))
@@ -203,7 +201,7 @@ def test_holder_is_not_asked_to_step_down_for_candidate_whose_lock_request_is_bl
 
 @pytest.mark.parametrize("without_records", ["2", "23"])
 @pytest.mark.parametrize("is_waiting", [True, False])
-def test_recovered_node_grants_no_permanent_lock_if_it_does_not_know_whether_locks_are_blocked(
+def test_permanent_locks_are_blocked_even_on_a_node_that_lacks_the_recovery_record(
     without_records: str, is_waiting: bool
 ) -> None:
     cluster = Cluster()
@@ -215,7 +213,7 @@ def test_recovered_node_grants_no_permanent_lock_if_it_does_not_know_whether_loc
     assert [COMMAND in one.text for one in bob.inbox] == [True]
 
 
-def test_recovered_node_waits_for_quorum_read_if_it_does_not_know_whether_locks_are_blocked() -> None:
+def test_lock_request_stays_pending_while_the_node_cannot_check_if_locks_are_blocked() -> None:
     cluster = Cluster()
     cluster.loses = lambda at, to, message: isinstance(message, SyncPage) or about(LOCKS_KEY, Peek)(at, to, message)
     recover(cluster, without_records="2")
@@ -231,14 +229,14 @@ def test_cluster_recovered_by_older_version_does_not_block_permanent_locks() -> 
     assert locks_wait(cluster) == [False] * 3
 
 
-def test_node_grants_permanent_lock_without_delay_even_if_it_missed_the_command_that_unblocked_locks() -> None:
+def test_node_grants_a_permanent_lock_even_if_it_missed_the_command_to_unblock_locks() -> None:
     cluster = recovered()
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
     assert confirm(cluster) == DONE
     assert ask(cluster, is_waiting=False).got(wire.Granted)
 
 
-def test_waiting_candidate_gets_permanent_lock_even_if_its_node_missed_the_command_that_unblocked_locks() -> None:
+def test_waiting_candidate_gets_the_lock_once_locks_are_unblocked_through_another_node() -> None:
     cluster = recovered()
     bob = ask(cluster)
     cluster.loses = about(LOCKS_KEY, Accept, target="2")
@@ -247,7 +245,7 @@ def test_waiting_candidate_gets_permanent_lock_even_if_its_node_missed_the_comma
 
 
 @pytest.mark.parametrize("era", [0, 2, -1])
-def test_confirm_locks_command_for_wrong_recovery_is_rejected_and_changes_nothing(era: int) -> None:
+def test_request_to_unblock_locks_is_rejected_if_it_has_the_wrong_recovery_number(era: int) -> None:
     cluster = recovered(is_held=True)
     before = dict(cluster[1].disk.records)
     (failed,) = confirm(cluster, era=era, run_ms=LONG_MS)
@@ -255,7 +253,7 @@ def test_confirm_locks_command_for_wrong_recovery_is_rejected_and_changes_nothin
     assert cluster[1].disk.records == before
 
 
-def test_confirm_locks_command_fails_without_majority_and_is_not_applied_later() -> None:
+def test_request_to_unblock_locks_has_no_effect_without_a_majority() -> None:
     cluster = recovered()
     cluster.crash(2)
     cluster.crash(3)
@@ -266,7 +264,7 @@ def test_confirm_locks_command_fails_without_majority_and_is_not_applied_later()
     assert locks_wait(cluster) == [True] * 3
 
 
-def test_number_of_pending_confirm_locks_requests_is_limited() -> None:
+def test_node_limits_the_number_of_pending_requests_to_unblock_locks() -> None:
     cluster = recovered()
     client = client_at(cluster, 1)
     for request in range(CALLERS_MAX + 1):
@@ -278,7 +276,7 @@ def test_number_of_pending_confirm_locks_requests_is_limited() -> None:
     )
 
 
-def test_node_told_at_startup_to_unblock_permanent_locks_does_so_once_majority_is_reachable() -> None:
+def test_deferred_request_to_unblock_locks_takes_effect_once_a_majority_is_reachable() -> None:
     cluster = recovered(is_held=True)
     cluster.crash(2)
     cluster.crash(3)
@@ -290,7 +288,7 @@ def test_node_told_at_startup_to_unblock_permanent_locks_does_so_once_majority_i
     assert ask(cluster, is_waiting=False).got(wire.Granted)
 
 
-def test_concurrent_confirm_locks_requests_succeed_on_all_members() -> None:
+def test_concurrent_requests_to_unblock_locks_all_succeed() -> None:
     cluster = recovered(is_held=True)
     clients = [client_at(cluster, member) for member in (1, 2, 3)]
     for client in clients:
@@ -303,7 +301,7 @@ def test_concurrent_confirm_locks_requests_succeed_on_all_members() -> None:
 # --- locks carried over by a recovery ---
 
 
-def test_lock_held_before_recovery_is_not_granted_as_timed_lease_until_admin_unblocks_locks() -> None:
+def test_lock_from_before_recovery_stays_held_until_an_admin_unblocks_locks() -> None:
     cluster = recovered(is_held=True)
     (denied,) = ask(cluster, 3, duration_ms=1_000, is_waiting=False).inbox
     assert (denied.holder.name, denied.retry_after_ms) == (f"{ALICE.name} (era 0)", None)
@@ -338,7 +336,7 @@ def test_acquire_rejects_nonce_reserved_for_recovered_locks() -> None:
     assert [type(one) for one in client.inbox] == [wire.Failed]
 
 
-def test_permanent_locks_stay_blocked_when_lock_from_before_recovery_is_revoked() -> None:
+def test_revoking_one_recovered_lock_does_not_unblock_permanent_locks() -> None:
     cluster = recovered(is_held=True)
     admin = client_at(cluster, 1)
     admin.tell(wire.RevokeRequest(1, NAME, FLOOR))
@@ -348,7 +346,7 @@ def test_permanent_locks_stay_blocked_when_lock_from_before_recovery_is_revoked(
     assert ask(cluster, duration_ms=1_000, is_waiting=False).got(wire.Granted)
 
 
-def test_confirm_locks_command_returns_after_all_recovered_locks_are_released() -> None:
+def test_unblocking_locks_releases_every_lock_that_was_held_before_recovery() -> None:
     cluster = Cluster()
     alice = cluster[1].client()
     for number in range(2 * ENDING_MAX + 1):
@@ -361,7 +359,7 @@ def test_confirm_locks_command_returns_after_all_recovered_locks_are_released() 
     assert [info.name for info in cluster[2].sessions.queries.local_view() if info.state == "held"] == [NAME]
 
 
-def test_confirm_locks_command_reports_unknown_outcome_if_a_lock_cannot_be_released() -> None:
+def test_unblocking_locks_reports_an_unknown_outcome_if_a_lock_cannot_be_released() -> None:
     cluster = recovered(is_held=True)
     cluster.loses = about(KEY, Peek)
     assert [failed.code for failed in confirm(cluster, run_ms=CHECK_MS)] == ["unknown"]
@@ -371,7 +369,7 @@ def test_confirm_locks_command_reports_unknown_outcome_if_a_lock_cannot_be_relea
 
 
 @pytest.mark.parametrize("member", [1, 3], ids=["same node", "node that missed the end"])
-def test_repeating_the_confirm_locks_command_preserves_lock_granted_after_recovery(member: int) -> None:
+def test_unblocking_locks_a_second_time_does_not_release_a_newly_granted_lock(member: int) -> None:
     cluster = recovered(is_held=True)
     cluster.loses = lambda at, to, message: to == "3"
     confirm(cluster, run_ms=CHECK_MS)
@@ -383,7 +381,7 @@ def test_repeating_the_confirm_locks_command_preserves_lock_granted_after_recove
     assert (cluster[1].holder(), cluster[2].holder()) == (BOB.name, BOB.name)
 
 
-def test_delayed_cleanup_of_recovered_lock_preserves_new_grant() -> None:
+def test_delayed_release_of_a_recovered_lock_does_not_affect_its_new_holder() -> None:
     cluster = recovered(is_held=True)
     cluster.holds = lambda at, to, message: at == "3" and about(KEY, Prepare)(at, to, message)
     confirm(cluster, 3, run_ms=0)
@@ -398,7 +396,7 @@ def test_delayed_cleanup_of_recovered_lock_preserves_new_grant() -> None:
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("messages", range(26))
-def test_confirm_locks_command_is_atomic_when_node_crashes_at_any_point(messages: int, restarts: bool) -> None:
+def test_unblocking_locks_is_atomic_even_if_the_node_crashes(messages: int, restarts: bool) -> None:
     cluster = recovered(is_held=True)
     sent = iter(range(10**6))
     cluster.loses = lambda at, to, message: "1" in (at, to) and next(sent) >= messages
@@ -419,7 +417,7 @@ def test_confirm_locks_command_is_atomic_when_node_crashes_at_any_point(messages
 
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
-def test_permanent_locks_stay_blocked_or_unblocked_across_restarts_compaction_and_member_replacement(
+def test_cluster_remembers_whether_locks_are_blocked_across_restarts_and_membership_changes(
     is_confirmed: bool,
 ) -> None:
     cluster = Cluster()
@@ -446,7 +444,7 @@ def test_permanent_locks_stay_blocked_or_unblocked_across_restarts_compaction_an
     assert bob.got(wire.Granted)
 
 
-def test_second_recovery_requires_running_the_confirm_locks_command_again() -> None:
+def test_second_recovery_blocks_permanent_locks_again() -> None:
     cluster = recovered()
     confirm(cluster)
     recover(cluster, "123")
@@ -454,7 +452,7 @@ def test_second_recovery_requires_running_the_confirm_locks_command_again() -> N
     assert "confirm-locks 2" in failed.text
 
 
-def test_lease_declaration_is_marked_as_carried_over_from_recovery_until_redeclared() -> None:
+def test_declaration_is_marked_as_recovered_until_the_lease_is_declared_again() -> None:
     cluster, spec = Cluster(), wire.Spec(2_000, identities=(ALICE.name,))
     declare(cluster, spec)
     recover(cluster)
@@ -473,7 +471,7 @@ def test_lease_declaration_is_marked_as_carried_over_from_recovery_until_redecla
     assert [node.sessions.status().carried for node in cluster.nodes.values()] == [0] * 3
 
 
-def test_recovery_preserves_generation_of_withdrawn_lease_declaration_without_restoring_it() -> None:
+def test_withdrawn_declaration_keeps_its_generation_number_after_recovery() -> None:
     cluster = Cluster()
     declare(cluster, wire.Spec(2_000))
     declare(cluster, None)

@@ -24,7 +24,7 @@ def waiting(cluster: Cluster, waited_ms: int = 0) -> Client:
 
 
 @pytest.mark.parametrize("waited_ms", [0, RECHECK_MS + 1_000])
-def test_candidate_gets_released_lock_soon_if_announcement_is_lost(waited_ms: int) -> None:
+def test_candidate_gets_the_lock_promptly_even_if_the_release_notification_is_lost(waited_ms: int) -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = waiting(cluster, waited_ms)
@@ -34,7 +34,7 @@ def test_candidate_gets_released_lock_soon_if_announcement_is_lost(waited_ms: in
     assert [grant.term for grant in bob.got(Granted)] == [2]
 
 
-def test_candidate_gets_lock_soon_if_its_node_copies_the_release_into_new_epoch() -> None:
+def test_candidate_gets_the_lock_when_its_node_discovers_the_release_during_compaction() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = waiting(cluster, RECHECK_MS + 1_000)
@@ -46,7 +46,7 @@ def test_candidate_gets_lock_soon_if_its_node_copies_the_release_into_new_epoch(
     assert [grant.term for grant in bob.got(Granted)] == [2]
 
 
-def test_candidate_soon_gets_lock_from_before_recovery_that_was_revoked_while_its_node_was_disconnected() -> None:
+def test_candidate_gets_a_revoked_lock_promptly_after_its_node_reconnects() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=None)
     recover(cluster)
@@ -65,7 +65,7 @@ def test_candidate_soon_gets_lock_from_before_recovery_that_was_revoked_while_it
     assert bob.got(Granted)
 
 
-def test_candidate_gets_released_lock_soon_if_its_node_received_only_the_announcement() -> None:
+def test_candidate_gets_a_released_lock_even_if_its_node_missed_the_accept_message() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     cluster.loses = of_kind(Accept, source="1", target="3")
@@ -76,7 +76,7 @@ def test_candidate_gets_released_lock_soon_if_its_node_received_only_the_announc
     assert [grant.term for grant in bob.got(Granted)] == [2]
 
 
-def test_candidate_does_not_preempt_release_that_is_about_to_be_announced() -> None:
+def test_node_does_not_start_a_competing_ballot_while_a_release_is_in_progress() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = waiting(cluster)
@@ -91,7 +91,7 @@ def test_candidate_does_not_preempt_release_that_is_about_to_be_announced() -> N
     assert bob.got(Granted)
 
 
-def test_node_does_not_retry_for_its_candidate_when_released_lock_has_a_new_holder() -> None:
+def test_node_stops_trying_to_acquire_a_released_lock_once_it_has_a_new_holder() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     bob = waiting(cluster)

@@ -202,7 +202,7 @@ def test_holder_is_asked_to_step_down_for_better_candidate(cluster: Cluster) -> 
     assert len(holding.got(wire.StepDownRequested)) == 2
 
 
-def test_holder_is_not_asked_to_step_down_during_no_failback_period(cluster: Cluster) -> None:
+def test_holder_is_not_asked_to_step_down_until_the_failback_delay_has_passed(cluster: Cluster) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal", no_failback_ms=10_000))
     holding = cluster[1].client()
     ask(holding, "pod-1")
@@ -261,7 +261,9 @@ def test_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: py
     assert [info.name for info in cluster[1].driver.hooks.waiting(Peek(1, KEY, 0))] == ["pod-1", "pod-2"]
 
 
-def test_failback_checks_rotate_through_held_leases(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_checks_each_held_lease_in_turn_for_a_better_candidate(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Each check reads at most ``FAILBACK_LEASES_MAX`` leases."""
     monkeypatch.setattr("leaderlease.node.engine.grants.preferences.FAILBACK_LEASES_MAX", 1)
     client, names = cluster[1].client(), ("shop/a", "shop/b")
@@ -279,7 +281,9 @@ def test_failback_checks_rotate_through_held_leases(cluster: Cluster, monkeypatc
 
 
 @pytest.mark.parametrize("event", ["none", "release", "disconnect", "expiry", "successor", "dropped"])
-def test_holder_that_leaves_during_failback_check_is_not_asked_to_step_down(cluster: Cluster, event: str) -> None:
+def test_better_candidate_triggers_no_step_down_request_if_the_holder_has_already_left(
+    cluster: Cluster, event: str
+) -> None:
     """The replies that report a better candidate are delayed until the parametrized ``event`` has occurred."""
     declare(cluster, wire.Spec(DURATION_MS, preference="Ordinal"))
     client = cluster[1].client()

@@ -73,7 +73,7 @@ def test_best_responsive_candidate_is_named_as_successor(delay_ms: int | None, n
     assert successors(alice) == [named]
 
 
-def test_candidates_remain_eligible_on_node_that_cannot_probe_them() -> None:
+def test_candidate_stays_eligible_if_its_node_does_not_support_liveness_checks() -> None:
     cluster, alice = preferring()
     driver = cluster[2].driver
     waiting = driver.hooks.waiting
@@ -129,7 +129,7 @@ def test_s13_step_down_request_for_earlier_term_is_rejected(member: int, success
     assert (operator.inbox[-1], successors(bob)) == (wire.Done(1, 2), [successor])
 
 
-def test_s13_step_down_request_for_disconnected_holder_is_not_sent_to_next_holder() -> None:
+def test_s13_new_holder_does_not_receive_a_step_down_request_meant_for_its_predecessor() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     bob, operator = Waiter(cluster[1], BOB), cluster[2].client()
@@ -143,9 +143,7 @@ def test_s13_step_down_request_for_disconnected_holder_is_not_sent_to_next_holde
 @pytest.mark.parametrize(
     ("meanwhile", "code"), [("nothing", "refused"), ("partition", "quorum"), ("new term", "not_holder")]
 )
-def test_s13_transfer_to_frozen_successor_fails_with_error_code_that_matches_the_cause(
-    meanwhile: str, code: str
-) -> None:
+def test_s13_transfer_to_an_unresponsive_successor_reports_why_it_failed(meanwhile: str, code: str) -> None:
     cluster, ends = Cluster(), []
     alice, carol = holding(cluster), Waiter(cluster[1], CAROL)
     Waiter(cluster[3], BOB, delay_ms=None)

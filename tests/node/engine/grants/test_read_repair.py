@@ -68,7 +68,7 @@ def test_restarted_node_loads_token_verification_keys_published_while_it_was_dow
     assert cluster[3].register(KEYS_KEY).accepted == cluster[1].register(KEYS_KEY).accepted
 
 
-def test_repaired_value_takes_effect_before_it_is_stored() -> None:
+def test_value_fetched_by_read_repair_takes_effect_before_it_is_stored() -> None:
     """The acceptor does not store the value while another write to the register is pending."""
     cluster = Cluster()
     declare(cluster, OLD)
@@ -99,7 +99,7 @@ def test_stale_read_does_not_restore_replaced_token_verification_keys() -> None:
     assert authenticator._keys.issuer == "the new issuer"
 
 
-def test_restarted_node_learns_lease_declaration_even_after_rejecting_its_accept_message() -> None:
+def test_restarted_node_fetches_a_lease_declaration_that_it_rejected_earlier() -> None:
     """The restarted node rejects the Accept because it may have promised a higher ballot before the restart.
 
     Once read repair has fetched the new lease declaration, the node rejects a candidate that is no longer allowed.
@@ -121,7 +121,7 @@ def test_restarted_node_learns_lease_declaration_even_after_rejecting_its_accept
     assert [answer.code for answer in bob.got(Failed)] == ["refused"]
 
 
-def test_read_repair_retries_are_limited_for_value_that_was_never_chosen() -> None:
+def test_read_repair_stops_retrying_if_the_value_was_never_chosen() -> None:
     cluster = Cluster()
     cluster.restart(3)
     asked: list[str] = []
@@ -141,7 +141,7 @@ def test_read_repair_retries_are_limited_for_value_that_was_never_chosen() -> No
     assert asked == ["s/" + NAME, KEY] * READS_MAX
 
 
-def test_read_without_majority_is_retried_even_if_it_returned_the_value() -> None:
+def test_read_repair_retries_if_only_a_minority_responds() -> None:
     """At first, only one of four peers responds. The node must not keep enforcing the old lease declaration."""
     cluster = Cluster(5)
     declare(cluster, OLD)
@@ -156,7 +156,7 @@ def test_read_without_majority_is_retried_even_if_it_returned_the_value() -> Non
     assert sent.times_ms == [2 * READ_AFTER_MS]
 
 
-def test_read_repair_continues_until_newest_rejected_value_is_found() -> None:
+def test_read_repair_retries_until_it_finds_the_newest_value() -> None:
     """The new value is chosen after the first read. A delayed Accept for the old value must not stop the retries."""
     cluster = Cluster()
     declare(cluster, OLD)
@@ -176,7 +176,7 @@ def test_read_repair_continues_until_newest_rejected_value_is_found() -> None:
     assert cluster[3].sessions.declarations.declared == {NAME: NEW}
 
 
-def test_read_repair_limits_concurrent_reads_prefers_permanent_locks_and_skips_work_of_earlier_epoch(
+def test_read_repair_gives_priority_to_permanent_locks_when_reads_are_queued(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.read_repair.READING_MAX", 1)

@@ -169,7 +169,7 @@ def test_readiness_report_of_maximum_size_reaches_every_node(cluster: Cluster) -
 @pytest.mark.parametrize("preference", ["None", "Ordinal"])
 @pytest.mark.parametrize("ready_at", [1, 2, 3])
 @pytest.mark.parametrize("end", ["release", "expiry"])
-def test_self_reported_unready_candidate_ranks_last_without_operator_report(
+def test_candidate_that_reports_itself_unready_loses_to_a_ready_candidate(
     cluster: Cluster, preference: str, ready_at: int, end: str
 ) -> None:
     declare(cluster, wire.Spec(DURATION_MS, preference=preference))
@@ -183,7 +183,7 @@ def test_self_reported_unready_candidate_ranks_last_without_operator_report(
     assert not any(client.got(wire.Granted) for client in unready)
 
 
-def test_self_reported_unready_state_survives_operator_reports_and_redeclaration(cluster: Cluster) -> None:
+def test_operator_does_not_override_a_candidate_that_reports_itself_unready(cluster: Cluster) -> None:
     ask(cluster, 0, at=1)
     ask(cluster, 1, at=1, is_unready=True)
     report(cluster, 1)
@@ -200,7 +200,7 @@ def test_preferred_candidate_that_reports_itself_unready_does_not_replace_holder
     assert not holding.got(wire.StepDownRequested)
 
 
-def test_node_applies_latest_list_of_unready_pods_if_list_changes_while_queues_are_being_updated(
+def test_node_applies_the_last_of_several_consecutive_readiness_reports(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)

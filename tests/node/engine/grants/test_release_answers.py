@@ -45,7 +45,7 @@ def test_timed_lease_is_released_without_a_ballot(is_holder: bool) -> None:
     assert cluster.held == [("2", "1", stop_timers if is_holder else StepDown(KEY, "", 1, ALICE.nonce))]
 
 
-def test_holder_reconnecting_during_third_party_release_loses_lease() -> None:
+def test_reconnecting_holder_loses_its_lease_if_another_client_is_releasing_it() -> None:
     cluster = Cluster()
     holding(cluster).cut()
     cluster.holds = of_kind(Peeked)
@@ -74,7 +74,7 @@ def test_releasing_permanent_lock_requires_a_ballot(is_holder: bool) -> None:
 @pytest.mark.parametrize(
     ("nonce", "is_holder", "ballots"), [(BOB.nonce, True, 1), (BOB.nonce, False, 0), ("x", True, 0)]
 )
-def test_release_request_with_unknown_nonce_starts_ballot_only_if_sender_claims_to_be_holder(
+def test_release_with_wrong_nonce_starts_a_ballot_only_if_sender_claims_to_be_holder(
     nonce: str, is_holder: bool, ballots: int
 ) -> None:
     cluster = Cluster()
@@ -84,7 +84,7 @@ def test_release_request_with_unknown_nonce_starts_ballot_only_if_sender_claims_
 
 
 @pytest.mark.parametrize("is_holder", [True, False])
-def test_release_request_without_majority_is_retried_only_if_sent_by_holder(is_holder: bool) -> None:
+def test_node_without_majority_retries_a_release_only_if_the_holder_requested_it(is_holder: bool) -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.loses = of_kind(Peek, Prepare)
@@ -96,7 +96,7 @@ def test_release_request_without_majority_is_retried_only_if_sent_by_holder(is_h
     )
 
 
-def test_revoke_requires_current_term_of_a_permanent_lock() -> None:
+def test_revoke_is_rejected_for_an_unused_lease_a_wrong_term_or_a_timed_lease() -> None:
     cluster = Cluster()
     (never_held,) = _revoke(cluster, 1)
     holding(cluster)

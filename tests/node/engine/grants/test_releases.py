@@ -109,7 +109,7 @@ def test_h23_timed_lease_cannot_be_revoked() -> None:
     assert not alice.got(Lost)
 
 
-def test_holder_is_notified_when_its_lock_is_revoked_on_its_own_node() -> None:
+def test_holder_is_notified_when_its_own_node_revokes_its_lock() -> None:
     """A permanent lock has no deadline, so the holder depends on this notification (R6)."""
     cluster = Cluster()
     alice, operator = holding(cluster, duration_ms=None), cluster[1].client("operator")
@@ -124,7 +124,7 @@ def test_holder_is_notified_when_its_lock_is_revoked_on_its_own_node() -> None:
 
 
 @DURATIONS
-def test_h13_successor_is_not_granted_lease_until_majority_accepts(duration_ms: int | None) -> None:
+def test_h13_successor_is_not_granted_the_lease_until_a_majority_accepts(duration_ms: int | None) -> None:
     """The Accept messages for the handover are lost. The successor later wins a normal election (R6, R7)."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=duration_ms), cluster[1].client("bob")
@@ -175,7 +175,7 @@ def test_release_without_majority_reports_unknown_outcome_after_limited_retries(
     assert cluster[1].driver.stats.ballots_started - before == VACATE_RETRIES_MAX + 1
 
 
-def test_release_of_permanent_lock_is_retried_when_preempted() -> None:
+def test_node_retries_releasing_a_permanent_lock_if_its_ballot_is_preempted() -> None:
     """Two members have promised a higher ballot, so the first attempt fails (R2)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
@@ -199,7 +199,7 @@ def test_release_reports_unknown_outcome_when_queue_is_full(monkeypatch: pytest.
     assert _codes(alice) == ["unknown"]
 
 
-def test_h23_release_frees_lease_when_holders_new_ballot_was_not_acknowledged() -> None:
+def test_h23_holder_can_release_its_lease_while_its_node_is_reacquiring_it() -> None:
     """The members accepted a new ballot for the holder, but their replies were lost.
 
     Releasing the lease must also stop the timers of that ballot (R2).
@@ -232,7 +232,7 @@ def test_named_successor_on_another_node_takes_precedence_over_local_candidate()
     assert not charlie.got(Granted)
 
 
-def test_next_candidate_gets_lease_after_grace_period_for_absent_successor() -> None:
+def test_next_candidate_gets_the_lease_if_the_named_successor_does_not_claim_it_in_time() -> None:
     """The lease is reserved for a named successor only for ``SUCCESSOR_GRACE_MS`` (rule 3)."""
     cluster = Cluster()
     alice, charlie = holding(cluster), cluster[1].client("charlie")

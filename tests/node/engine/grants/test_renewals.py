@@ -64,7 +64,9 @@ def test_h34_keepalive_is_answered_after_all_renewal_batches_finish(monkeypatch:
     assert answers(alice) == [(seq, 5, tuple(NAMES[2 * lost : 2 * lost + 2]))]
 
 
-def test_r5_reacquisition_is_not_throttled_when_majority_rejects_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_r5_leases_are_reacquired_without_throttling_if_a_majority_rejects_renewals(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """After two of three nodes restart, every lease urgently needs a new ballot, so ``REACQUIRES_MAX`` is ignored."""
     monkeypatch.setattr(renewals, "REACQUIRES_MAX", 0)
     cluster = Cluster()
@@ -76,7 +78,9 @@ def test_r5_reacquisition_is_not_throttled_when_majority_rejects_renewal(monkeyp
     assert cluster[2].register().accepted == cluster[2].register().promised == _held(cluster).ballot
 
 
-def test_r5_reacquisition_is_throttled_when_only_one_member_rejects_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_r5_leases_are_reacquired_gradually_if_only_one_member_rejects_renewals(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """A restarted member rejects all renewals, but a majority still accepts them, so new ballots are not urgent."""
     monkeypatch.setattr(renewals, "REACQUIRES_MAX", 2)
     cluster = Cluster()
@@ -95,7 +99,7 @@ def test_r5_reacquisition_is_throttled_when_only_one_member_rejects_renewals(mon
     assert {answer.failed for answer in alice.got(KeptAlive)} == {()}
 
 
-def test_r2_member_with_missing_values_is_repaired_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_r2_values_that_a_member_missed_are_resent_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each keepalive makes the node resend one batch of missing values, without starting a ballot."""
     monkeypatch.setattr(renewals, "REPAIRS_MAX", 2)
     cluster = Cluster()
@@ -198,7 +202,7 @@ def test_permanent_lock_is_not_renewed() -> None:
     assert renewed == []
 
 
-def test_h16_reacquisition_acknowledges_only_keepalive_received_before_it_started() -> None:
+def test_h16_reacquiring_a_lease_does_not_acknowledge_keepalives_sent_in_the_meantime() -> None:
     """The second keepalive is sent after the members accepted the new ballot, so it must not be acknowledged (R6)."""
     cluster = Cluster()
     alice = _holding(cluster)
@@ -240,7 +244,7 @@ def test_s10_session_with_many_leases_does_not_delay_other_renewals(monkeypatch:
     assert [len(client.got(KeptAlive)) for client in (many, one)] == [1, 1]
 
 
-def test_holder_switching_nodes_does_not_wait_for_hung_member_when_others_disagree() -> None:
+def test_holder_switches_nodes_without_waiting_for_a_hung_member() -> None:
     """The holder's node hangs and another node rejects renewals. A new ballot must finish before expiry (R2)."""
     cluster = Cluster()
     _holding(cluster)

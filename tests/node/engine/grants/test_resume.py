@@ -21,7 +21,7 @@ def _resume(cluster: Cluster, request: ResumeRequest = REQUEST, pod: Principal |
     return client
 
 
-def test_resume_request_restarts_lease_timers_without_storing_state() -> None:
+def test_resume_request_renews_the_lease_without_writing_to_disk() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.run(2_000)
@@ -42,7 +42,7 @@ def test_resume_request_with_wrong_name_nonce_or_term_does_not_renew_lease(lease
     assert cluster[2].register().remaining_ms(cluster.now_ms) == 1_001
 
 
-def test_resume_request_renews_remaining_leases_when_node_missed_the_grant_of_one_lease() -> None:
+def test_unknown_lease_in_a_resume_request_does_not_prevent_renewal_of_the_others() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=3_000)
     cluster.loses = of_kind(Accept, Chosen, target="2")

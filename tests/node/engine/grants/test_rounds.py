@@ -71,7 +71,7 @@ def test_each_lease_may_be_renewed_by_a_different_majority() -> None:
     assert _counts(cluster) == (2, 0, 0)
 
 
-def test_rejection_by_majority_is_reported_without_waiting_for_last_member() -> None:
+def test_renewal_fails_as_soon_as_a_majority_rejects_it() -> None:
     cluster, alice = _renewing(5)
     _answer(cluster, "23", nacked=(1,))
     assert _failed(alice) == []
@@ -108,7 +108,7 @@ def test_sessions_in_same_renewal_round_time_out_at_their_own_deadlines() -> Non
 
 
 @pytest.mark.parametrize(("limit", "expected"), [(2, (2, (NAME, OTHER))), (1, (0, ()))])
-def test_keepalive_reply_confirms_no_leases_when_failure_list_exceeds_limit(
+def test_keepalive_reply_reports_no_lease_as_renewed_if_too_many_renewals_failed(
     monkeypatch: pytest.MonkeyPatch, limit: int, expected: tuple[int, tuple[str, ...]]
 ) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.renewals.FAILED_MAX", limit)
@@ -133,7 +133,7 @@ def test_keepalive_reply_includes_lease_checksum_and_lists_leases_on_request() -
     assert alice.got(wire.KeptAlive)[-1] == wire.KeptAlive(4, 3, (), second)
 
 
-def test_k7_restarted_renewal_round_ignores_old_replies_and_resets_timeout() -> None:
+def test_k7_restarted_renewal_round_ignores_replies_to_the_previous_attempt() -> None:
     cluster, alice = _renewing(5)
     _answer(cluster, "2")
     cluster.run(ANSWER_MS - 1)
@@ -146,7 +146,7 @@ def test_k7_restarted_renewal_round_ignores_old_replies_and_resets_timeout() -> 
     assert _failed(alice) == [(NAME, OTHER)]
 
 
-def test_k7_restarted_round_with_conflicting_replies_starts_ballot_before_its_timeout() -> None:
+def test_k7_node_starts_a_ballot_early_if_members_disagree_on_a_retried_renewal() -> None:
     cluster, alice = _renewing()
     _answer(cluster, "2", nacked=(0,))
     cluster[1].sessions.renewals.again()
@@ -155,7 +155,7 @@ def test_k7_restarted_round_with_conflicting_replies_starts_ballot_before_its_ti
     assert ([prepare.key for prepare in _sent(cluster, Prepare)], _failed(alice)) == ([LEASE + OTHER], [])
 
 
-def test_stopped_node_starts_no_ballot_after_conflicting_replies() -> None:
+def test_stopped_node_does_not_start_a_ballot_after_a_member_rejects_a_renewal() -> None:
     cluster, _ = _renewing()
     _answer(cluster, "2", nacked=(0,))
     cluster[1].driver.stop()
@@ -170,7 +170,7 @@ def test_k7_completed_renewal_round_is_not_restarted() -> None:
     assert len(_sent(cluster, Renew)) == 1
 
 
-def test_k5_epoch_change_aborts_pending_grant_confirmation_and_restarts_renewals() -> None:
+def test_k5_epoch_change_aborts_pending_grants_but_retries_pending_renewals() -> None:
     cluster, results = _confirming()
     bob = cluster[1].client()
     bob.acquire(BOB, name=OTHER)
@@ -202,7 +202,7 @@ def test_renewal_round_times_out_if_next_epoch_does_not_start() -> None:
         ("", "2", CONFIRM_TIMEOUT_MS, False, Rejections.NONE),
     ],
 )
-def test_grant_confirmation_reports_its_outcome_exactly_once(
+def test_renewal_of_a_pending_grant_reports_its_result_exactly_once(
     refusing: str, agreeing: str, after_ms: int, is_renewed: bool, refused: Rejections
 ) -> None:
     cluster, results = _confirming(5)
@@ -220,7 +220,7 @@ def test_grant_confirmation_reports_its_outcome_exactly_once(
     assert _counts(cluster) == (7 + is_renewed, 0, 0)
 
 
-def test_member_is_sent_missing_values_only_for_leases_still_held() -> None:
+def test_node_does_not_resend_a_released_lease_to_a_member_that_missed_it() -> None:
     cluster, alice = _renewing()
     alice.release(ALICE)
     _answer(cluster, "2", unknown=(0, 2, 1))
@@ -228,7 +228,7 @@ def test_member_is_sent_missing_values_only_for_leases_still_held() -> None:
     assert _sent(cluster, Accept) == [Accept(1, LEASE + OTHER, register.accepted, register.value)]
 
 
-def test_k6_repairing_value_from_earlier_epoch_uses_new_ballot() -> None:
+def test_k6_node_starts_a_new_ballot_if_a_member_lacks_a_value_from_an_earlier_epoch() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     cluster.compact()
@@ -239,7 +239,7 @@ def test_k6_repairing_value_from_earlier_epoch_uses_new_ballot() -> None:
     assert ([prepare.key for prepare in _sent(cluster, Prepare)], _sent(cluster, Accept)) == ([KEY], [])
 
 
-def test_permanent_lock_is_included_in_one_renewal_round_per_period() -> None:
+def test_permanent_lock_is_checked_with_peers_periodically_not_on_every_keepalive() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=None)
     cluster.holds = of_kind(Renew)
@@ -251,7 +251,7 @@ def test_permanent_lock_is_included_in_one_renewal_round_per_period() -> None:
 
 
 @pytest.mark.parametrize("is_refused", [False, True])
-def test_session_split_across_two_rounds_receives_only_its_own_failures(
+def test_client_is_notified_only_of_its_own_failures_when_renewals_are_batched(
     monkeypatch: pytest.MonkeyPatch, is_refused: bool
 ) -> None:
     monkeypatch.setattr("leaderlease.node.engine.grants.renewals.RENEW_ITEMS_MAX", 2)
@@ -280,7 +280,7 @@ def test_rejections_of_different_leases_do_not_add_up_to_a_majority() -> None:
     assert _failed(alice) == [()]
 
 
-def test_s1_session_checksum_stays_correct_when_a_grant_is_repeated_replaced_or_dropped() -> None:
+def test_s1_session_checksum_always_matches_the_leases_that_the_session_holds() -> None:
     cluster = Cluster()
     session = holding(cluster).session
     tenure = session.tenures[KEY]

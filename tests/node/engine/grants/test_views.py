@@ -32,7 +32,7 @@ def seen(watcher: Client) -> list[str]:
         (None, True, ["resync"]),
     ],
 )
-def test_watchers_are_notified_even_if_announcement_of_grant_is_lost(
+def test_watchers_learn_of_a_grant_even_if_the_broadcast_to_their_node_is_lost(
     duration_ms: int | None, releases: bool, expected: list[str]
 ) -> None:
     cluster = Cluster()
@@ -44,7 +44,7 @@ def test_watchers_are_notified_even_if_announcement_of_grant_is_lost(
     assert seen(watcher) == expected
 
 
-def test_lease_release_is_reported_even_if_it_arrives_before_announcement_of_grant() -> None:
+def test_watchers_see_grant_before_release_even_if_the_messages_arrive_out_of_order() -> None:
     cluster = Cluster()
     cluster.holds = of_kind(Chosen, target="3")
     watcher = watching(cluster)
@@ -78,7 +78,7 @@ def test_unanswered_quorum_read_is_retried(duration_ms: int) -> None:
     assert seen(watcher)[0] == "acquired"
 
 
-def test_no_quorum_read_is_needed_when_announcement_of_grant_arrives() -> None:
+def test_node_skips_the_quorum_read_if_a_peer_notifies_it_of_the_grant() -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.holds = of_kind(Peek)
@@ -87,7 +87,7 @@ def test_no_quorum_read_is_needed_when_announcement_of_grant_arrives() -> None:
 
 
 @pytest.mark.parametrize("bound", ["KEYS_MAX", "READS_MAX"])
-def test_missed_grants_are_read_in_batches(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
+def test_node_fetches_the_grants_that_it_missed_in_batches(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
     monkeypatch.setattr(views, bound, 2)
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
@@ -131,7 +131,7 @@ def test_new_watch_starts_with_state_restored_from_disk_or_peers(source: str, re
     assert not cluster[3].driver.stats.leader_changes.total()
 
 
-def test_watchers_are_notified_immediately_of_term_learned_during_membership_change() -> None:
+def test_watchers_are_notified_of_missed_events_right_after_a_membership_change() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="3")
     watcher = watching(cluster)
@@ -140,7 +140,7 @@ def test_watchers_are_notified_immediately_of_term_learned_during_membership_cha
     assert seen(watcher) == ["acquired", "released"]
 
 
-def test_held_lease_first_seen_during_compaction_is_not_reported_as_expired() -> None:
+def test_compaction_does_not_make_a_lagging_node_report_a_held_lease_as_expired() -> None:
     cluster = Cluster()
     cluster.loses = of_kind(Accept, Chosen, target="3")
     watcher = watching(cluster)
@@ -150,7 +150,7 @@ def test_held_lease_first_seen_during_compaction_is_not_reported_as_expired() ->
     assert seen(watcher) == ["acquired"]
 
 
-def test_new_epoch_sends_watchers_no_event_for_lock_whose_release_they_have_seen() -> None:
+def test_membership_change_does_not_repeat_events_that_watchers_have_already_seen() -> None:
     cluster = Cluster()
     watcher, holder = watching(cluster), holding(cluster, duration_ms=None)
     cluster.loses = of_kind(Accept, target="3")
@@ -160,7 +160,7 @@ def test_new_epoch_sends_watchers_no_event_for_lock_whose_release_they_have_seen
     assert (done.epoch, seen(watcher)) == (2, ["acquired", "released"])
 
 
-def test_node_that_missed_compaction_reports_dropped_lease_as_expired() -> None:
+def test_node_that_missed_a_compaction_reports_the_deleted_lease_as_expired() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=5_000)
     cluster.crash(3)

@@ -83,7 +83,7 @@ def test_queue_stays_sorted_by_rank_after_every_change(preference: str, changes:
         assert set(queue.of_session(1)) == {who for who in model.values() if who.session == 1}
 
 
-def test_queues_with_same_candidates_in_same_order_are_interchangeable() -> None:
+def test_queues_with_the_same_candidates_in_the_same_order_are_equal() -> None:
     one, other = queue_of(*READY), queue_of(*READY[1:]).led_by(READY[0])
     assert (one, hash(one), repr(one)) == (other, hash(other), repr(other))
 
@@ -112,7 +112,7 @@ def test_candidates_keep_their_order_when_preference_is_removed() -> None:
     assert numbers_in(queue.ranked("", "")) == [1, 0]
 
 
-def test_readiness_does_not_reorder_candidates_that_were_moved_to_front() -> None:
+def test_candidates_moved_to_the_front_keep_their_order_when_readiness_changes() -> None:
     queue = EMPTY_QUEUE.led_by(READY[1]).led_by(UNREADY[0])
     assert numbers_in(queue) == numbers_in(queue.updated([UNREADY[1]])) == [0, 1]
 
@@ -123,18 +123,18 @@ def test_holder_is_second_in_queue_when_another_candidate_is_pinned_to_front() -
     assert list(queue) == [stale, moved, ready]
 
 
-def test_candidate_moved_to_front_returns_to_its_ranked_position_when_queue_is_reordered() -> None:
+def test_sorting_the_queue_undoes_moving_a_candidate_to_the_front() -> None:
     unready, ready = candidate(1, is_unready=True), candidate(2)
     assert list(EMPTY_QUEUE.joined(ready).led_by(unready).ranked("", "")) == [ready, unready]
 
 
-def test_most_recently_moved_candidate_ranks_first_among_equally_ranked_unready_candidates() -> None:
+def test_tie_between_unready_candidates_goes_to_the_one_moved_most_recently() -> None:
     queue = queue_of(READY[0], UNREADY[1])
     assert numbers_in(queue.updated([UNREADY[0]]).led_by(UNREADY[1]).ranked("", "")) == [1, 0]
     assert numbers_in(queue.led_by(UNREADY[1]).updated([UNREADY[0]]).ranked("", "")) == [0, 1]
 
 
-def test_reordering_queue_moves_limited_number_of_candidates_from_front_back_to_their_ranked_position() -> None:
+def test_sorting_the_queue_moves_only_a_limited_number_of_candidates_from_the_front() -> None:
     unready = [candidate(1 + number, is_unready=True) for number in range(FIRST_MAX + 1)]
     queue = reduce(Candidates.led_by, unready, queue_of(READY[0]))
     assert numbers_in(queue.ranked("", ""))[:2] == [1, 0]
@@ -253,7 +253,7 @@ def test_cost_per_candidate_stays_bounded_as_queue_grows(
     assert many < (4 if size == WAITERS_MAX else 1.3) * few
 
 
-def test_cancel_cost_does_not_grow_with_number_of_leases_in_session() -> None:
+def test_cost_of_cancelling_a_request_does_not_grow_with_the_number_of_leases() -> None:
     def steps_with(leases: int) -> int:
         cluster = Cluster(1)
         client: Client = cluster[1].client()
@@ -266,7 +266,7 @@ def test_cancel_cost_does_not_grow_with_number_of_leases_in_session() -> None:
     assert steps_with(300) < 1.1 * steps_with(2)
 
 
-def test_long_queue_is_updated_in_batches_for_new_duration_but_emptied_at_once_if_lease_is_paused() -> None:
+def test_long_queue_is_updated_in_batches_unless_the_lease_is_paused() -> None:
     crowd = Crowd(3 * STEP_ITEMS, "None", is_shared=True)
     crowd.ask()
     sessions = crowd.cluster[1].sessions

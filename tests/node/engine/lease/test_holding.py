@@ -19,7 +19,7 @@ from support.nodes import (
 )
 
 
-def test_h18_loss_is_reported_immediately_when_reacquisition_finds_another_holder() -> None:
+def test_h18_holder_is_notified_as_soon_as_its_node_finds_that_the_lease_was_taken() -> None:
     """Once another client holds the lease, the former holder is notified without waiting for its deadline (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -37,7 +37,7 @@ def test_h18_loss_is_reported_immediately_when_reacquisition_finds_another_holde
     assert not bob.got(Lost)
 
 
-def test_holder_loses_lease_when_peer_announces_another_holder() -> None:
+def test_holder_loses_its_lease_when_a_peer_reports_a_different_holder() -> None:
     """The former holder's node notifies it immediately and stops renewing the lease (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -46,8 +46,8 @@ def test_holder_loses_lease_when_peer_announces_another_holder() -> None:
     assert lease_at(cluster).tenure is None
 
 
-def test_holder_keeps_lease_when_peer_announces_value_with_older_ballot() -> None:
-    """The delayed announcement predates the current holder's grant (R6)."""
+def test_holder_keeps_its_lease_when_a_peer_reports_the_result_of_an_older_ballot() -> None:
+    """The peer's message was delayed and predates the current holder's grant (R6)."""
     cluster = Cluster()
     cluster[1].driver.proposer.observe(Ballot(7, "1", 1))
     alice = holding(cluster, duration_ms=1_000)
@@ -56,7 +56,7 @@ def test_holder_keeps_lease_when_peer_announces_value_with_older_ballot() -> Non
     assert lease_at(cluster).tenure is not None
 
 
-def test_h18_holder_loses_lease_when_peer_announces_newer_term_with_same_nonce() -> None:
+def test_h18_holder_loses_its_lease_when_a_peer_reports_a_newer_term_for_its_nonce() -> None:
     """A client holds at most one term under a given nonce (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -64,7 +64,7 @@ def test_h18_holder_loses_lease_when_peer_announces_newer_term_with_same_nonce()
     assert [lost.reason for lost in alice.got(Lost)] == [said.TERM_ENDED]
 
 
-def test_value_chosen_for_non_lease_register_does_not_affect_leases() -> None:
+def test_writes_to_other_kinds_of_registers_do_not_affect_leases() -> None:
     """Cluster configurations and lease declarations are also chosen by Paxos, but they are not leases (H21)."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, "s/shop/lock", Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
@@ -72,13 +72,13 @@ def test_value_chosen_for_non_lease_register_does_not_affect_leases() -> None:
     assert cluster[1].leases.states == {}
 
 
-def test_r3_next_ballot_exceeds_ballot_that_peer_announced_as_chosen() -> None:
+def test_r3_node_picks_a_higher_ballot_number_than_the_one_a_peer_reported() -> None:
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(70, "2", 1), Value(2, BOB, 1_000), "acquired"))
     assert cluster[1].driver.proposer.next_ballot().counter == 71
 
 
-def test_previous_holder_is_notified_of_loss_when_its_node_grants_lease_again() -> None:
+def test_previous_holder_is_notified_when_its_node_grants_the_lease_to_another_client() -> None:
     """The lease has expired, but the node is still tracking the previous holder when it elects the next one (R6)."""
     cluster = Cluster()
     alice, bob = holding(cluster, duration_ms=1_000), cluster[1].client("bob")
@@ -106,7 +106,7 @@ def test_h23_lease_is_not_renewed_or_reacquired_after_session_closes() -> None:
     assert lease_at(cluster).tenure is None
 
 
-def test_r6_reacquisition_retries_stop_one_lease_duration_after_keepalive() -> None:
+def test_r6_node_stops_trying_to_reacquire_a_lease_after_one_lease_duration() -> None:
     """A node must not keep renewing for a holder that has stopped sending keepalives."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
@@ -120,7 +120,7 @@ def test_r6_reacquisition_retries_stop_one_lease_duration_after_keepalive() -> N
     assert before > 2, "the takeover should be retried until the deadline"
 
 
-def test_r6_retries_do_not_extend_reacquisition_deadline() -> None:
+def test_r6_retries_do_not_extend_the_deadline_for_reacquiring_a_lease() -> None:
     """The deadline is measured from the keepalive that triggered the first attempt."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)

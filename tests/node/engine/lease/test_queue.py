@@ -42,7 +42,7 @@ def test_h13_lease_is_not_granted_unless_majority_accepts(is_waiting: bool) -> N
     assert not alice.got(Granted)
 
 
-def test_h16_grant_uses_last_sequence_number_received_before_its_ballot_started() -> None:
+def test_h16_grant_does_not_acknowledge_a_keepalive_received_during_the_ballot() -> None:
     """A keepalive arrives while the Accepted replies are in flight, so the grant must not acknowledge it (R6)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
@@ -56,8 +56,8 @@ def test_h16_grant_uses_last_sequence_number_received_before_its_ballot_started(
     assert [granted.seq for granted in alice.got(Granted)] == [1]
 
 
-def test_h16_immediate_reacquisition_acknowledges_keepalive_that_triggered_it() -> None:
-    """The confirmation must not carry a sequence number that the client never sent (R6)."""
+def test_h16_node_acknowledges_the_keepalive_that_made_it_reacquire_the_lease() -> None:
+    """The reply must not contain a sequence number that the client never sent (R6)."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     refuse_renewals_at(cluster, 2, 3)
@@ -115,7 +115,7 @@ def test_h35_holder_reconnecting_to_same_node_regains_lease_without_waiting() ->
     assert [granted.term for granted in again.got(Granted)] == [1]
 
 
-def test_h35_holder_regains_lease_without_waiting_on_node_that_missed_accept() -> None:
+def test_h35_holder_regains_its_lease_immediately_on_a_node_that_did_not_store_the_grant() -> None:
     """Node 2 knows the holder only from a ``Chosen`` message.
 
     Another candidate, Bob, must wait at node 2, but the holder, Alice, does not have to (R1).
@@ -202,7 +202,7 @@ def test_no_ballot_starts_while_local_acceptor_considers_lease_held() -> None:
     assert cluster[2].driver.stats.ballots_started == 0
 
 
-def test_ballot_rejected_for_held_lease_is_not_retried_before_expiry() -> None:
+def test_node_waits_for_expiry_before_retrying_a_ballot_for_a_held_lease() -> None:
     """Node 2 missed the grant, and learns that the lease is held when its first ballot is rejected (H8)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "2"
@@ -275,8 +275,8 @@ def test_nonblocking_acquire_without_majority_fails_and_starts_no_ballot() -> No
     assert cluster[1].driver.stats.ballots_started == 0
 
 
-def test_r7_node_announces_grant_of_permanent_lock_after_completing_another_nodes_proposal() -> None:
-    """The announcement goes to all peers, including the node that started the grant."""
+def test_r7_node_notifies_its_peers_after_completing_a_grant_that_another_node_started() -> None:
+    """The ``Chosen`` message goes to all peers, including the node that started to grant the permanent lock."""
     cluster = Cluster()
     for member, who in (("1", ALICE), ("3", CHARLIE)):
         ballot = Ballot(int(member), member, 1)
@@ -292,7 +292,7 @@ def test_r7_node_announces_grant_of_permanent_lock_after_completing_another_node
     assert cluster[2].driver.chosen.views[NAME].holder == CHARLIE
 
 
-def test_candidates_and_pending_releases_are_limited_per_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_lease_queues_a_limited_number_of_candidates_and_release_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     """A stalled lease must not build up an unbounded queue. Requests over the limit get an error (R9)."""
     monkeypatch.setattr(queue, "WAITERS_MAX", 2)
     monkeypatch.setattr(releases, "PENDING_RELEASES_MAX", 1)
@@ -351,7 +351,7 @@ def test_ballot_prepared_in_advance_is_discarded_when_preempted() -> None:
     assert lease_at(cluster).prepared is None
 
 
-def test_h16_replies_to_timed_out_read_are_ignored() -> None:
+def test_h16_node_ignores_replies_to_a_quorum_read_that_has_timed_out() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000)
     bob = cluster[2].client("bob")
@@ -366,7 +366,7 @@ def test_h16_replies_to_timed_out_read_are_ignored() -> None:
     assert sent.messages == []
 
 
-def test_stale_read_does_not_deny_candidate_whose_ballot_is_in_progress() -> None:
+def test_named_successor_is_not_denied_the_lease_because_of_a_stale_quorum_read() -> None:
     """The read starts while the lease is held, and finishes after the holder has named the candidate as successor."""
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)

@@ -70,7 +70,7 @@ def test_handover_takes_one_accept_round_without_delay(at: int, took_ms: int) ->
     assert net.sent == {"Release": 2, "Accept": 2, "Accepted": 2, "Chosen": 2}
 
 
-def test_node_runs_phase_1_in_advance_once_and_only_if_candidate_is_waiting() -> None:
+def test_node_prepares_one_ballot_in_advance_when_a_candidate_is_waiting() -> None:
     """Preparing the next ballot in advance writes nothing to disk, and the holder's renewals keep succeeding."""
     net = Network()
     alice = net.ask(ALICE, 1, 1_000)
@@ -87,8 +87,8 @@ def test_node_runs_phase_1_in_advance_once_and_only_if_candidate_is_waiting() ->
 # --- safety ----------------------------------------------------------------------------------------------------------
 
 
-def test_node_of_waiting_candidate_does_not_propose_when_only_its_own_lease_timer_expires() -> None:
-    """Node 2 misses the renewals, but a majority still confirms them (S7)."""
+def test_waiting_candidate_is_not_elected_if_the_lease_expires_only_on_its_own_node() -> None:
+    """Node 2 misses the renewals, but a majority still accepts them (S7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1, 1_000), net.ask(BOB, 2)
     net.loses = of_kind(Renew, target="2")
@@ -96,7 +96,7 @@ def test_node_of_waiting_candidate_does_not_propose_when_only_its_own_lease_time
     assert (terms(bob), alice.got(wire.Lost)) == ([], [])
 
 
-def test_candidate_waits_for_expiry_if_lease_is_released_by_client_other_than_holder() -> None:
+def test_candidate_waits_for_expiry_if_a_third_party_releases_the_lease() -> None:
     """The holder may still be working, so the lease must run until it expires (S7)."""
     net = Network()
     net.ask(ALICE, 1, 1_000)
@@ -109,7 +109,7 @@ def test_candidate_waits_for_expiry_if_lease_is_released_by_client_other_than_ho
 
 
 @pytest.mark.parametrize("is_early", [True, False])
-def test_release_of_earlier_ballot_does_not_free_lease_held_under_later_one(is_early: bool) -> None:
+def test_stale_release_message_does_not_free_a_lease_that_was_reacquired(is_early: bool) -> None:
     """A client running an older version may cancel a request and then acquire the lease with the same nonce.
 
     Node 2 knows only the first of the two resulting ballots (S7).
@@ -129,7 +129,7 @@ def test_release_of_earlier_ballot_does_not_free_lease_held_under_later_one(is_e
     assert (terms(bob), net[1].holder(), net[3].holder()) == ([], "alice", "alice")
 
 
-def test_node_of_waiting_candidate_ignores_release_of_ballot_that_it_is_not_waiting_for() -> None:
+def test_standby_node_ignores_a_release_message_for_an_unexpected_ballot() -> None:
     """The release refers to a ballot that the node has received but not yet written to disk (S7)."""
     net = Network()
     net.ask(ALICE, 1)
@@ -176,7 +176,7 @@ def test_ballot_prepared_in_advance_is_discarded_when_membership_changes(is_rele
     assert (terms(bob), net[2].register().accepted.epoch) == ([2], 2)
 
 
-def test_term_granted_by_ballot_prepared_in_advance_exceeds_configured_minimum() -> None:
+def test_ballot_prepared_in_advance_grants_a_term_above_the_configured_minimum() -> None:
     """A ballot prepared in advance follows the same rule for terms as any other ballot (R7)."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
@@ -223,7 +223,7 @@ def test_node_does_not_prepare_next_ballot_until_current_grant_is_chosen() -> No
     assert net.ballots(2) == 1
 
 
-def test_node_prepares_next_ballot_even_if_accept_arrives_after_value_is_announced_as_chosen() -> None:
+def test_node_prepares_the_next_ballot_even_if_the_accept_message_arrives_late() -> None:
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 3)
     net.holds = of_kind(Accept, Release, target="3")
@@ -237,7 +237,7 @@ def test_node_prepares_next_ballot_even_if_accept_arrives_after_value_is_announc
     assert terms(charlie) == [3]
 
 
-def test_reconnecting_holder_does_not_wait_while_node_prepares_ballot_for_next_holder() -> None:
+def test_preparing_a_ballot_in_advance_does_not_delay_a_reconnecting_holder() -> None:
     """The holder switches to a node that has started Paxos phase 1 and is still waiting for promises (S4)."""
     net = Network()
     net.ask(ALICE, 1).cut()
@@ -249,7 +249,7 @@ def test_reconnecting_holder_does_not_wait_while_node_prepares_ballot_for_next_h
     assert terms(again) == [1]
 
 
-def test_node_prepares_next_ballot_again_after_delay_when_holder_gets_new_ballot() -> None:
+def test_node_waits_before_preparing_another_ballot_after_the_lease_is_reacquired() -> None:
     """Without a delay, the holder's node and the candidate's node would keep preempting each other's ballots."""
     net = Network()
     alice, bob = net.ask(ALICE, 1), net.ask(BOB, 2)
@@ -308,7 +308,7 @@ def test_lease_goes_to_another_node_promptly_if_candidate_next_in_line_leaves(ho
     assert (terms(bob), terms(charlie)) == ([], [2])
 
 
-def test_ballot_prepared_in_advance_is_used_for_next_candidate_if_first_cancels() -> None:
+def test_node_uses_its_prepared_ballot_for_the_next_candidate_if_the_first_cancels() -> None:
     """The node runs Paxos phase 1 while the lease is held, but picks a candidate only when the holder releases it."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 2)
@@ -319,7 +319,7 @@ def test_ballot_prepared_in_advance_is_used_for_next_candidate_if_first_cancels(
 
 
 @pytest.mark.parametrize("is_there", [True, False])
-def test_idle_candidate_is_probed_for_liveness_before_grant(is_there: bool) -> None:
+def test_idle_candidate_gets_the_lease_only_if_it_answers_a_liveness_check(is_there: bool) -> None:
     """If the candidate responds, only phase 2 is needed. Otherwise, a candidate on another node wins (S5)."""
     net = Network()
     alice, bob, charlie = net.ask(ALICE, 1), net.ask(BOB, 2), net.ask(CHARLIE, 3)
@@ -346,7 +346,9 @@ def test_named_successor_takes_precedence_over_candidate_next_in_line(at: int, t
 
 @pytest.mark.parametrize("is_known_early", [True, False])
 @pytest.mark.parametrize("reason", ["preference", "readiness"])
-def test_preference_and_readiness_take_precedence_over_node_order(reason: str, is_known_early: bool) -> None:
+def test_preferred_or_ready_candidate_wins_even_if_another_node_is_next_in_line(
+    reason: str, is_known_early: bool
+) -> None:
     """The better candidate wins even if the other candidate's node has already run Paxos phase 1."""
     net = Network()
 

@@ -77,7 +77,7 @@ RELEASED = (StopTimers(frozenset({BALLOT}), HELD), AnswerRelease(0, TERM))
 FIRST_PAUSE_MS = 1 + BACKOFF_FIRST_MS
 
 
-def test_node_notifies_peers_and_holder_of_grant_before_denying_nonblocking_candidates() -> None:
+def test_winner_is_notified_before_nonblocking_candidates_are_denied() -> None:
     turn = {"pinned": ALICE.nonce, "pause": Pause.LEASE_HELD, "failures": 2, "consecutive_grants": 2}
     next_turn = {"pinned": "", "pause": None, "failures": 0, "consecutive_grants": 3}
     assert on(reading(ALICE, BOB, POLLER, attempt=Acquiring(ALICE), **turn), WON) == gives(
@@ -85,7 +85,7 @@ def test_node_notifies_peers_and_holder_of_grant_before_denying_nonblocking_cand
     )
 
 
-def test_previous_holder_or_connection_is_dropped_before_new_grant_takes_effect() -> None:
+def test_node_drops_the_previous_holder_before_it_notifies_the_new_one() -> None:
     def effects(present: Tenure) -> list[Any]:
         return on(lease(ALICE, attempt=Acquiring(ALICE), tenure=present), WON)[0]
 
@@ -96,20 +96,20 @@ def test_previous_holder_or_connection_is_dropped_before_new_grant_takes_effect(
     assert effects(earlier)[1].reason != said.OTHER_HOLDER
 
 
-def test_grant_fails_other_requests_with_same_nonce() -> None:
+def test_duplicate_acquire_request_fails_when_the_original_is_granted() -> None:
     other = replace(ALICE, session=7)
     effects, _ = on(lease(ALICE, other, attempt=Acquiring(ALICE)), WON)
     assert effects == [ANNOUNCE, FailRequest(other, "unknown", TEXT), HOLD]
 
 
-def test_slow_grant_is_renewed_before_client_is_notified() -> None:
+def test_node_renews_the_lease_before_notifying_the_winner_of_a_slow_election() -> None:
     before, slow_ms = lease(ALICE, attempt=Acquiring(ALICE), failures=2), DURATION_MS / SLOW_SHARE
     assert on(before, replace(WON, took_ms=slow_ms - 1))[0] == [ANNOUNCE, HOLD]
     expected = gives(ANNOUNCE, StartConfirmation(ALICE.session, BALLOT, HELD), attempt=CONFIRMING, failures=0)
     assert on(before, replace(WON, took_ms=slow_ms)) == expected
 
 
-def test_confirmed_grant_is_proposed_again_only_if_a_member_rejected_the_confirmation() -> None:
+def test_new_lease_is_reacquired_only_if_a_member_rejects_its_first_renewal() -> None:
     before = lease(ALICE, attempt=CONFIRMING)
     assert on(before, ConfirmationFinished(True, Rejections.NONE, SEQ))[0] == [HOLD]
     after, effects = stepped(before, ConfirmationFinished(True, Rejections.SOME, SEQ))
@@ -117,7 +117,7 @@ def test_confirmed_grant_is_proposed_again_only_if_a_member_rejected_the_confirm
     assert isinstance(after.attempt, Reacquiring)
 
 
-def test_ballot_for_same_term_starts_when_grant_confirmation_is_rejected() -> None:
+def test_node_proposes_the_same_term_again_if_renewal_of_a_pending_grant_is_rejected() -> None:
     assert on(lease(ALICE, attempt=CONFIRMING), ConfirmationFinished(False, Rejections.TOO_MANY)) == gives(
         start(MOVED), attempt=Acquiring(ALICE)
     )
@@ -141,21 +141,21 @@ def test_backoff_after_preempted_ballot_doubles_up_to_limit(attempt: Any, failur
         (CONFIRMING, ConfirmationFinished(False, missing="1 of 3")),
     ],
 )
-def test_timeout_moves_holder_to_front_of_queue_unless_majority_is_lost(attempt: Any, event: Event) -> None:
+def test_candidate_moves_to_the_front_of_the_queue_when_its_attempt_times_out(attempt: Any, event: Event) -> None:
     before = lease(BOB, ALICE, POLLER, attempt=attempt)
     after, effects = stepped(before, event)
     assert (tuple(after.queue), after.pause, effects) == ((ALICE, BOB, POLLER), Pause.BACKOFF, [])
     assert on(before, event, is_connected=False)[0] == [FailRequest(POLLER, "quorum", "1 of 3")]
 
 
-def test_timeout_reports_unknown_outcome_to_nonblocking_candidate() -> None:
+def test_nonblocking_acquire_reports_unknown_outcome_when_its_ballot_times_out() -> None:
     assert on(lease(POLLER, attempt=Acquiring(POLLER)), BallotFinished(None, BALLOT))[0] == [
         FailRequest(POLLER, "unknown", TEXT)
     ]
     assert on(lease(BOB, attempt=Acquiring(POLLER, Cancel.REQUEST_ONLY)), BallotFinished(None, BALLOT))[0] == []
 
 
-def test_holder_resuming_expired_term_is_denied_instead_of_queued() -> None:
+def test_request_to_resume_an_expired_term_is_denied_instead_of_queued() -> None:
     before, emptied = lease(MOVED, POLLER, attempt=Acquiring(MOVED)), {"attempt": None, "queue": ()}
     expected = gives(DenyRequest(MOVED, BOBS, None), DenyRequest(POLLER, BOBS, None), **emptied)
     assert on(before, BallotFinished(Outcome.FAILED, BALLOT, seen=BOBS)) == expected
@@ -165,14 +165,14 @@ def test_holder_resuming_expired_term_is_denied_instead_of_queued() -> None:
     assert on(before, BallotFinished(Outcome.LIVE, BALLOT, seen=BOBS, free_in_ms=600)) == expected
 
 
-def test_node_announces_another_candidates_grant_only_if_it_completed_the_proposal() -> None:
+def test_node_broadcasts_a_competing_grant_only_if_it_completed_that_grant_itself() -> None:
     before = lease(BOB, attempt=Acquiring(BOB), failures=2)
     for outcome, effects in ((Outcome.COMPLETED, [ANNOUNCE]), (Outcome.LIVE, [])):
         expected = waits(Pause.LEASE_HELD, 600 + YIELD_MS, *effects, attempt=None, failures=0)
         assert on(before, BallotFinished(outcome, BALLOT, HELD, HELD, 600)) == expected
 
 
-def test_no_candidate_is_denied_when_phase_1_shows_that_a_queued_candidate_is_the_holder() -> None:
+def test_candidate_moves_to_the_front_when_phase_1_shows_that_it_holds_the_lease() -> None:
     found = BallotFinished(Outcome.LIVE, BALLOT, seen=HELD)
     assert on(lease(BOB, ALICE, attempt=Acquiring(BOB)), found) == tries(ALICE, queue=(ALICE, BOB), pinned=ALICE.nonce)
     assert on(lease(MOVED, attempt=Acquiring(MOVED)), found) == waits(
@@ -193,7 +193,7 @@ def test_departing_candidate_does_not_affect_another_candidates_attempt(event: E
     assert on(lease(BOB, ALICE, attempt=Acquiring(BOB)), event) == gives(queue=(BOB,))
 
 
-def test_cancellation_releases_lease_only_if_marked_final_and_request_id_matches() -> None:
+def test_cancelling_a_granted_request_releases_the_lease_only_if_the_final_flag_is_set() -> None:
     before, cancel = lease(tenure=tenure()), AcquireCancelled(ALICE.session, ALICE.request, True)
     assert on(before, cancel, value=HELD) == gives(EndTenure(tenure(), TEXT), *RELEASED, tenure=None)
     assert on(before, replace(cancel, is_final=False)) == NOTHING
@@ -208,7 +208,7 @@ def test_cancellation_releases_lease_only_if_marked_final_and_request_id_matches
         (lease(attempt=Probing(ALICE, Cancel.FINAL)), BallotFinished(Outcome.PREEMPTED, BALLOT)),
     ],
 )
-def test_cancel_releases_partially_accepted_permanent_lock(before: Lease, event: Event) -> None:
+def test_cancelling_a_request_releases_a_partially_accepted_permanent_lock(before: Lease, event: Event) -> None:
     assert stepped(before, event, value=LOCKED)[0].attempt == Vacating(
         PendingRelease(ALICE.nonce, ReleaseKind.RELEASED)
     )
@@ -216,7 +216,7 @@ def test_cancel_releases_partially_accepted_permanent_lock(before: Lease, event:
         assert on(before, event, value=other)[0] == []
 
 
-def test_lease_acquired_after_candidate_left_is_released_only_if_cancellation_was_final() -> None:
+def test_lease_won_after_cancellation_is_released_only_if_the_final_flag_was_set() -> None:
     assert on(lease(attempt=Acquiring(ALICE, Cancel.FINAL)), WON) == gives(ANNOUNCE, *RELEASED, attempt=None)
     assert on(lease(attempt=replace(CONFIRMING, cancel=Cancel.FINAL)), ConfirmationFinished(True)) == gives(
         *RELEASED, attempt=None
@@ -225,7 +225,7 @@ def test_lease_acquired_after_candidate_left_is_released_only_if_cancellation_wa
     assert on(lease(attempt=Acquiring(ALICE, is_disconnected=True)), WON) == gives(ANNOUNCE, attempt=None)
 
 
-def test_lock_acquired_for_disconnected_client_is_revoked_only_if_newly_granted() -> None:
+def test_newly_granted_lock_is_revoked_if_the_client_has_already_disconnected() -> None:
     before, won = lease(attempt=Acquiring(ALICE, is_disconnected=True)), replace(WON, value=LOCKED)
     assert stepped(before, won)[0].attempt == Vacating(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED, at_most=BALLOT))
     assert on(before, replace(won, seen=LOCKED)) == gives(AnnounceChosen(BALLOT, LOCKED, "acquired"), attempt=None)
@@ -234,6 +234,6 @@ def test_lock_acquired_for_disconnected_client_is_revoked_only_if_newly_granted(
     ) == gives(attempt=None)
 
 
-def test_holder_uses_new_ballot_when_its_cancelled_duplicate_request_succeeds() -> None:
+def test_holder_keeps_its_lease_when_a_cancelled_duplicate_request_wins_a_ballot() -> None:
     before = lease(attempt=Acquiring(replace(ALICE, session=7), Cancel.FINAL), tenure=tenure(HELD, OLDER))
     assert on(before, WON) == gives(ANNOUNCE, UpdateTenure(tenure()), attempt=None, tenure=tenure())

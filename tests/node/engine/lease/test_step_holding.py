@@ -99,7 +99,7 @@ BUSY = Preparing()
 
 
 @pytest.mark.parametrize(("value", "limit_ms"), [(HELD, DURATION_MS), (LOCKED, RECHECK_MS)])
-def test_rejected_renewal_starts_ballot_for_same_value(value: Value, limit_ms: int) -> None:
+def test_node_proposes_the_same_value_again_when_a_renewal_is_rejected(value: Value, limit_ms: int) -> None:
     reacquiring = tenure(value, reacquire_ms=NOW, reacquire_until_ms=NOW + limit_ms)
     intent = Acquire(ALICE.holder, value.duration_ms, LOCK_DELAY_MS, value.acquired_at_ms, TERM)
     expected = gives(
@@ -113,7 +113,7 @@ def test_stale_or_duplicate_renewal_rejection_is_ignored(present: Tenure | None)
     assert on(lease(tenure=present), RenewalRejected(TENURE)) == NOTHING
 
 
-def test_reacquisition_waits_for_majority_and_is_abandoned_at_deadline() -> None:
+def test_node_reacquiring_a_lease_waits_for_a_majority_only_until_the_deadline() -> None:
     later = replace(REACQUIRING, reacquire_ms=NOW + BACKOFF_MAX_MS)
     assert on(lease(tenure=REACQUIRING), LOOK, is_connected=False) == gives(tenure=later)
     assert on(lease(tenure=tenure(reacquire_ms=NOW, reacquire_until_ms=NOW)), LOOK) == gives(
@@ -138,7 +138,7 @@ def test_ballot_for_previous_holder_does_not_affect_current_holder(present: Tenu
 
 
 @pytest.mark.parametrize("outcome", [Outcome.CHOSEN, Outcome.LIVE, Outcome.COMPLETED, Outcome.FAILED])
-def test_holder_loses_lease_if_reacquisition_finds_different_value(outcome: Outcome) -> None:
+def test_holder_loses_its_lease_if_its_node_finds_another_value_while_reacquiring_it(outcome: Outcome) -> None:
     before = lease(tenure=REACQUIRING, attempt=Reacquiring(REACQUIRING))
     reason = said.TERM_ENDED if outcome is Outcome.CHOSEN else said.OTHER_HOLDER
     assert on(before, BallotFinished(outcome, NEWER, BOBS)) == gives(
@@ -150,7 +150,7 @@ def test_holder_loses_lease_if_reacquisition_finds_different_value(outcome: Outc
     ("outcome", "age_ms", "limit_ms"),
     [(None, 0, BACKOFF_MAX_MS), (Outcome.PREEMPTED, 10, 10), (Outcome.PREEMPTED, 900, BACKOFF_MAX_MS)],
 )
-def test_timed_out_or_preempted_reacquisition_is_retried_after_random_backoff(
+def test_failed_attempt_to_reacquire_a_lease_is_retried_after_a_random_backoff(
     outcome: Outcome | None, age_ms: int, limit_ms: int
 ) -> None:
     """After a preemption, the backoff is capped at the time already spent trying to reacquire the lease."""
@@ -164,30 +164,30 @@ def test_timed_out_or_preempted_reacquisition_is_retried_after_random_backoff(
     ("value", "reason"),
     [(BOBS, said.OTHER_HOLDER), (VACANT, said.REVOKED), (replace(HELD, term=TERM + 2), said.TERM_ENDED)],
 )
-def test_holder_loses_lease_to_conflicting_chosen_value_only_if_its_ballot_is_higher(value: Value, reason: str) -> None:
+def test_holder_loses_its_lease_only_to_a_value_chosen_with_a_higher_ballot(value: Value, reason: str) -> None:
     assert on(lease(tenure=TENURE), ValueChosen(NEWER, value)) == gives(EndTenure(TENURE, reason), tenure=None)
     assert on(lease(tenure=TENURE), ValueChosen(OLDER, value)) == NOTHING
 
 
-def test_reacquisition_is_cancelled_when_holder_moves_to_another_node() -> None:
+def test_node_stops_reacquiring_a_lease_when_the_holder_moves_to_another_node() -> None:
     before = lease(tenure=tenure(reacquire_ms=NOW + 1), attempt=BUSY)
     assert on(before, ValueChosen(NEWER, HELD)) == gives(tenure=TENURE)
     assert on(before, ValueChosen(BALLOT, HELD)) == NOTHING
 
 
-def test_grant_on_another_node_resets_count_of_consecutive_grants_and_discards_prepared_ballot() -> None:
+def test_node_discards_its_prepared_ballot_when_another_node_grants_the_lease() -> None:
     before = lease(consecutive_grants=3, pinned=BOB.nonce, prepared=BALLOT)
     assert on(before, ValueChosen(NEWER, HELD)) == gives(consecutive_grants=0, pinned="", prepared=None)
     assert on(before, ValueChosen(OLDER, VACANT)) == gives(consecutive_grants=0)
 
 
 @pytest.mark.parametrize("event", [ValueChosen(NEWER, VACANT, ALICE.nonce), TimersStopped(BALLOT, HELD, False)])
-def test_candidate_is_rejected_when_it_has_released_the_lease_through_another_node(event: Event) -> None:
+def test_queued_request_fails_if_its_client_releases_the_lease_through_another_node(event: Event) -> None:
     expected = waits(Pause.YIELDING, SETTLE_MS + YIELD_MS, FailRequest(ALICE, "refused", TEXT), queue=(BOB,))
     assert on(lease(BOB, ALICE), event) == expected
 
 
-def test_only_holders_session_can_abandon_lease_and_expiry_timers_keep_running() -> None:
+def test_lease_can_be_abandoned_only_by_the_session_that_holds_it() -> None:
     before = lease(tenure=TENURE)
     assert on(before, LeaseAbandoned(ALICE.session, ALICE.nonce)) == gives(EndTenure(TENURE, TEXT), tenure=None)
     assert on(before, SessionClosed(ALICE.session)) == gives(EndTenure(TENURE, ""), tenure=None)
@@ -200,14 +200,14 @@ def test_only_holders_session_can_abandon_lease_and_expiry_timers_keep_running()
 
 
 @pytest.mark.parametrize(("copy", "ballots"), [(HELD, BALLOTS | {NEWER}), (BOBS, BALLOTS)])
-def test_releasing_lease_stops_expiry_timers_of_all_ballots_with_same_value(
+def test_releasing_a_lease_stops_the_expiry_timer_of_every_ballot_that_granted_it(
     copy: Value, ballots: frozenset[Ballot]
 ) -> None:
     expected = gives(EndTenure(TENURE, TEXT), StopTimers(ballots, HELD), DONE, tenure=None)
     assert on(lease(tenure=TENURE), RELEASE, accepted=NEWER, value=copy) == expected
 
 
-def test_release_aborts_reacquisition_in_progress() -> None:
+def test_node_stops_reacquiring_a_lease_when_it_is_released() -> None:
     expected = gives(
         EndTenure(TENURE, TEXT), AbandonBallot(HELD), StopTimers(BALLOTS, HELD), DONE, tenure=None, attempt=None
     )
@@ -229,7 +229,7 @@ def test_release_of_permanent_lock_is_persisted_before_it_is_acknowledged(is_hol
     assert on(lease(tenure=lock), replace(RELEASE, is_holder=is_holder)) == expected
 
 
-def test_release_cancels_pending_ballot_only_for_same_nonce() -> None:
+def test_release_request_cancels_a_pending_acquire_only_if_their_nonces_match() -> None:
     before = lease(ALICE, attempt=Acquiring(ALICE))
     assert on(before, RELEASE) == gives(attempt=Acquiring(ALICE, Cancel.FINAL), pending_releases=(PENDING,))
     assert on(before, replace(RELEASE, is_holder=False)) == gives(
@@ -283,7 +283,7 @@ def test_number_of_queued_releases_is_limited() -> None:
     )
 
 
-def test_queued_releases_run_in_order_unless_blocked_by_current_holder() -> None:
+def test_queued_release_requests_run_in_order_unless_the_first_is_blocked() -> None:
     bobs = PendingRelease(BOB.nonce, ReleaseKind.REVOKED, at_most=BALLOT, due_ms=NOW, is_holder=False)
     before = lease(pending_releases=(PENDING, bobs), attempt=BUSY)
     assert on(before, BallotFinished(Outcome.LIVE, NEWER, seen=BOBS)) == gives(
@@ -297,7 +297,7 @@ def test_queued_releases_run_in_order_unless_blocked_by_current_holder() -> None
     )
 
 
-def test_committed_release_drops_holder_only_if_nonce_matches() -> None:
+def test_completed_release_removes_the_holder_only_if_the_nonce_matches() -> None:
     chosen, effects = BallotFinished(Outcome.CHOSEN, NEWER, VACANT), (AnnounceChosen(NEWER, VACANT, "released"), DONE)
     free = {"attempt": None, "check_ms": NOW + PREPARE_AHEAD_MS}
     own, other = (lease(attempt=Vacating(PENDING), tenure=tenure(value)) for value in (HELD, BOBS))
@@ -313,7 +313,7 @@ def test_committed_release_drops_holder_only_if_nonce_matches() -> None:
         (ReleaseKind.REVOKED, Outcome.CHOSEN, False),
     ],
 )
-def test_candidate_is_rejected_only_after_release_request_with_its_nonce_is_committed(
+def test_queued_acquire_fails_once_a_release_with_the_same_nonce_is_committed(
     kind: ReleaseKind, outcome: Outcome, is_rejected: bool
 ) -> None:
     before = reading(ALICE, attempt=Vacating(replace(PENDING, kind=kind)))
@@ -335,7 +335,7 @@ def test_candidate_is_rejected_only_after_release_request_with_its_nonce_is_comm
         pytest.param(PENDING, Outcome.FAILED, HELD, False, id="continued under a higher ballot"),
     ],
 )
-def test_result_of_release_request_depends_on_stored_value_when_nothing_is_written(
+def test_release_request_that_writes_nothing_is_answered_from_the_stored_value(
     release: PendingRelease, outcome: Outcome, seen: Value | None, is_done: bool
 ) -> None:
     answer = DONE if is_done else AnswerRelease(CALLER, 0, "not_holder", TEXT)
@@ -352,7 +352,7 @@ def test_release_request_is_retried_if_preempted_while_committing_tombstone() ->
     )
 
 
-def test_preempted_release_is_requeued_until_retry_limit() -> None:
+def test_preempted_release_request_is_retried_a_limited_number_of_times() -> None:
     preempted, other = BallotFinished(Outcome.PREEMPTED, NEWER, VACANT), PendingRelease(BOB.nonce, ReleaseKind.RELEASED)
     due_ms = NOW + 2 + VACATE_PAUSE_MS / 2
     last = replace(PENDING, tries=VACATE_RETRIES_MAX, due_ms=due_ms)
@@ -363,12 +363,12 @@ def test_preempted_release_is_requeued_until_retry_limit() -> None:
     )
 
 
-def test_release_through_another_node_drops_holder_only_if_value_matches() -> None:
+def test_release_through_another_node_affects_only_the_matching_holder() -> None:
     assert on(lease(tenure=TENURE), TimersStopped(NEWER, HELD, False)) == gives(EndTenure(TENURE, TEXT), tenure=None)
     assert on(lease(tenure=tenure(BOBS)), TimersStopped(OLDER, HELD, False)) == NOTHING
 
 
-def test_releasing_lease_through_another_node_drops_holder_and_fails_its_queued_request() -> None:
+def test_release_through_another_node_removes_the_holder_and_its_queued_request() -> None:
     effects, _ = on(lease(ALICE, tenure=TENURE), TimersStopped(NEWER, HELD, False))
     assert effects == [EndTenure(TENURE, TEXT), FailRequest(ALICE, "refused", TEXT)]
 
@@ -381,7 +381,7 @@ def test_ballot_starts_immediately_for_named_successor_while_others_wait() -> No
     assert on(lease(CAROL), event) == waits(Pause.YIELDING, SUCCESSOR_GRACE_MS)
 
 
-def test_node_that_released_lease_proposes_first_until_it_reaches_limit_on_consecutive_grants() -> None:
+def test_node_yields_to_its_peers_after_granting_a_lease_too_many_times_in_a_row() -> None:
     mine, others = TimersStopped(BALLOT, HELD, True), TimersStopped(BALLOT, HELD, False)
     assert on(lease(BOB, consecutive_grants=1, pause=Pause.LEASE_HELD), mine) == tries(BOB, pause=None)
     assert on(lease(BOB, consecutive_grants=1), others) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
@@ -393,7 +393,7 @@ def test_node_waits_its_turn_before_starting_ballot_for_expired_lease() -> None:
     assert on(lease(BOB), LeaseExpired(True)) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
 
 
-def test_only_last_holders_node_prepares_ballot_for_vacant_lease() -> None:
+def test_only_the_node_of_the_last_holder_prepares_a_ballot_for_a_vacant_lease() -> None:
     due_ms = NOW + PREPARE_AHEAD_MS
     assert on(lease(), LeaseExpired(False)) == NOTHING
     assert on(lease(), LeaseExpired(True)) == gives(check_ms=due_ms)
@@ -444,10 +444,10 @@ def test_lease_is_idle_only_without_holder_candidates_or_pending_work() -> None:
         (lease(check_ms=NOW + 5, attempt=Probing(BOB)), NOW + 5),
     ],
 )
-def test_wakeup_is_scheduled_for_earliest_possible_action(before: Lease, wake_ms: int) -> None:
+def test_wakeup_timer_is_set_for_the_earliest_pending_action(before: Lease, wake_ms: int) -> None:
     assert stepped(before, LOOK)[0].wake_ms == wake_ms
 
 
-def test_release_by_third_party_does_not_override_final_cancellation() -> None:
+def test_acquire_request_stays_cancelled_when_a_third_party_releases_the_lease() -> None:
     before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
     assert on(before, replace(RELEASE, is_holder=False)) == gives(pending_releases=(replace(PENDING, is_holder=False),))

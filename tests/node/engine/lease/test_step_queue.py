@@ -94,7 +94,7 @@ def test_acquire_is_rejected_if_queue_is_full_or_nonce_belongs_to_released_lease
     assert on(lease(), AcquireRequested(ALICE, has_released=True)) == refused
 
 
-def test_request_from_holder_is_stale_only_if_both_session_id_and_request_id_are_older() -> None:
+def test_request_from_holder_is_rejected_if_its_session_and_request_ids_are_both_older() -> None:
     before = lease(tenure=tenure(), attempt=Acquiring(BOB))
     stale = replace(ALICE, session=ALICE.session - 1, request=ALICE.request - 1)
     assert on(before, AcquireRequested(stale)) == gives(FailRequest(stale, "unknown", TEXT))
@@ -112,20 +112,20 @@ def test_reconnecting_holder_skips_queue_and_backoff(event: AcquireRequested, co
     assert on(lease(BOB, pause=Pause.BACKOFF, failures=3), event, value=copy) == expected
 
 
-def test_queue_orders_pinned_candidate_first_then_by_readiness_preference_and_arrival() -> None:
+def test_unpinned_candidates_are_ordered_by_readiness_preference_and_arrival() -> None:
     assert on(reading(BOB), AcquireRequested(PREFERRED)) == gives(queue=(BOB, PREFERRED))
     assert on(reading(BOB), AcquireRequested(PREFERRED), preference="Priority") == gives(queue=(PREFERRED, BOB))
     assert on(reading(BOB, UNREADY), AcquireRequested(ALICE)) == gives(queue=(BOB, ALICE, UNREADY))
     assert on(reading(UNREADY, pinned=UNREADY.nonce), AcquireRequested(BOB)) == gives(queue=(UNREADY, BOB))
 
 
-def test_request_from_current_holder_is_delayed_only_by_backoff_after_failed_ballot() -> None:
+def test_request_from_the_holder_starts_a_ballot_at_once_unless_the_node_is_backing_off() -> None:
     assert on(reading(MOVED, pause=Pause.LEASE_HELD), LOOK, value=BOBS, remaining_ms=600) == tries(MOVED)
     assert on(reading(ALICE, pause=Pause.YIELDING), LOOK, **GUARDED) == tries(ALICE)
     assert on(lease(MOVED, pause=Pause.BACKOFF), LOOK) == NOTHING
 
 
-def test_reconnecting_holder_skips_ballot_only_if_its_term_is_still_active() -> None:
+def test_reconnecting_holder_needs_a_new_ballot_unless_its_term_is_still_active() -> None:
     confirms = gives(StartConfirmation(ALICE.session, BALLOT, HELD), attempt=Confirming(MOVED, BALLOT, HELD))
     assert on(lease(MOVED), LOOK, **GUARDED, is_stalled=True) == confirms
     for other in ({"remaining_ms": 0}, {"value": replace(HELD, term=TERM - 1)}, {"value": replace(BOBS, term=TERM)}):
@@ -139,7 +139,7 @@ def test_no_ballot_starts_for_candidate_until_lease_expires_on_local_acceptor(
     assert on(lease(BOB), LOOK, value=HELD, remaining_ms=left_ms) == gives(check_ms=NOW + delay_ms)
 
 
-def test_all_members_are_polled_for_release_of_permanent_lock() -> None:
+def test_node_polls_all_members_while_a_candidate_waits_for_a_permanent_lock() -> None:
     locked = {"value": LOCKED, "remaining_ms": None}
     assert on(lease(BOB, check_ms=NOW + 1), LOOK, **locked) == NOTHING
     assert on(lease(BOB, check_ms=NOW), LOOK, **locked) == gives(StartRead(True), is_reading=True, check_ms=0)
@@ -157,14 +157,16 @@ def test_nonblocking_candidate_is_not_denied_without_quorum_read() -> None:
 @pytest.mark.parametrize(
     ("left_ms", "delay_ms"), [(0, 1), (600, 600), (2 * RECHECK_MS, RECHECK_MS), (None, RECHECK_MS)]
 )
-def test_queue_pauses_until_earliest_expiry_when_read_shows_lease_is_held(left_ms: int | None, delay_ms: int) -> None:
+def test_candidates_wait_for_expiry_when_a_quorum_read_shows_that_the_lease_is_held(
+    left_ms: int | None, delay_ms: int
+) -> None:
     expected = waits(
         Pause.LEASE_HELD, delay_ms + YIELD_MS, DenyRequest(POLLER, HELD, left_ms), queue=(BOB,), is_reading=False
     )
     assert on(reading(BOB, POLLER), ReadFinished(True, HELD, False, left_ms)) == expected
 
 
-def test_read_does_not_interfere_with_ballot_in_progress() -> None:
+def test_quorum_read_does_not_interfere_with_a_ballot_in_progress() -> None:
     other = replace(POLLER, request=99)
     before = reading(POLLER, other, attempt=Acquiring(POLLER))
     expected = waits(Pause.LEASE_HELD, 600 + YIELD_MS, DenyRequest(other, HELD, 600), queue=(POLLER,), is_reading=False)
@@ -194,7 +196,7 @@ def test_node_with_stalled_disk_starts_ballot_only_for_current_holder() -> None:
 
 @pytest.mark.parametrize(("who", "preference"), [(BOB, "Priority"), (UNREADY, "")])
 @pytest.mark.parametrize(("value", "term"), [(HELD, TERM), (None, 0)])
-def test_node_defers_to_better_remote_candidate_once_per_term(
+def test_node_waits_for_a_better_candidate_on_another_node_only_once_per_term(
     who: Candidate, preference: str, value: Value | None, term: int
 ) -> None:
     better, equal = (ReadFinished(True, value, True, 0, (info,)) for info in (PREFERRED.info, who.info))
@@ -209,7 +211,7 @@ def test_node_defers_to_better_remote_candidate_once_per_term(
     assert on(reading(who), equal, preference=preference) == goes
 
 
-def test_waiting_candidates_are_updated_reordered_or_rejected_when_lease_is_redeclared() -> None:
+def test_new_lease_declaration_is_applied_to_waiting_candidates() -> None:
     event, failed = CandidatesChanged((PREFERRED,), ((ALICE, "no more"),)), FailRequest(ALICE, "refused", "no more")
     own, other = (lease(ALICE, BOB, CAROL, attempt=Acquiring(who)) for who in (ALICE, BOB))
     assert on(own, event) == gives(failed, queue=(BOB, PREFERRED), attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
@@ -217,13 +219,13 @@ def test_waiting_candidates_are_updated_reordered_or_rejected_when_lease_is_rede
     assert on(replace(other, pinned=BOB.nonce), event, preference="Priority") == gives(failed, queue=(BOB, PREFERRED))
 
 
-def test_updating_candidates_defers_ballot_only_if_a_candidate_was_blocked_after_recovery() -> None:
+def test_node_defers_the_ballot_for_a_candidate_that_has_just_been_unblocked() -> None:
     event = CandidatesChanged((BOB,))
     assert on(lease(replace(BOB, is_barred=True)), event) == waits(Pause.YIELDING, 0, queue=(BOB,))
     assert on(lease(BOB), event) == tries(BOB)
 
 
-def test_idle_candidate_is_probed_for_liveness_during_phase_1() -> None:
+def test_node_checks_during_phase_1_that_an_idle_candidate_is_alive() -> None:
     ask = AwaitResponse(BOB.session, True)
     assert on(lease(BOB), LOOK, value=HELD, silence=Silence.NEEDS_PROBE) == gives(
         ask, StartBallot("", None), attempt=Probing(BOB)
@@ -233,13 +235,13 @@ def test_idle_candidate_is_probed_for_liveness_during_phase_1() -> None:
     assert on(lease(BOB, standby=READY), LOOK, silence=Silence.NEEDS_PROBE, promised=NEWER) == only_asks
 
 
-def test_idle_holder_is_not_probed_for_liveness() -> None:
+def test_node_skips_the_liveness_check_for_an_idle_holder() -> None:
     assert on(lease(ALICE), LOOK, value=HELD, silence=Silence.NEEDS_PROBE) == tries(ALICE)
     assert on(lease(MOVED), LOOK, silence=Silence.NEEDS_PROBE) == tries(MOVED)
     assert on(lease(MOVED), LOOK, silence=Silence.PRESUMED_DEAD) == tries(MOVED)
 
 
-def test_phase_2_waits_for_promises_and_probe_reply_in_either_order() -> None:
+def test_phase_2_starts_only_after_both_phase_1_and_the_liveness_check_succeed() -> None:
     promised, spoke = BallotFinished(None, NEWER, is_prepared=True), SessionResponded(BOB.session)
     asking, ready, answered = Probing(BOB), Probing(BOB, is_prepared=True), Probing(BOB, has_responded=True)
     phase_2 = start(BOB, is_prepared=True)
@@ -277,16 +279,14 @@ def test_unresponsive_candidate_stays_queued_but_is_skipped_until_it_responds() 
 @pytest.mark.parametrize(
     ("before", "extra_ms"), [(None, 0), (Standby(OLDER, TERM - 1, 0), 0), (Standby(OLDER, TERM, 0), STAND_BY_AGAIN_MS)]
 )
-def test_delay_before_node_prepares_next_ballot_depends_on_its_position_in_handover_order(
-    before: Standby | None, extra_ms: int
-) -> None:
+def test_node_delays_preparing_a_ballot_according_to_its_place_in_line(before: Standby | None, extra_ms: int) -> None:
     planned = Standby(BALLOT, TERM, NOW + extra_ms + ORDER.place * ORDER.step_ms)
     assert on(reading(BOB, standby=before), LOOK, **STEADY) == gives(standby=planned)
     assert stepped(reading(BOB, standby=before), LOOK, **STEADY)[0].wake_ms == planned.due_ms
 
 
 @pytest.mark.parametrize(("promised_place", "starts"), [(0, True), (1, False), (2, True), (3, True)])
-def test_node_prepares_one_ballot_in_advance_unless_higher_ranked_node_has_prepared_one(
+def test_node_prepares_a_ballot_in_advance_unless_a_higher_ranked_node_already_has(
     promised_place: int, starts: bool
 ) -> None:
     context = STEADY | {"order": replace(ORDER, promised_place=promised_place)}
@@ -309,19 +309,19 @@ def test_node_prepares_one_ballot_in_advance_unless_higher_ranked_node_has_prepa
         ((BOB,), {"order": replace(ORDER, is_steady=False)}),
     ],
 )
-def test_node_cancels_plan_to_prepare_ballot_in_advance_when_preconditions_no_longer_hold(
+def test_node_rechecks_the_preconditions_before_preparing_a_ballot_in_advance(
     queue: tuple[Candidate, ...], other: dict[str, Any]
 ) -> None:
     assert on(reading(*queue, standby=Standby(BALLOT, TERM, NOW)), LOOK, **STEADY | other) == gives(standby=None)
 
 
-def test_holders_own_node_schedules_phase_1_for_next_holder_without_waiting_for_grant_announcement() -> None:
+def test_node_that_granted_the_lease_schedules_the_next_phase_1_immediately() -> None:
     context = STEADY | {"chosen": OLDER}
     assert stepped(reading(BOB, tenure=tenure()), LOOK, **context)[0].standby is not None
     assert on(reading(BOB, tenure=tenure(HELD, OLDER)), LOOK, **context) == NOTHING
 
 
-def test_promises_collected_in_advance_are_used_once_and_only_for_new_term() -> None:
+def test_promises_collected_in_advance_are_used_only_to_grant_one_new_term() -> None:
     used = replace(READY, prepared=None)
     expected = gives(start(BOB, standby=PROMISES), attempt=Acquiring(BOB), standby=used)
     assert on(lease(BOB, standby=READY), LOOK, promised=NEWER) == expected
@@ -336,7 +336,7 @@ def test_starting_an_epoch_discards_only_promises_from_earlier_epochs() -> None:
     assert on(before, EpochOpened(NEWER.epoch + 1)) == gives(prepared=None, standby=None)
 
 
-def test_node_that_prepared_ballot_in_advance_proposes_first_after_lease_is_released() -> None:
+def test_node_with_a_prepared_ballot_proposes_first_when_the_lease_is_released() -> None:
     event, before = TimersStopped(BALLOT, HELD, False), lease(BOB, pause=Pause.LEASE_HELD)
     mine, others = replace(ORDER, promised_place=ORDER.place), replace(ORDER, promised_place=1)
     assert on(before, event, order=mine) == tries(BOB, pause=None)
@@ -345,19 +345,19 @@ def test_node_that_prepared_ballot_in_advance_proposes_first_after_lease_is_rele
     assert on(lease(), event, order=others) == NOTHING
 
 
-def test_handover_order_starts_with_next_node_after_holders_node() -> None:
+def test_handover_order_starts_with_the_node_after_the_one_serving_the_holder() -> None:
     ranks, removed = {"1": 0, "2": 1, "3": 2}, Ballot(40, "9", 1)
     assert [places(ranks, member, OLDER, OLDER) for member in "312"] == [(1, 0), (2, 0), (3, 0)]
     assert [places(ranks, "3", OLDER, Ballot(40, member, 1))[1] for member in "3129"] == [1, 2, 3, 0]
     assert [places(ranks, member, removed, removed)[0] for member in "2319"] == [1, 2, 3, 3]
 
 
-def test_abandoning_lease_without_majority_drops_holder_and_fails_nonblocking_candidate() -> None:
+def test_holder_can_abandon_its_lease_while_the_node_has_no_majority() -> None:
     effects, _ = on(lease(POLLER, tenure=tenure()), LeaseAbandoned(ALICE.session, ALICE.nonce), is_connected=False)
     assert effects == [EndTenure(tenure(), TEXT), FailRequest(POLLER, "quorum", "")]
 
 
-def test_final_cancellation_is_not_overridden_by_later_events() -> None:
+def test_cancellation_marked_as_final_is_not_overridden_by_later_events() -> None:
     """If the cancelled candidate's ballot succeeds, the node must still release the lease immediately."""
     before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
     assert on(before, CandidatesChanged((), ((ALICE, "no more"),))) == gives(FailRequest(ALICE, "refused", "no more"))

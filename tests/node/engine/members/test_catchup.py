@@ -86,7 +86,7 @@ def test_unsolicited_catchup_page_is_ignored() -> None:
     assert not cluster[3].catchup.copied
 
 
-def test_copying_known_value_does_not_extend_lease_timer() -> None:
+def test_catchup_does_not_extend_a_lease_that_the_member_already_has() -> None:
     """Catch-up must not act as a renewal, or it would keep a dead holder's lease alive (R2)."""
     cluster = Cluster()
     alice = cluster[1].client("alice")
@@ -175,8 +175,8 @@ def test_catchup_reads_registers_in_key_order_if_peer_runs_older_version(monkeyp
     assert (_known(cluster), cluster[3].catchup.is_caught_up()) == (5, True)
 
 
-def test_interval_between_full_reads_doubles_while_digests_differ() -> None:
-    """Under load, the digests never match. Each full read starts at the first register."""
+def test_interval_between_full_resyncs_doubles_while_digests_differ() -> None:
+    """Under load, the digests never match. Each full resync starts at the first register."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(SyncRequest))
     for _ in range(14):
@@ -186,7 +186,7 @@ def test_interval_between_full_reads_doubles_while_digests_differ() -> None:
     assert {(request.after, request.cursor) for request in sent.messages} == {("", 0)}
 
 
-def test_catchup_copies_missed_lease_as_released_if_holder_has_released_it() -> None:
+def test_lease_that_was_released_stays_released_when_copied_during_catchup() -> None:
     """The member misses two consecutive terms, and must learn of the release of each one (S7)."""
     cluster = Cluster()
     cluster.loses = lambda source, target, message: target == "3" and not isinstance(message, SyncPage)

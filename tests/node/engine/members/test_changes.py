@@ -54,7 +54,7 @@ def test_removing_unknown_node_name_is_rejected(name: str) -> None:
         next_members(KNOWN, LEARNERS, Wanted(remove=(name,)))
 
 
-def test_adding_learner_with_existing_member_name_fails_and_suggests_replace() -> None:
+def test_adding_a_learner_with_the_name_of_a_member_fails_with_a_hint_to_use_replace() -> None:
     with raises(ConfigError, "b is", "replace"):
         next_members(KNOWN, LEARNERS, Wanted(("b",)))
 
@@ -120,7 +120,7 @@ def test_compaction_reports_progress_of_each_step(monkeypatch: pytest.MonkeyPatc
 @pytest.mark.parametrize(
     ("winner", "what"), [({"compact": 1}, "compacted"), ({"remove": ("3",)}, "changed the members")]
 )
-def test_superseded_membership_change_fails_with_error_describing_competing_change(
+def test_error_for_a_superseded_membership_change_describes_the_competing_change(
     winner: dict[str, Any], what: str
 ) -> None:
     """A competing change is chosen before the retry. The original change is not proposed in the new epoch (K1)."""
@@ -148,7 +148,7 @@ def test_compaction_is_rejected_if_a_member_does_not_support_it() -> None:
 
 
 @pytest.mark.parametrize("has_earlier_copy", [False, True])
-def test_compaction_at_lagging_node_raises_minimum_term_to_term_that_only_other_members_stored(
+def test_compaction_on_a_lagging_node_accounts_for_terms_that_the_node_missed(
     has_earlier_copy: bool,
 ) -> None:
     cluster = Cluster()
@@ -187,7 +187,7 @@ def test_membership_change_times_out_waiting_for_slow_learner(
     assert failed.text in caplog.text
 
 
-def test_proposal_is_retried_until_timeout_then_reported_as_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_membership_change_reports_unknown_outcome_after_its_retries_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """The two ballots time out after 500 ms and 1,000 ms, with a random delay in between."""
     monkeypatch.setattr(changes, "CHOOSE_MAX_MS", 1_000)
     cluster = Cluster()
@@ -199,7 +199,7 @@ def test_proposal_is_retried_until_timeout_then_reported_as_unknown(monkeypatch:
     assert second_ms - first_ms == 500 + 1.5 * STEP_MS
 
 
-def test_proposal_chosen_after_deadline_still_succeeds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_membership_change_succeeds_even_if_it_is_chosen_after_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     """The deadline only stops further retries."""
     monkeypatch.setattr(changes, "CHOOSE_MAX_MS", 0)
     assert Cluster().change(1, remove="3", run_ms=300).step == ""

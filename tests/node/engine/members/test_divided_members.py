@@ -56,7 +56,7 @@ def test_member_removal_is_rejected_if_remaining_members_cannot_reach_each_other
     assert cluster.change(1, remove="3").epoch == 2
 
 
-def test_dry_run_ignores_broken_link_that_member_reported_before_restart() -> None:
+def test_dry_run_ignores_connection_failures_that_a_member_reported_before_restarting() -> None:
     cluster = Cluster()
     cluster[2].driver.peer_changed("3", False)
     cluster[1].ping()
@@ -84,7 +84,7 @@ def test_replacement_is_rejected_if_remaining_member_cannot_reach_learner() -> N
         cluster[1].changes.answer(MembersRequest(1, ("3",), ("1",), is_dry_run=True))
 
 
-def test_membership_change_introduces_learners_to_each_other() -> None:
+def test_learners_added_together_are_sent_each_others_addresses() -> None:
     cluster = Cluster(1)
     for name in "23":
         cluster.add_learner(name)
@@ -106,7 +106,7 @@ def test_membership_change_waits_limited_time_for_learners_to_reach_each_other()
         cluster.change(1, add="23", remove="1")
 
 
-def test_older_members_without_reachability_reports_do_not_block_membership_change(
+def test_membership_change_proceeds_if_older_members_do_not_report_reachability(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = Cluster()
@@ -132,7 +132,7 @@ def server_of(cluster: Cluster) -> Server:
 
 
 @pytest.mark.usefixtures("virtual_time")
-async def test_removed_node_stays_connected_to_client_that_requested_removal_until_result_is_sent() -> None:
+async def test_removed_node_reports_the_result_of_its_removal_before_redirecting_the_caller() -> None:
     """A client that holds a lease is redirected immediately, because the removed node can no longer renew it."""
     cluster, request = Cluster(), MembersRequest(1, remove=("1",))
     server = server_of(cluster)

@@ -108,7 +108,7 @@ def test_partially_accepted_proposal_is_completed_by_majority_that_missed_it() -
     assert cluster[2].driver.configuration == _next(cluster)
 
 
-def test_late_read_does_not_repropose_current_configuration() -> None:
+def test_delayed_reply_does_not_make_a_node_propose_the_current_membership_again() -> None:
     """Members can store the same configuration under different ballots, so it can look partially accepted (K1)."""
     cluster = _reading_own_proposal()
     assert _propose(cluster) == [_next(cluster)]
@@ -131,7 +131,7 @@ def test_registers_copied_by_new_member_survive_restart() -> None:
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_page_of_registers_is_ignored_if_it_answers_outdated_request(is_restarted: bool) -> None:
+def test_page_of_registers_is_ignored_if_it_answers_an_outdated_request(is_restarted: bool) -> None:
     """A node applies pages only in the order in which its current process requested them (K3)."""
     cluster = Cluster(1)
     cluster.holds = of_kind(CopyPage)
@@ -151,12 +151,11 @@ def test_page_of_registers_is_ignored_if_it_answers_outdated_request(is_restarte
 
 
 @pytest.mark.parametrize(("epoch", "expected"), [(0, []), (1, [Moved]), (2, []), (3, [CopyRequest])])
-def test_node_notifies_peers_in_older_epoch_and_copies_registers_from_peers_in_newer_epoch(
-    epoch: int, expected: list[type]
-) -> None:
-    """A peer whose version does not support membership changes reports epoch 0.
+def test_node_synchronizes_with_a_peer_that_reports_a_different_epoch(epoch: int, expected: list[type]) -> None:
+    """The node notifies a peer in an older epoch, and copies the registers from a peer in a newer epoch.
 
-    The node sends such a peer neither ``Moved`` nor ``CopyRequest``, because the peer could not decode them.
+    A peer whose version does not support membership changes reports epoch 0. The node sends such a peer neither
+    ``Moved`` nor ``CopyRequest``, because the peer could not decode them.
     """
     cluster = Cluster()
     _propose(cluster)
@@ -169,8 +168,8 @@ def test_node_notifies_peers_in_older_epoch_and_copies_registers_from_peers_in_n
 @pytest.mark.parametrize(
     "outdated", [Peek(1, KEY, 1), Renew(1, 1, "3", 1, ()), CopyRequest(1, 0), FollowRequest(1, is_report_only=True)]
 )
-def test_member_announces_next_epoch_to_outdated_peer_once_per_connection(outdated: Any) -> None:
-    """The peer may have missed all earlier announcements of the next epoch (K8)."""
+def test_member_notifies_a_lagging_peer_of_the_new_epoch_once_per_connection(outdated: Any) -> None:
+    """The peer may have missed all earlier messages about the new epoch (K8)."""
     cluster = Cluster()
     cluster.loses = lost = of_kind(Moved, CopyRequest)
     _propose(cluster)
@@ -220,7 +219,7 @@ def test_stopped_learner_does_not_request_registers() -> None:
 
 
 @pytest.mark.parametrize(("reader", "rest_ms"), [("4", LEARNER_REST_FACTOR), ("1", 0)])
-def test_copying_of_registers_is_throttled_for_learners_but_not_for_members_changing_epoch(
+def test_register_copying_is_throttled_for_learners_but_not_for_members(
     monkeypatch: pytest.MonkeyPatch, reader: str, rest_ms: int
 ) -> None:
     """No lease can be renewed until the members have copied the registers. Here, the first page takes 1 ms to copy."""
@@ -260,7 +259,7 @@ def test_requests_for_next_epoch_are_queued_up_to_limit(monkeypatch: pytest.Monk
     assert cluster[2].driver.stats.protocol_errors == {"peer": 2, "client": 0}
 
 
-def test_member_restarted_between_epochs_reports_no_quorum_immediately() -> None:
+def test_member_restarted_during_an_epoch_change_immediately_reports_that_it_has_no_quorum() -> None:
     """The member may have been down for a long time, so its clients should try other nodes instead of waiting."""
     cluster = Cluster()
     cluster.loses = of_kind(CopyPage)

@@ -24,7 +24,7 @@ def test_membership_change_is_not_reported_complete_until_new_epoch_starts() -> 
     assert cluster.change(2, add="4").step == ""
 
 
-def test_stale_node_does_not_report_change_as_already_complete() -> None:
+def test_node_with_outdated_member_list_does_not_report_a_change_as_already_complete() -> None:
     """Node 3 missed its own removal, so from its point of view a request to add it is a no-op."""
     cluster = Cluster(5)
     cluster.loses = lambda source, target, message: target == "3"
@@ -78,7 +78,7 @@ def test_member_learns_new_epoch_after_all_its_peers_were_replaced(pings: str) -
     assert cluster[3].driver.epoch == 2
 
 
-def test_learner_can_be_added_after_an_intervening_membership_change() -> None:
+def test_learner_can_be_added_even_if_the_membership_changed_after_it_started() -> None:
     """The learner must catch up from the current members, not from those it knew at startup."""
     cluster = Cluster()
     cluster.add_learner(4)
@@ -89,7 +89,7 @@ def test_learner_can_be_added_after_an_intervening_membership_change() -> None:
     assert cluster.change(1, add="4").step == ""
 
 
-def test_watcher_is_notified_of_grant_copied_during_membership_change() -> None:
+def test_watcher_is_notified_of_a_grant_that_its_node_discovers_in_a_membership_change() -> None:
     """Without this notification, the watcher would see a term end without having seen it start."""
     cluster = Cluster()
     watcher = cluster[3].client("watcher")
@@ -100,7 +100,7 @@ def test_watcher_is_notified_of_grant_copied_during_membership_change() -> None:
     assert [(one.kind, one.term) for one in watcher.got(Transition) if one.term] == [("acquired", 1)]
 
 
-def test_single_member_starts_new_epoch_after_crashing_between_epochs() -> None:
+def test_single_node_cluster_completes_an_epoch_change_after_a_crash() -> None:
     """The node copies the registers from its own disk, so it must resume without a message from another node."""
     cluster = Cluster(1)
     cluster[1].disk.configuration = cluster.configuration

@@ -128,7 +128,7 @@ def test_lost_member_is_replaced_by_learner_with_same_name() -> None:
     assert [cluster[node].driver.quorum.members for node in "124"] == [frozenset("124")] * 3
 
 
-def test_grant_pending_during_membership_change_requires_ballot_in_new_epoch() -> None:
+def test_pending_grant_is_proposed_again_after_a_membership_change() -> None:
     """The pending grant may have expired before the membership change, allowing another ballot to start (K5)."""
     cluster = Cluster()
     cluster.add_learner(4)

@@ -35,16 +35,16 @@ def ask(cluster: Cluster, at: int, above: int = 0) -> Any:
 
 
 @pytest.mark.parametrize(("above", "floor"), [(0, 50), (7, 50), (4711, 4711)])
-def test_minimum_term_is_set_to_higher_of_requested_term_and_highest_granted_term(above: int, floor: int) -> None:
+def test_minimum_term_becomes_the_requested_or_last_granted_term_whichever_is_higher(above: int, floor: int) -> None:
     assert next_compaction(in_era(0), Wanted(compact=1, above=above), 50).floor == floor
 
 
-def test_requesting_term_from_before_last_recovery_does_not_change_minimum_term() -> None:
+def test_minimum_term_is_unchanged_if_the_requested_term_predates_the_last_recovery() -> None:
     assert next_compaction(in_era(2), Wanted(compact=1, above=(1 << ERA_BITS) + 5), 0).floor == 2 << ERA_BITS
 
 
 @pytest.mark.parametrize("era", [0, 1, ERA_MAX])
-def test_largest_allowed_term_increase_stays_within_term_range_of_current_era(era: int) -> None:
+def test_largest_allowed_increase_does_not_reach_terms_reserved_for_the_next_recovery(era: int) -> None:
     assert next_compaction(in_era(era), Wanted(compact=1, above=(era << ERA_BITS) + RAISE_MAX), 0).era == era
 
 
@@ -58,12 +58,12 @@ def test_largest_allowed_term_increase_stays_within_term_range_of_current_era(er
         (0, TERM_MAX, "No era"),
     ],
 )
-def test_term_increase_beyond_limit_of_current_era_is_rejected_with_hint(era: int, above: int, step: str) -> None:
+def test_raising_the_minimum_term_beyond_the_limit_is_rejected_with_a_hint(era: int, above: int, step: str) -> None:
     with raises(ConfigError, "above:", str(above), step):
         next_compaction(in_era(era), Wanted(compact=1, above=above), 0)
 
 
-def test_repeated_term_increase_succeeds_only_if_minimum_term_is_already_high_enough() -> None:
+def test_retried_request_to_raise_terms_succeeds_only_if_they_are_already_high_enough() -> None:
     first = in_era(0)
     compacted = first.next(first.members, 50)
     assert next_compaction(compacted, Wanted(compact=1, above=50), 0) == compacted
@@ -71,7 +71,7 @@ def test_repeated_term_increase_succeeds_only_if_minimum_term_is_already_high_en
         next_compaction(compacted, Wanted(compact=1, above=51), 0)
 
 
-def test_term_increase_fails_if_concurrent_compaction_sets_lower_minimum_term() -> None:
+def test_request_to_raise_terms_fails_if_a_concurrent_compaction_sets_a_lower_minimum() -> None:
     cluster = Cluster()
     Traffic(cluster, of_kind(Prepare, source="1", target="2"), lost=of_kind(Prepare, source="1"))
     ask(cluster, 1, above=4711)
@@ -81,7 +81,7 @@ def test_term_increase_fails_if_concurrent_compaction_sets_lower_minimum_term() 
     refused(ask(cluster, 1, above=4711), "refused", "compacted")
 
 
-def test_request_to_increase_terms_is_not_sent_to_older_node() -> None:
+def test_request_to_raise_terms_is_not_sent_to_a_node_running_an_older_version() -> None:
     old, new = (Hello("node", 1, 1, level=level) for level in (2, 3))
     assert "upgrade" in unsendable(MembersRequest(1, compact=1, above=7), old)
     assert not unsendable(MembersRequest(1, compact=1, above=7), new)

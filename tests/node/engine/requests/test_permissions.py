@@ -87,7 +87,7 @@ def test_request_missing_from_routing_table_is_rejected(principal: Principal) ->
 
 
 @pytest.mark.parametrize(("message", "why"), CASES)
-def test_pod_may_send_only_requests_about_its_own_namespace_and_itself(message: Any, why: str) -> None:
+def test_pod_may_send_requests_only_about_itself_or_its_own_namespace(message: Any, why: str) -> None:
     is_handled, answers = send(POD, message)
     assert is_handled == (not why)
     assert [(answer.code, why in answer.text) for answer in answers] == ([("refused", True)] if why else [])

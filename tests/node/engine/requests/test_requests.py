@@ -54,7 +54,7 @@ def test_step_down_request_is_broadcast_when_holders_node_is_unknown() -> None:
     assert (ends, alice.inbox[-1]) == ([(1, "", "")], wire.StepDownRequested(NAME, ALICE.nonce, ""))
 
 
-def test_holders_node_delivers_step_down_request_without_majority() -> None:
+def test_node_delivers_a_step_down_request_to_a_local_holder_even_without_a_majority() -> None:
     cluster = Cluster()
     alice = holding(cluster)
     cluster.loses = of_kind(Peek)
@@ -98,7 +98,7 @@ def test_s4_verify_revoke_and_acquire_return_quorum_error_without_majority(
     assert client.inbox == [wire.Failed(7, "quorum", cluster[1].driver.quorum.missing("1"))]
 
 
-def test_verify_returns_false_for_unused_lease_and_cancelling_unknown_request_has_no_effect() -> None:
+def test_verify_returns_false_for_a_lease_that_was_never_held() -> None:
     cluster = Cluster()
     client = cluster[1].client()
     client.tell(wire.CancelRequest(6, is_final=True))
@@ -121,7 +121,7 @@ def test_verify_returns_false_after_limited_retries_when_members_disagree() -> N
     assert alice.got(wire.Verified) == [wire.Verified(7, False, 1)]
 
 
-def test_acquire_without_duration_uses_default_and_keeps_candidate_info() -> None:
+def test_acquire_request_without_a_duration_gets_the_default_duration() -> None:
     cluster = Cluster()
     cluster[1].client().tell(wire.AcquireRequest(7, 1, NAME, ALICE, 0, True, priority=4, since_ms=99))
     cluster.run()
@@ -129,7 +129,7 @@ def test_acquire_without_duration_uses_default_and_keeps_candidate_info() -> Non
     assert (tenure.value.duration_ms, tenure.info) == (DURATION_DEFAULT_MS, CandidateInfo(ALICE.name, 4, 99))
 
 
-def test_s4_holder_of_paused_lease_reconnects_with_declared_settings() -> None:
+def test_s4_holder_of_a_paused_lease_receives_the_declared_settings_when_it_reconnects() -> None:
     cluster = Cluster()
     holding(cluster).cut()
     declare(cluster, PAUSED)
@@ -192,7 +192,7 @@ def test_s6_node_with_stalled_disk_redirects_only_sessions_without_leases(
     ("level", "is_holder", "is_redirected"),
     [(wire.RESUME_LEVEL, True, True), (wire.RESUME_LEVEL, False, False), (wire.RESUME_LEVEL - 1, True, False)],
 )
-def test_node_without_majority_redirects_new_client_only_if_client_can_resume_a_lease(
+def test_node_without_majority_redirects_only_holders_that_can_resume_elsewhere(
     level: int, is_holder: bool, is_redirected: bool
 ) -> None:
     cluster = Cluster()
@@ -207,7 +207,7 @@ def test_node_without_majority_redirects_new_client_only_if_client_can_resume_a_
     assert bool(client.got(wire.GoAway)) == is_redirected
 
 
-def test_session_forgets_request_ids_of_released_leases_even_if_client_reuses_them() -> None:
+def test_session_does_not_leak_request_ids_when_the_client_reuses_them() -> None:
     cluster, names = Cluster(), (NAME, "shop/other")
     client = cluster[1].client()
     for request in (7, 8):
@@ -220,7 +220,7 @@ def test_session_forgets_request_ids_of_released_leases_even_if_client_reuses_th
     assert (len(client.got(wire.Granted)), len(client.got(wire.Done)), client.session.granted) == (4, 2, {})
 
 
-def test_session_counts_as_only_awaiting_its_membership_change_unless_it_is_holder_or_candidate() -> None:
+def test_holders_and_candidates_do_not_count_as_waiting_only_for_a_membership_change() -> None:
     cluster = Cluster()
     holder = holding(cluster)
     caller, candidate, bystander = (cluster[1].client() for _ in range(3))

@@ -61,7 +61,7 @@ def _verify(cluster: Cluster, member: int, term: int) -> list[Any]:
 
 
 def test_h21_term_accepted_only_by_minority_fails_verification() -> None:
-    """The new term reached only one node. With node 3 down, no majority confirms the previous term either (R7)."""
+    """The new term reached only one node. With node 3 down, no majority reports the previous term either (R7)."""
     cluster = Cluster()
     holding(cluster)
     cluster[2].driver.on_message("2", Accept(1, KEY, Ballot(9, "2", 1), Value(2, BOB, 60_000)))
@@ -124,7 +124,7 @@ def test_h21_verify_get_and_step_down_requests_fail_without_majority() -> None:
     assert _codes(asker) == ["quorum", "quorum"]
 
 
-def test_h21_get_reports_whether_lease_is_held_in_transition_or_vacant() -> None:
+def test_h21_get_request_reports_the_current_state_holder_and_term_of_a_lease() -> None:
     """A vacant lease has a term but no holder, so a step-down request for it fails."""
     cluster = Cluster()
     alice, asker = holding(cluster), cluster[3].client("somebody")
@@ -155,7 +155,7 @@ def test_h21_get_reports_whether_lease_is_held_in_transition_or_vacant() -> None
 
 
 def test_h19_holder_nonce_is_hidden_from_other_pods() -> None:
-    """The nonce is the only proof of being the holder, so replies, lists and watches must omit it."""
+    """Only the nonce identifies the holder, so replies, lists and watches must omit it."""
     cluster = Cluster()
     alice = holding(cluster)
     pod = Client(cluster[2], "pod")
@@ -178,7 +178,7 @@ def test_h19_holder_nonce_is_hidden_from_other_pods() -> None:
 # --- admission ---
 
 
-def test_acquire_of_undeclared_lease_is_rejected() -> None:
+def test_request_to_acquire_an_undeclared_lease_is_rejected() -> None:
     """The second request is rejected based on the cached result of the first lookup."""
     cluster = Cluster()
     _strict(cluster)
@@ -190,7 +190,7 @@ def test_acquire_of_undeclared_lease_is_rejected() -> None:
     assert not alice.got(Granted)
 
 
-def test_declare_reports_unknown_outcome_unless_majority_accepts() -> None:
+def test_declaring_a_lease_reports_unknown_outcome_if_no_majority_accepts_it() -> None:
     """The Accept messages are lost, so the node must not report success (R6, H21)."""
     cluster = Cluster()
     _strict(cluster)
@@ -221,7 +221,7 @@ def test_r3_concurrent_declaration_of_same_lease_is_rejected() -> None:
     assert _declare(cluster, Spec(2_000)) == [(0, "quorum")]
 
 
-def test_withdrawal_of_lease_declaration_reaches_all_nodes_and_survives_restart() -> None:
+def test_withdrawn_lease_declaration_stays_withdrawn_on_all_nodes_after_a_restart() -> None:
     """A withdrawal writes a tombstone, so the generation keeps increasing and the old value cannot return (R7)."""
     cluster = Cluster()
     _strict(cluster)
@@ -265,7 +265,7 @@ def test_declaring_lease_removes_it_from_cache_of_undeclared_names(monkeypatch: 
         (Spec(1_000, mode="ObserveOnly"), False),
     ],
 )
-def test_candidate_is_admitted_according_to_declared_identities_and_mode(spec: Spec, is_admitted: bool) -> None:
+def test_candidate_is_admitted_only_if_the_lease_declaration_allows_it(spec: Spec, is_admitted: bool) -> None:
     """The grant uses the declared duration instead of the requested one."""
     cluster = Cluster()
     _declare(cluster, spec)
@@ -379,8 +379,11 @@ def test_invalid_lease_declaration_is_rejected(spec: Spec) -> None:
     assert not client.got(Done)
 
 
-def test_pending_acquires_watches_and_page_size_are_limited_per_session(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A request is rejected, not queued, if it exceeds a limit or reuses the ID of a pending request."""
+def test_requests_are_subject_to_per_session_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The limits apply to pending acquire requests, watches and the page size.
+
+    A request is rejected, not queued, if it exceeds a limit or reuses the ID of a pending request.
+    """
     monkeypatch.setattr(admission, "WAITS_MAX", 2)
     monkeypatch.setattr(queries, "WATCHES_MAX", 1)
     monkeypatch.setattr(queries, "PAGE_MAX", 2)
@@ -427,7 +430,7 @@ def test_watches_are_removed_when_connection_closes() -> None:
     assert not cluster[1].driver.chosen._watches
 
 
-def test_h16_grant_uses_highest_sequence_number_received() -> None:
+def test_h16_grant_acknowledges_the_highest_sequence_number_that_the_client_has_sent() -> None:
     """Keepalives and acquire requests advance the session's sequence number, which never decreases (R6)."""
     cluster = Cluster()
     client = cluster[1].client()
@@ -441,8 +444,8 @@ def test_h16_grant_uses_highest_sequence_number_received() -> None:
     assert client.session.last_seq == 9
 
 
-def test_new_session_is_not_redirected_and_closed_session_receives_no_messages() -> None:
-    """Messages for a closed session are discarded (H35)."""
+def test_session_is_not_redirected_during_its_first_second() -> None:
+    """The test also checks that messages for a closed session are discarded (H35)."""
     cluster = Cluster()
     client = cluster[1].client()
     client.session.send_away(cluster.now_ms + 999)
