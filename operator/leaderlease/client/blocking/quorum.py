@@ -99,6 +99,6 @@ class Quorum:
     def confirm_locks(self, era: int) -> None:
         """Confirm that every process that held a permanent lock before a disaster recovery has stopped.
 
-        ``era`` must be the cluster's current era (recovery count).
+        ``era`` must be the cluster's current era (cluster generation).
         """
         self._call(self._inner.confirm_locks(era))

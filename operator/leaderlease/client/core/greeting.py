@@ -39,7 +39,7 @@ def why_unusable(hello: Hello, known: Hello | None) -> str:
 def remembered(hello: Hello, known: Hello | None) -> Hello | None:
     """Return the session's record of its cluster, ``known``, updated from a node's hello message (F5).
 
-    The record is used to validate nodes on later connections. It retains the era (recovery count) and the original
+    The record is used to validate nodes on later connections. It retains the era (cluster generation) and the original
     cluster UUID, because a node may omit them if it runs 0.1.0 or was started without ``--cluster``.
     """
     if not hello.cluster:

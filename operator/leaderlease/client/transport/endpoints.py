@@ -63,9 +63,7 @@ def _items(values: object) -> list[object]:
         refuse_secret("endpoints", values, "a string, or a list of strings")
     found = list(islice(values, LIST_ITEMS_MAX + 1))
     if len(found) > LIST_ITEMS_MAX:
-        raise ConfigError(
-            f"endpoints: the list has more than {LIST_ITEMS_MAX} entries, but at most {ENDPOINTS_MAX} are allowed"
-        )
+        raise ConfigError(f"endpoints: the list is too long; at most {ENDPOINTS_MAX} entries are allowed")
     return found
 
 
