@@ -25,6 +25,7 @@ FREE_MAPS: Final = (
 )
 """Maps that hold what people want."""
 ENUMS: Final = {
+    r"logFormat": ["text", "json"],
     r".*\.logLevel": ["debug", "info", "warning", "error"],
     r"images\.pullPolicy": ["Always", "IfNotPresent", "Never"],
     r".*\.topologySpread\..*": ["", "DoNotSchedule", "ScheduleAnyway"],
@@ -165,7 +166,7 @@ def render_defaults() -> str:
 
 
 def render_table() -> str:
-    """Return the tables of docs/chart.md; values that are the same for nodes and operator are listed once."""
+    """Return the tables of values; those that are the same for nodes and operator are listed once."""
     text = (CHART / "values.yaml").read_text()
     told = descriptions(text)
     cells = {
@@ -184,9 +185,9 @@ def _table(cells: dict[str, str]) -> str:
     return "\n".join(("| Value | Default | Meaning |", "|---|---|---|", *rows))
 
 
-def render_docs() -> str:
-    """Return docs/chart.md with the table of now."""
-    before, _, rest = (ROOT / "docs" / "chart.md").read_text().partition(TABLE_BEGIN)
+def render_page(page: Path) -> str:
+    """Return a page with the current tables of values."""
+    before, _, rest = page.read_text().partition(TABLE_BEGIN)
     _, _, after = rest.partition(TABLE_END)
     return f"{before}{TABLE_BEGIN}\n{render_table()}\n{TABLE_END}{after}"
 
@@ -213,7 +214,7 @@ def outputs() -> dict[Path, str]:
         **copies,
         CHART / "values.schema.json": render_schema(),
         CHART / "files" / "values.yaml": render_defaults(),
-        ROOT / "docs" / "chart.md": render_docs(),
+        **{page: render_page(page) for page in (ROOT / "docs" / "chart.md", CHART / "README.md")},
         MANIFESTS / "install.yaml": render_install(),
     }
 

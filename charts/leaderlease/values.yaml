@@ -8,6 +8,8 @@ nameOverride: ""
 fullnameOverride: ""
 # -- Labels for all objects.
 commonLabels: {}
+# -- Log format of all pods of the chart, and the default for injected sidecars: text or json.
+logFormat: text
 
 images:
   agent:

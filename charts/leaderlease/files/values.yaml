@@ -3,6 +3,7 @@ valuesVersion: 1
 nameOverride: ''
 fullnameOverride: ''
 commonLabels: {}
+logFormat: text
 images:
   agent:
     repository: leaderlease/agent

@@ -61,11 +61,14 @@ spec:
           command: [python3, -u, -c]
           args:
             - |
-              {{- .Files.Get "files/rollout.py" | nindent 14 }}
+              {{- include "leaderlease.script" (dict "root" $ "path" "files/rollout.py") | nindent 14 }}
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: {{ include "leaderlease.node" . | quote }}}
             - {name: ROLLOUT, value: {{ include "leaderlease.rollout" . | quote }}}
+            {{- with include "leaderlease.logEnv" $ }}
+            {{- . | nindent 12 }}
+            {{- end }}
           resources: {{- toYaml $resources | nindent 12 }}
           securityContext: {{- include "leaderlease.containerSecurity" . | nindent 12 }}
           volumeMounts:

@@ -149,6 +149,9 @@ spec:
             - {name: LEADERLEASE_TLS_KEY, value: /etc/leaderlease/tls/tls.key}
             - {name: LEADERLEASE_TLS_CA, value: /etc/leaderlease/tls/ca.crt}
             - {name: LEADERLEASE_LOG_LEVEL, value: {{ .logLevel }}}
+            {{- with include "leaderlease.logEnv" $ }}
+            {{- . | nindent 12 }}
+            {{- end }}
             # Written by the operator when a new era begins, because the majority of the disks is lost.
             {{- range $key := list "era" "longest-grant" "locks-ended" }}
             - name: LEADERLEASE_{{ $key | upper | replace "-" "_" }}

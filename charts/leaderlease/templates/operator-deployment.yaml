@@ -94,6 +94,9 @@ spec:
             - {name: LEADERLEASE_EVICT_MISSED, value: {{ $.Values.webhook.evictMissed | quote }}}
             {{- end }}
             - {name: LEADERLEASE_LOG_LEVEL, value: {{ .logLevel }}}
+            {{- with include "leaderlease.logEnv" $ }}
+            {{- . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 7403}
             {{- if $.Values.webhook.enabled }}

@@ -160,6 +160,9 @@ spec:
         - {name: LEADERLEASE_CERT_DAYS, value: {{ .certDays | quote }}}
         - {name: LEADERLEASE_RENEW_BEFORE_DAYS, value: {{ .renewBeforeDays | quote }}}
         - {name: LEADERLEASE_CA_OVERLAP_HOURS, value: {{ .caOverlapHours | quote }}}
+        {{- with include "leaderlease.logEnv" $root }}
+        {{- . | nindent 8 }}
+        {{- end }}
       resources:
         requests: {cpu: 50m, memory: 128Mi}
         limits:

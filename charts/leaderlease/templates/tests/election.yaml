@@ -50,11 +50,14 @@ spec:
       command: [python3, -u, -c]
       args:
         - |
-          {{- .Files.Get "files/election.py" | nindent 10 }}
+          {{- include "leaderlease.script" (dict "root" $ "path" "files/election.py") | nindent 10 }}
       env:
         - {name: LEASE, value: {{ .Release.Namespace }}/{{ $name }}}
         - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
         - {name: LEADERLEASE_ENDPOINTS, value: {{ include "leaderlease.endpoints" . | quote }}}
+        {{- with include "leaderlease.logEnv" $ }}
+        {{- . | nindent 8 }}
+        {{- end }}
       resources:
         requests: {cpu: 50m, memory: 64Mi}
         limits: {memory: 128Mi}
