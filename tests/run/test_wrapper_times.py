@@ -97,7 +97,7 @@ class Run(WatchdogLink):
 async def run(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Run]:
     """A wrapper that has a fake watchdog and has not been started yet."""
     made = Run(quorum)
-    monkeypatch.setattr(wrapper, "print_error", made.messages.append)
+    monkeypatch.setattr(wrapper, "print_error", lambda text, **_: made.messages.append(text))
     monkeypatch.setattr(wrapper, "boot_ms", lambda: clock().boot_ms)
     monkeypatch.setattr(asyncio.get_running_loop(), "add_signal_handler", made.add_handler)
     monkeypatch.setattr(wrapper.signal, "getsignal", lambda _: signal.SIG_DFL)
@@ -347,7 +347,7 @@ async def test_command_does_not_start_if_a_signal_arrives_just_after_the_electio
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The signal arrives when the wrapper prints that it is elected."""
-    monkeypatch.setattr(wrapper, "print_error", lambda _: run.handlers[signal.SIGINT]())
+    monkeypatch.setattr(wrapper, "print_error", lambda _text, **_: run.handlers[signal.SIGINT]())
     await run.start()
     assert (await run.task, run.orders, run.releases()) == (130, [], [""])
 

@@ -5,11 +5,13 @@ because it would also affect other processes that share them.
 """
 
 import io
+import logging
 import os
 import select
 import sys
 from typing import Any, TextIO
 
+from leaderlease.background import json_log
 from leaderlease.background.backlog import NOTICE, Backlog
 
 
@@ -46,7 +48,9 @@ class _Queued(io.RawIOBase):
         return len(data)
 
     def _report_dropped(self, lines: int) -> None:
-        if self._is_log:
+        if json_log.active is not None:
+            self._send(json_log.active.encode(logging.WARNING, "leaderlease", NOTICE % lines))
+        elif self._is_log:
             self._send(f"leaderlease: warning: {NOTICE % lines}\n".encode())
         else:
             sys.stderr.write(f"leaderlease: warning: standard output: {NOTICE % lines}\n")
@@ -66,7 +70,9 @@ class _Queued(io.RawIOBase):
 
 def queue_stderr() -> None:
     """Make ``sys.stderr`` write through a queue, unless the program has replaced the stream."""
-    if sys.__stderr__ is not None and sys.stderr is sys.__stderr__:
+    if json_log.active is not None:
+        json_log.active.send = _Queued(sys.stderr.fileno(), is_log=True).write
+    elif sys.__stderr__ is not None and sys.stderr is sys.__stderr__:
         sys.stderr = _queue_stream(sys.stderr, is_log=True)
 
 

@@ -12,6 +12,7 @@ import contextlib
 import errno
 import math
 import os
+import sys
 import threading
 import time
 import traceback
@@ -182,7 +183,8 @@ class Worker:
             except BaseException:  # noqa: BLE001
                 # Later jobs must still run, even if a log handler calls sys.exit().
                 with contextlib.suppress(OSError, ValueError):
-                    traceback.print_exc()
+                    # One write makes one record in a JSON log.
+                    print(traceback.format_exc(), end="", file=sys.stderr)
 
     def _next(self) -> Job | None:
         with self._lock:

@@ -15,7 +15,7 @@ from click.core import ParameterSource
 from leaderlease.parsing.bounds import WIRE_INTEGER_MAX
 from leaderlease.parsing.names import parse_lease, plain_identity
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
-from leaderlease.parsing.values import parse_restriction, parse_switch, refuse
+from leaderlease.parsing.values import LOG_FORMATS, parse_restriction, parse_switch, refuse
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 8.4 only
@@ -77,6 +77,17 @@ def option(*names: str, downward: str = "", **attributes: Any) -> Callable[[clic
         show_envvar=True,
         show_default=default not in (None, ""),
         **attributes,
+    )
+
+
+def log_format_option(*, expose_value: bool = False) -> Callable[[click.decorators.FC], click.decorators.FC]:
+    """Create the option ``--log-format``. It takes effect before the command runs: see ``cli/log_format.py``."""
+    return option(
+        "--log-format",
+        type=click.Choice(LOG_FORMATS, case_sensitive=False),
+        default="text",
+        expose_value=expose_value,
+        help="Format of the log; json writes one object per line.",
     )
 
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 from leaderlease.client.lease import Lease
 from leaderlease.client.origin import elsewhere
 from leaderlease.errors import LeaseLost
+from leaderlease.log_fields import about
 
 WORK_NOT_STOPPED: Final = (
     "the task that entered the `async with` block has ended inside it, so nothing can stop the work when the lease "
@@ -108,7 +109,9 @@ class _Block:
         lease = self._lease
         caller = self._caller
         if caller is None or caller.done():
-            logger.error("%s: %s", lease.name, WORK_NOT_STOPPED)
+            logger.error(
+                "%s: %s", lease.name, WORK_NOT_STOPPED, extra=about(lease.name, term=lease.term, holder=lease.identity)
+            )
             lease.disown(WORK_NOT_STOPPED)
             return
         self.worker = caller

@@ -45,9 +45,11 @@ from leaderlease.controller.kube.resource import (
     Json,
     Kind,
     Pod,
+    lease_named,
 )
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.log_fields import about
 
 CHANGE_WAIT_S: Final = 60.0
 """How long the operator waits for a membership change. The nodes continue the change after this timeout."""
@@ -119,10 +121,10 @@ class Applier:
         match action:
             case Declare(quorum, name, spec):
                 await link.declare(name, spec)
-                logger.info("%s: declared at quorum %s", name, quorum)
+                logger.info("%s: declared at quorum %s", name, quorum, extra=about(name))
             case Withdraw(quorum, name):
                 await link.withdraw(name)
-                logger.info("%s: withdrawn from quorum %s", name, quorum)
+                logger.info("%s: withdrawn from quorum %s", name, quorum, extra=about(name))
             case ChangeMembers(_, add, remove):
                 await link.quorum.change(add=add, remove=remove, timeout=CHANGE_WAIT_S)
             case Compact():
@@ -202,7 +204,10 @@ class Applier:
             if not await self._is_gone(error, action.kind, action.namespace, action.name, action.uid):
                 raise
             # The object was deleted. If it was recreated, its own watch event triggers a reconcile.
-            logger.info("%s/%s: deleted before its status was written", action.namespace, action.name)
+            lease = lease_named(action.kind.name, metadata)
+            logger.info(
+                "%s/%s: deleted before its status was written", action.namespace, action.name, extra=about(lease)
+            )
             return None
 
     async def _apply_status(self, action: PatchStatus, body: Json) -> Json:

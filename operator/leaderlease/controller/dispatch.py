@@ -13,8 +13,9 @@ from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.metrics import Metrics
 from leaderlease.controller.reconcile import Reconciler
-from leaderlease.controller.writer import WriteFailed, Writer
+from leaderlease.controller.writer import WriteFailed, Writer, lease_of
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.log_fields import about
 
 logger = logging.getLogger("leaderlease.operator")
 
@@ -47,10 +48,10 @@ class Dispatcher:
             result, pause_s = "not_leading", None
         except LeaderLeaseError as error:
             result, pause_s = "error", 0.0
-            logger.warning("%s/%s: %s", namespace, name, error)
+            logger.warning("%s/%s: %s", namespace, name, error, extra=about(lease_of(key)))
         except Exception:
             result, pause_s = "bug", 1.0
-            logger.exception("could not reconcile %s/%s", namespace, name)
+            logger.exception("could not reconcile %s/%s", namespace, name, extra=about(lease_of(key)))
         if (next_s := self._writer.next_s(key)) is not None:
             self._queue.add_later(key, next_s)
         self._metrics.reconciles.labels(kind, "ending" if self._writer.is_ending(namespace) else result).inc()

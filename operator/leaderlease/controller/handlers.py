@@ -12,10 +12,11 @@ from typing import Any, Final
 import kopf
 
 from leaderlease.backoff import grown
-from leaderlease.controller.kube.resource import API_VERSION
+from leaderlease.controller.kube.resource import API_VERSION, lease_named
 from leaderlease.controller.kube.watches import KINDS, REQUEST_TIMEOUT_S, selector_of, session
 from leaderlease.controller.manager import Manager
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.log_fields import about
 
 WATCH_S: Final = 300
 """How long one watch request lasts."""
@@ -86,6 +87,7 @@ async def run(manager: Manager, servers: contextlib.AsyncExitStack, stop: asynci
         LeaderLeaseError: An essential task has stopped.
     """
     logging.getLogger("kopf").setLevel(logging.WARNING)
+    logging.getLogger("kopf.objects").addFilter(_add_lease)
     asyncio.get_running_loop().set_exception_handler(_log_error)
     memo = kopf.Memo(manager=manager, servers=servers, stop=stop, running=None)
     namespaces = manager.settings.watch_namespaces
@@ -97,6 +99,13 @@ async def run(manager: Manager, servers: contextlib.AsyncExitStack, stop: asynci
         raise LeaderLeaseError(f"the kopf framework stopped unexpectedly: {error!r}") from error
     if memo.running is not None and not memo.running.cancelled():
         memo.running.result()
+
+
+def _add_lease(record: logging.LogRecord) -> bool:
+    """Give the field ``lease`` to the records that kopf logs about a LeaderLease."""
+    reference = getattr(record, "k8s_ref", {})
+    vars(record).update(about(lease_named(reference.get("kind", ""), reference)))
+    return True
 
 
 def _log_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -35,6 +35,7 @@ from leaderlease.controller.quorums.own_quorum import is_of_another, own_quorum_
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.writer import Writer
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.log_fields import about
 
 PASSES_MAX: Final = 6
 """Maximum number of planning passes per reconcile.
@@ -261,7 +262,7 @@ class Reconciler:
         try:
             pause_s = await self._handover.check(seen)
         except LeaderLeaseError as error:
-            logger.warning("%s: could not ask the holder to step down: %s", seen.name, error)
+            logger.warning("%s: could not ask the holder to step down: %s", seen.name, error, extra=about(seen.name))
             pause_s = RETRY_S
         pod = seen.holder_pod
         if pod is not None and seen.spec.leader_service is not None and self._cache.pod(key[0], pod.name) is None:
@@ -275,7 +276,13 @@ class Reconciler:
         if link is not None:
             await link.step_down(name, decision.successor, decision.term)
             successor = decision.successor or "any candidate"
-            logger.info("%s: its holder %s and was asked to step down for %s", name, decision.reason, successor)
+            logger.info(
+                "%s: its holder %s and was asked to step down for %s",
+                name,
+                decision.reason,
+                successor,
+                extra=about(name, term=decision.term),
+            )
 
     # --- writes ----------------------------------------------------------------------------------------------
 

@@ -32,6 +32,7 @@ from leaderlease.controller.kube.apiserver import CONFLICT, ApiError
 from leaderlease.controller.kube.queue import QueueKey
 from leaderlease.controller.kube.resource import Json
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.log_fields import about
 
 PATIENCE_S: Final = 2.0
 """How long a caller waits for a write. After that, the write is reported as unanswered."""
@@ -301,7 +302,7 @@ class Writer:
             reason, message = attempts.REFUSED, str(error)
         except Exception as error:
             # A bug. It must not affect other writes.
-            logger.exception("could not write %s %s", target.kind, target.name)
+            logger.exception("could not write %s %s", target.kind, target.name, extra=about(lease_of(subject)))
             reason, message = attempts.REFUSED, f"internal error: {type(error).__name__}"
         if reason:
             self._record(subject, attempts.after_failure(known, action, time.monotonic(), reason, message))
@@ -319,7 +320,7 @@ class Writer:
         self._index(subject)
         if (before.reason, before.message) != (known.reason, known.message):
             if known.reason:
-                logger.warning("%s %s: %s", target.kind, target.name, known.message)
+                logger.warning("%s %s: %s", target.kind, target.name, known.message, extra=about(lease_of(subject)))
             self.on_change(subject)
 
     def _forget(self, subject: QueueKey, target: Target) -> None:
@@ -390,3 +391,9 @@ def _owner_uid(action: Action) -> str:
         return str(action.body["regarding"]["uid"])
     owners = action.body["metadata"].get("ownerReferences") if isinstance(action, Apply) else None
     return str(owners[0]["uid"]) if owners else ""
+
+
+def lease_of(key: QueueKey) -> str:
+    """Return the lease of a work queue key, as ``namespace/name``, or an empty string for any other kind of key."""
+    kind, namespace, name = key
+    return f"{namespace}/{name}" if kind == "lease" else ""

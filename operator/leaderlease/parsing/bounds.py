@@ -13,3 +13,5 @@ NONCE_HEX: Final = 32
 """A nonce is 128 bits, written as 32 hexadecimal digits."""
 PRIORITY_MAX: Final = 1_000_000
 """Highest priority of a candidate. The lowest is its negative."""
+CONFIG_BYTES_MAX: Final = 1 << 20
+"""The largest configuration file of a node."""

@@ -31,6 +31,7 @@ import msgspec
 from leaderlease.background.worker import Job, Worker
 from leaderlease.client.core.clock import Clock, Instant
 from leaderlease.errors import ConfigError
+from leaderlease.log_fields import about
 from leaderlease.paxos.lease import NONCE_HEX
 from leaderlease.sidecar.lease.events import TermInherited
 from leaderlease.sidecar.lease.state import Application, Term
@@ -203,7 +204,9 @@ class StateDir:
         except FileNotFoundError:
             return None
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
-            log.warning("%s: could not read the state saved by the previous process: %s", lease, error)
+            log.warning(
+                "%s: could not read the state saved by the previous process: %s", lease, error, extra=about(lease)
+            )
             self.erase(lease)
             return None
         is_sound = len(record.nonce) == NONCE_HEX and set(record.nonce) <= set("0123456789abcdef")
@@ -220,6 +223,7 @@ class StateDir:
                     "hold the lock",
                     lease,
                     record.term,
+                    extra=about(lease, term=record.term, holder=record.identity),
                 )
         self.erase(lease)
         return None
@@ -325,6 +329,7 @@ class StateDir:
                     "%s: the identity cannot be saved, so a restart of this sidecar will lose the lease: %s",
                     record.lease,
                     error,
+                    extra=about(record.lease, term=record.term, holder=record.identity),
                 )
             self._failing.add(record.lease)
             self._unlink(record.lease)
@@ -341,7 +346,7 @@ class StateDir:
         try:
             self._file(lease).unlink(missing_ok=True)
         except OSError as error:
-            log.warning("%s: could not remove the saved state from --state-dir: %s", lease, error)
+            log.warning("%s: could not remove the saved state from --state-dir: %s", lease, error, extra=about(lease))
 
     async def is_written(self, timeout_s: float = math.inf) -> bool:
         """Wait until all pending changes are written. Return False on timeout."""

@@ -9,6 +9,7 @@ from leaderlease.backoff import grown
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
+from leaderlease.log_fields import about
 from leaderlease.sidecar.identity import StateDir
 from leaderlease.sidecar.lease.state import Term
 from leaderlease.sidecar.successor import choose_successor
@@ -125,7 +126,13 @@ class Releases:
             async with asyncio.timeout(DISK_TIMEOUT_S):
                 await self._until_written()
         except TimeoutError:
-            log.warning("%s: the release of term %d is delayed: %s", self._view.name, term.number, DISK_HANGS)
+            log.warning(
+                "%s: the release of term %d is delayed: %s",
+                self._view.name,
+                term.number,
+                DISK_HANGS,
+                extra=about(self._view.name, term=term.number, holder=self._view.identity),
+            )
             if lease is not None and not term.is_permanent:
                 self._client.let_expire(lease)
                 lease = None
@@ -178,11 +185,22 @@ class Releases:
             elif not await lease.release(successor):
                 problem = "no node confirmed it in time"
         except NotHolder:
-            log.info("%s: term %d has already ended", name, term.number)
+            log.info(
+                "%s: term %d has already ended",
+                name,
+                term.number,
+                extra=about(name, term=term.number, holder=self._view.identity),
+            )
         except LeaderLeaseError as error:
             problem = str(error)
         if problem:
-            log.warning("%s: the release of term %d is not confirmed: %s", name, term.number, problem)
+            log.warning(
+                "%s: the release of term %d is not confirmed: %s",
+                name,
+                term.number,
+                problem,
+                extra=about(name, term=term.number, holder=self._view.identity),
+            )
         else:
             self._directory.erase(name, term.nonce)
         return problem

@@ -13,6 +13,7 @@ from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.errors import LeaseLost
+from leaderlease.log_fields import about
 
 THREAD_RETRY_S: Final = 0.1
 """Delay between attempts to start the thread of ``on_lost``. The attempts end when the client is closed."""
@@ -157,7 +158,12 @@ class Lease:
             threading.Thread(target=self._on_lost, name="leaderlease on_lost", daemon=True).start()
         except RuntimeError as error:  # The pod has no process IDs left.
             if not is_retry:
-                logger.warning("%s: the lease was lost, but on_lost is delayed: %s", self.name, error)
+                logger.warning(
+                    "%s: the lease was lost, but on_lost is delayed: %s",
+                    self.name,
+                    error,
+                    extra=about(self.name, term=self.term, holder=self.identity),
+                )
             asyncio.get_running_loop().call_later(THREAD_RETRY_S, lambda: self._start_on_lost(is_retry=True))
 
 

@@ -22,6 +22,7 @@ from leaderlease.client.transport.links import Action, Dial, HangUp, Links, Unre
 from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Route, Routes
 from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
+from leaderlease.log_fields import about
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.names import Names
 from leaderlease.wire.session import Failed
@@ -303,7 +304,7 @@ class Session:
                 link.owner.drop(reason)
                 if reason and not self._is_closed:
                     if self._reasons.get(link.route) != reason:
-                        logger.log(self.log_level, "%s: %s", link.route, reason)
+                        logger.log(self.log_level, "%s: %s", link.route, reason, extra=about(peer=link.route))
                     self._reasons[link.route] = reason
             case Unreachable():
                 self._report_first_attempt(False)
@@ -312,7 +313,7 @@ class Session:
     def _handle(self, event: Event) -> None:
         match event:
             case Ready():
-                logger.log(self.log_level, "connected to %s", self.endpoint)
+                logger.log(self.log_level, "connected to %s", self.endpoint, extra=about(peer=self.endpoint))
                 self._is_up = True
                 self._left_at = None
                 self._reasons.clear()

@@ -20,9 +20,10 @@ from typing import Any, Final
 from leaderlease.controller.kube.apiserver import FORBIDDEN, NOT_FOUND, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import WATCHED, Cache
 from leaderlease.controller.kube.conditions import TRUE, Condition
-from leaderlease.controller.kube.resource import LABEL_ROLE, LEADER_LEASE, LEADER_QUORUM, POD, Json, Kind
+from leaderlease.controller.kube.resource import LABEL_ROLE, LEADER_LEASE, LEADER_QUORUM, POD, Json, Kind, lease_named
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.watches import REFUSAL_CHARS_MAX, backoff_s, selector_of
+from leaderlease.log_fields import about
 
 RETRY_S: Final = 1.0
 """The delay between list retries, and between probes, during an API server outage."""
@@ -180,6 +181,7 @@ class Lists:
                 kind.name,
                 metadata.get("namespace", ""),
                 metadata["name"],
+                extra=about(lease_named(kind.name, metadata)),
             )
             return False
         return True

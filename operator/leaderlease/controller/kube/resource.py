@@ -447,3 +447,8 @@ def _default_deadline_ms(duration_ms: int, retry_ms: int) -> int:
         if can_retry(period_ms=retry_ms, deadline_ms=deadline_ms) and deadline_ms < duration_ms:
             return deadline_ms
     return rounded_down
+
+
+def lease_named(kind: str, metadata: Mapping[str, Any]) -> str:
+    """Return the lease that an object declares, as ``namespace/name``, or an empty string for any other kind."""
+    return f"{metadata.get('namespace')}/{metadata.get('name')}" if kind == LEADER_LEASE.name else ""

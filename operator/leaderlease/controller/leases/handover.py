@@ -33,6 +33,7 @@ from msgspec.structs import replace
 from leaderlease.controller.kube.resource import Json, Pod, is_admitted
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.errors import LeaseRefused, NotHolder
+from leaderlease.log_fields import about
 
 STARTING_S: Final = 0.5
 """How long a new holder may stay unready if another pod was already ready when the lease was granted."""
@@ -239,11 +240,16 @@ class Handover:
             try:
                 await self._request_step_down(seen.spec.quorum, seen.name, decision)
             except NotHolder:
-                logger.debug("%s: term %d has ended before its holder was asked", seen.name, decision.term)
+                logger.debug(
+                    "%s: term %d has ended before its holder was asked",
+                    seen.name,
+                    decision.term,
+                    extra=about(seen.name, term=decision.term),
+                )
             except LeaseRefused as error:
                 if not decision.successor:
                     raise
-                logger.warning("%s", error)
+                logger.warning("%s", error, extra=about(seen.name, term=decision.term))
                 silent = (*decision.known.silent, (decision.successor, time.monotonic() + SILENT_S))
                 decision = Decision(replace(decision.known, asked_s=None, silent=silent), pause_s=0.0)
         if seen.name not in self._known and len(self._known) >= HOLDERS_MAX:

@@ -21,6 +21,7 @@ from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.link.reporter import Reporter
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
+from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
 
 LEASE_DURATION_MS: Final = 2_000
@@ -134,7 +135,7 @@ class Leadership:
                     # The quorum is new, or the declaration was withdrawn.
                     await self._declare_lease(link)
                 except LeaderLeaseError as error:
-                    logger.info("%s: %s", self.name, error)
+                    logger.info("%s: %s", self.name, error, extra=about(self.name))
                 await asyncio.sleep(RETRY_S)
         finally:
             if self._lease is not None:
@@ -143,7 +144,9 @@ class Leadership:
                     async with asyncio.timeout(RELEASE_TIMEOUT_S):
                         await lease.release()
                 except (LeaderLeaseError, TimeoutError) as error:
-                    logger.info("%s: could not be released and will expire: %s", self.name, error)
+                    logger.info(
+                        "%s: could not be released and will expire: %s", self.name, error, extra=about(self.name)
+                    )
 
     async def _keep_declared(self) -> None:
         while True:
@@ -154,7 +157,7 @@ class Leadership:
             try:
                 found = await link.client.declaration(self.name)
             except LeaderLeaseError as error:
-                logger.debug("%s: could not read the declaration: %s", self.name, error)
+                logger.debug("%s: could not read the declaration: %s", self.name, error, extra=about(self.name))
                 continue
             if found.spec is None:
                 await self._declare_lease(link)
@@ -163,7 +166,7 @@ class Leadership:
         try:
             await link.declare(self.name, Spec(LEASE_DURATION_MS, source=SOURCE))
         except LeaderLeaseError as error:
-            logger.warning("%s: could not declare the lease: %s", self.name, error)
+            logger.warning("%s: could not declare the lease: %s", self.name, error, extra=about(self.name))
 
     async def _hold_lease(self, link: QuorumLink) -> None:
         client = link.client
@@ -171,7 +174,12 @@ class Leadership:
             return
         lease = await client.acquire(self.name, self._identity)
         self._lease = lease
-        logger.info("%s: this replica is active, term %d", self.name, lease.term)
+        logger.info(
+            "%s: this replica is active, term %d",
+            self.name,
+            lease.term,
+            extra=about(self.name, term=lease.term, holder=lease.identity),
+        )
         self._is_announced = self.can_write_status()
         self._on_change()
         waits = [asyncio.ensure_future(event.wait()) for event in (lease.lost, lease.step_down_requested)]
@@ -184,5 +192,10 @@ class Leadership:
                 wait.cancel()
             if lease.lost.is_set() or lease.is_released:
                 self._lease = None
-        logger.info("%s: this replica is no longer active: %s", self.name, lease.reason or "released")
+        logger.info(
+            "%s: this replica is no longer active: %s",
+            self.name,
+            lease.reason or "released",
+            extra=about(self.name, term=lease.term, holder=lease.identity),
+        )
         self._on_change()

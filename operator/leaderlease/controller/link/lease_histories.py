@@ -22,6 +22,7 @@ from leaderlease.client.sdk import Client
 from leaderlease.controller.link.doubts import Doubt, again_in_s, resolve, with_expiry
 from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
 from leaderlease.errors import ConfigError, LeaderLeaseError, QuorumUnavailable
+from leaderlease.log_fields import about
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo, Transition
 
@@ -196,7 +197,7 @@ class LeaseHistories:
                     before = self.get(name)
                     info = await _read_lease(client, name)
             except LeaderLeaseError as error:
-                logger.debug("quorum %s: %s could not be read: %s", self._quorum, name, error)
+                logger.debug("quorum %s: %s could not be read: %s", self._quorum, name, error, extra=about(name))
                 # The nodes may be restarting, which resets their timers.
                 self._doubts[name] = Doubt(self._doubts[name].end)
             else:

@@ -26,6 +26,7 @@ from leaderlease.controller.link.endpoints import member_endpoints, pod_endpoint
 from leaderlease.controller.link.lease_histories import LeaseHistories
 from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView, learners_of, view_of
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
+from leaderlease.log_fields import about
 from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
 from leaderlease.wire.standing import Permit, Standing
@@ -158,7 +159,7 @@ class QuorumLink:
                     endpoint, timeout_s=POLL_TIMEOUT_S, tls=tls, permit=permit, ip=ip, hosts=hosts
                 )
             except LeaderLeaseError as error:
-                logger.debug("quorum %s: %s", self.name, error)
+                logger.debug("quorum %s: %s", self.name, error, extra=about(peer=endpoint))
                 return None
 
         endpoints = pod_endpoints(self.endpoints, self._stateful_set, pods)
@@ -240,7 +241,9 @@ class QuorumLink:
                 async with leaderlease.connect(self.endpoints, **self._options) as client:
                     self.client = client
                     self.connected.set()
-                    logger.info("quorum %s: connected to %s", self.name, client.endpoint)
+                    logger.info(
+                        "quorum %s: connected to %s", self.name, client.endpoint, extra=about(peer=client.endpoint)
+                    )
                     # The client remembers the latest era and the members' endpoints, so it is never replaced.
                     while True:
                         await self._follow_quorum(client)

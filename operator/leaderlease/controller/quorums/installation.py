@@ -44,6 +44,7 @@ from leaderlease.controller.quorums.recovery import DISKS_LOST, Plan
 from leaderlease.controller.quorums.resize import KEY_PEERS, Step, node_environment, plan_resize, plan_restore
 from leaderlease.controller.quorums.steps import Objects, step
 from leaderlease.errors import LeaderLeaseError
+from leaderlease.log_fields import about
 from leaderlease.parsing.values import split_list
 
 PERIOD_S: Final = 10.0
@@ -231,7 +232,9 @@ class Installation:
         if pod is None:
             return nodes
         if pod.uid != self._evicted_uid:
-            logger.info("restarting %s for the new revision of StatefulSet %s", pod.name, self._name)
+            logger.info(
+                "restarting %s for the new revision of StatefulSet %s", pod.name, self._name, extra=about(peer=pod.name)
+            )
         self._evicted_uid = pod.uid
         # The disruption budget of a quorum that was scaled to one node allows no eviction.
         is_free = self.restart.is_free or (view.is_available and view.total == 1)
@@ -253,7 +256,7 @@ class Installation:
             return
         self._rebalancer.attempts = move.attempts
         note = f"{pod.name} was evicted, so that it leaves the shared host {pod.host}"
-        logger.info("%s", note)
+        logger.info("%s", note, extra=about(peer=pod.name))
         await self._objects.post(
             event(body, reason="NodeMoved", action="Rebalance", note=note, key=f"{pod.uid}.moved", now=now_text())
         )

@@ -8,6 +8,8 @@ import datetime
 from collections.abc import Mapping
 from typing import Any, Final
 
+import msgspec
+
 STARTED_S: Final = 10.0
 """How long a container must run to count as started."""
 SCHEDULED_S: Final = 15.0
@@ -57,4 +59,17 @@ def _container_trouble(container: Mapping[str, Any], now_s: float) -> str:
 def _detail(state: Mapping[str, Any]) -> str:
     """Return the last line of a status message. If the message is a log excerpt, that line contains the error."""
     lines = (state.get("message") or state.get("reason") or "").strip().splitlines()
-    return lines[-1][:DETAIL_CHARS_MAX].rstrip(".") if lines else "no message"
+    return _message(lines[-1])[:DETAIL_CHARS_MAX].rstrip(".") if lines else "no message"
+
+
+class _Record(msgspec.Struct):
+    msg: str
+
+
+def _message(line: str) -> str:
+    """Return the message of a JSON log record, without its changing time (rule 1). Return other lines as they are."""
+    try:
+        return msgspec.json.decode(line, type=_Record).msg.rpartition("\n")[2]
+    except (ValueError, msgspec.DecodeError, RecursionError):
+        # The kubelet keeps only the last 2 KiB of a log, which can be the end of a record's traceback.
+        return line.removesuffix('"}').rpartition("\\n")[2] if line.endswith('"}') else line

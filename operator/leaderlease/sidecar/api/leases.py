@@ -31,6 +31,7 @@ from leaderlease.http.messages import (
 from leaderlease.http.origin import check_origin
 from leaderlease.http.router import GET, POST, Route, Router, split_path
 from leaderlease.http.server import Server
+from leaderlease.log_fields import about
 from leaderlease.parsing.names import parse_identity, parse_term
 from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
@@ -218,7 +219,8 @@ class Api:
 
     def _on_release(self, request: Request, name: str) -> Awaitable[Answer]:
         self._check_sender(request, "release")
-        return self._release(self._named(name), _successor_if_valid(request))
+        candidate = self._named(name)
+        return self._release(candidate, _successor_if_valid(request, candidate.view.name))
 
     def _on_step_down(self, request: Request, name: str) -> Awaitable[Answer]:
         self._check_sender(request, "step-down")
@@ -295,7 +297,7 @@ def _term(request: Request) -> int:
         raise HttpError(400, f"{error} (for example, ?term=7)") from None
 
 
-def _successor_if_valid(request: Request) -> str:
+def _successor_if_valid(request: Request, lease: str) -> str:
     """Return the successor named in a release request, or an empty string if it is missing or invalid.
 
     The application has already stopped its work, so an invalid successor must not prevent the release.
@@ -303,7 +305,7 @@ def _successor_if_valid(request: Request) -> str:
     try:
         return _successor(request, is_needed=False)
     except HttpError as error:
-        log.warning("%s; releasing the lease without a successor", error)
+        log.warning("%s; releasing the lease without a successor", error, extra=about(lease))
         return ""
 
 

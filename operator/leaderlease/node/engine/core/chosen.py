@@ -3,12 +3,14 @@
 The cache may be stale. It is used to wake candidates and update watchers, never to decide who holds a lease.
 """
 
+import logging
 from collections.abc import Callable
 from itertools import pairwise
 from typing import Final
 
 import msgspec
 
+from leaderlease.log_fields import about
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job
 from leaderlease.node.engine.core.sorted_names import SortedNames
 from leaderlease.node.engine.core.stats import Stats
@@ -26,6 +28,8 @@ HAS_RELEASED: Final = frozenset({"released", "transferred"})
 
 CONGESTED_MS: Final = 10
 """How long the initial replay of a prefix watch pauses when the client's connection is congested."""
+
+logger = logging.getLogger("leaderlease.leases")
 
 
 def released_term(value: Value, reason: str) -> int | None:
@@ -249,6 +253,23 @@ class ChosenValues:
         view.history = (*(view.history or ())[1 - HISTORY_MAX :], transition)
         for watch in self._watches.of(name):
             watch.push(_addressed(transition, watch.request))
+        if logger.isEnabledFor(logging.DEBUG):
+            _log_transition(transition, view)
+
+
+def _log_transition(transition: Transition, view: View) -> None:
+    # If this node missed the start of a term, the view still has an earlier holder.
+    holder = transition.holder if transition.kind == "resync" else view.holder
+    who = holder.name if holder is not None else ""
+    logger.debug(
+        "%s: %s, term %d, holder %s, ballot %s",
+        transition.name,
+        transition.kind,
+        view.term,
+        who or "unknown",
+        view.ballot,
+        extra=about(transition.name, term=view.term, holder=who, ballot=view.ballot),
+    )
 
 
 def _addressed(transition: Transition, request: int) -> Transition:

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
@@ -280,5 +281,6 @@ def _decode_spec(name: str, body: bytes) -> Spec:
             "not grant the lease to a new holder",
             name,
             error,
+            extra=about(name),
         )
         return UNREADABLE

@@ -19,6 +19,7 @@ from typing import Final, Literal
 import msgspec
 
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
+from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.members.epochs import Membership
@@ -287,7 +288,12 @@ class MemberChanges:
                 try:
                     self.change(wanted)
                 except LeaderLeaseError as error:
-                    logger.warning("could not replace the unreachable member %s yet: %s", lost.name, error)
+                    logger.warning(
+                        "could not replace the unreachable member %s yet: %s",
+                        lost.name,
+                        error,
+                        extra=about(peer=lost.name),
+                    )
                 return
 
     def _ask(self, member: str, *, is_report_only: bool = False, learners: tuple[Member, ...] = ()) -> None:
