@@ -9,11 +9,13 @@ Rule 3: the remaining members must be able to reach each other. A restarted pod 
         can each resolve the other to a stale, cached address while a third node sees both as healthy.
 Rule 4: an update stops at the first pod that fails with the new revision. Rule 2 is also suspended until an updated pod
         works, because an outdated pod may recover while its replacement may never start.
+Rule 5: only the node's own container shows whether it votes. A failure of another container does not make a restart
+        free, and in an outdated pod it does not stop the update, which may be the repair.
 """
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -31,6 +33,7 @@ ANNOTATION_UPDATE: Final = f"{GROUP}/update-from"
 ANNOTATION_REBALANCE: Final = f"{GROUP}/rebalance"
 """StatefulSet annotation: ``true`` lets the operator move nodes away from a shared host."""
 LABEL_REVISION: Final = "controller-revision-hash"
+CONTAINER: Final = "node"
 DNS_CACHE_MAX_S: Final = 60.0
 """How long after a restart the operator waits for a member that is unreachable under its DNS name."""
 NOT_A_MEMBER: Final = 78
@@ -43,12 +46,13 @@ class NodePod(msgspec.Struct, frozen=True):
     Attributes:
         name: The pod name, which is also the member name.
         revision: The StatefulSet revision from which the pod was created.
-        is_running: Whether all of the pod's containers are running.
+        is_running: Whether the node's container is running.
         ready_s: The Unix time at which the pod became ready, or 0 if it is not ready.
         is_disk_lost: Whether the node exited because its disk does not belong to a member.
         started_s: The Unix time at which the container started, or 0 if it is not running.
         trouble: Why the pod is failing, as a phrase such as "cannot be scheduled". Empty if the pod is ready, its disk
             is lost, or the cause is unknown.
+        is_other_unready: Whether the node's container is ready, and another container is not.
     """
 
     name: str
@@ -62,6 +66,7 @@ class NodePod(msgspec.Struct, frozen=True):
     started_s: float = 0.0
     trouble: str = ""
     ip: str = ""
+    is_other_unready: bool = False
 
     @property
     def ordinal(self) -> int:
@@ -139,7 +144,7 @@ def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_
     # The revision is unknown until the StatefulSet controller has seen the newest template.
     is_seen = status.get("observedGeneration", 0) >= metadata.get("generation", 0)
     owned = [one for one in pods if _is_owned(one, metadata["uid"])]
-    containers = spec.get("template", {}).get("spec", {}).get("containers", ())
+    containers = _own(spec.get("template", {}).get("spec", {}).get("containers", ()))
     sources = {source.get("configMapRef", {}).get("name") for one in containers for source in one.get("envFrom", ())}
     settings = {variable["name"]: variable.get("value") for one in containers for variable in one.get("env", ())}
     return NodeSet(
@@ -163,16 +168,23 @@ def _is_owned(pod: Mapping[str, Any], uid: str) -> bool:
     return any(owner["uid"] == uid for owner in pod["metadata"].get("ownerReferences") or ())
 
 
+def _own(containers: Sequence[Json]) -> Sequence[Json]:
+    """Select the node's container, or its status. If a custom manifest has renamed it, all containers count."""
+    return [one for one in containers if one.get("name") == CONTAINER] or containers
+
+
 def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
     metadata = body["metadata"]
     status = body.get("status") or {}
-    containers = status.get("containerStatuses") or ()
+    containers = _own(status.get("containerStatuses") or ())
+    every = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    is_node_ready = bool(containers) and all(one.get("ready") for one in containers)
+    is_other_unready = is_node_ready and not all(one.get("ready") for one in every)
     states = [state for one in containers for state in (one.get("state"), one.get("lastState")) if state]
     ready = next((c for c in status.get("conditions") or () if c["type"] == "Ready" and c["status"] == "True"), None)
     running = [one["state"]["running"] for one in containers if "running" in (one.get("state") or {})]
-    is_disk_lost = ready is None and any(
-        (one.get("terminated") or {}).get("exitCode") == NOT_A_MEMBER for one in states
-    )
+    exit_codes = [(one.get("terminated") or {}).get("exitCode") for one in states]
+    is_disk_lost = ready is None and not is_other_unready and NOT_A_MEMBER in exit_codes
     return NodePod(
         name=metadata["name"],
         uid=metadata["uid"],
@@ -185,6 +197,7 @@ def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
         started_s=max((seconds(one.get("startedAt")) for one in running), default=0.0),
         trouble=trouble_of(status, now_s) if ready is None and not is_disk_lost else "",
         ip=status.get("podIP", ""),
+        is_other_unready=is_other_unready,
     )
 
 
@@ -214,7 +227,7 @@ def next_restart(nodes: NodeSet, view: QuorumView, now_s: float) -> Restart:
         return Restart(useless[-1], is_free=True)
     # A member that has lost its disk never becomes ready. The majority check below accounts for it.
     for pod in reversed(nodes.pods):
-        if not pod.ready_s and not pod.is_disk_lost:
+        if not pod.ready_s and not pod.is_disk_lost and not (pod.is_other_unready and pod in nodes.old):
             return Restart(why=why_not_ready(pod))
         if pod.ready_s and pod not in nodes.old and now_s < pod.ready_s + nodes.steady_s:
             return Restart(why=f"{pod.name} has not been ready for {nodes.steady_s} s yet")

@@ -9,8 +9,10 @@ from leaderlease.controller.kube.resource import Json
 
 
 def claims_of(pod_spec: Json) -> list[str]:
-    """Return the names of a pod's volume claims."""
+    """Return the names of a pod's volume claims; none if the node's data is not on a claim."""
     volumes = pod_spec.get("volumes") or ()
+    if any(one["name"] == "data" and "persistentVolumeClaim" not in one for one in volumes):
+        return []
     return [one["persistentVolumeClaim"]["claimName"] for one in volumes if "persistentVolumeClaim" in one]
 
 
