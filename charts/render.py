@@ -21,7 +21,8 @@ KUBE_VERSION: Final = "1.29.0"
 NAMESPACE: Final = "leaderlease-system"
 TABLE_BEGIN, TABLE_END = "<!-- values: begin -->", "<!-- values: end -->"
 FREE_MAPS: Final = (
-    r"(.*[lL]abels|.*[aA]nnotations|.*SecurityContext|.*\.(nodeSelector|resources|affinity|namespaceSelector|defaults))"
+    r"(.*[lL]abels|.*[aA]nnotations|.*SecurityContext"
+    r"|.*\.(nodeSelector|resources|affinity|namespaceSelector|defaults|dnsConfig))"
 )
 """Maps that hold what people want."""
 ENUMS: Final = {
@@ -60,7 +61,46 @@ PATTERNS: Final = {
     r"tls\.certManager\.(duration|renewBefore)": "^([0-9]+(s|m|h))+$",
     r"auth\.audience": "^[^ ]+$",
     r"operator\.podSelector": "^[^ ].*$",
+    r".*\.scrapeTimeout": "^([0-9]+(ms|s|m|h))*$",
+    r".*\.(serviceAccount\.name|runtimeClassName)": "^([a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?)?$",
 }
+UNSET: Final = {
+    r".*\.minAvailable": {"type": ["integer", "null"], "minimum": 1, "maximum": 9},
+    r".*\.revisionHistoryLimit": {"type": ["integer", "null"], "minimum": 0, "maximum": 3_600},
+    r".*\.hostUsers": {"type": ["boolean", "null"]},
+}
+"""The schemas of the values whose default is null."""
+
+
+def _object(*required: str, **properties: Any) -> dict[str, Any]:
+    return {"type": "object", "required": list(required), "properties": properties}
+
+
+def _list(items: dict[str, Any]) -> dict[str, Any]:
+    return {"type": ["array", "null"], "items": items}
+
+
+CLOSED: Final = {"additionalProperties": False}
+TEXT: Final = {"type": "string", "minLength": 1}
+LABEL: Final = {"type": "string", "pattern": "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"}
+SCALARS: Final = ["string", "number", "boolean"]
+VARIABLE: Final = _object("name", name=TEXT, value={"type": [*SCALARS, "null"]}, valueFrom={"type": ["object", "null"]})
+MOUNT: Final = _object("name", "mountPath", name=TEXT, mountPath=TEXT)
+PORT: Final = _object("containerPort", name={"type": "string"}, containerPort={"type": "integer"})
+REFERENCE: Final = _object("name", name=TEXT)
+ITEMS: Final = {
+    r"extraObjects": {"type": ["object", "string"]},
+    r".*\.extraArgs": {"type": SCALARS},
+    r".*\.extraEnv": VARIABLE | CLOSED,
+    r".*\.extraEnvFrom": _object(prefix={"type": "string"}, configMapRef=REFERENCE, secretRef=REFERENCE) | CLOSED,
+    r".*\.extraVolumes": _object("name", name=LABEL),
+    r".*\.extraVolumeMounts": MOUNT,
+    r".*\.extra(Init)?Containers": _object(
+        "name", "image", name=LABEL, image=TEXT, env=_list(VARIABLE), ports=_list(PORT), volumeMounts=_list(MOUNT)
+    ),
+    r".*\.topologySpreadConstraints": _object("maxSkew", "topologyKey", "whenUnsatisfiable", topologyKey=TEXT),
+}
+"""The schemas of list items. They cover what the templates read; the API server checks the rest."""
 
 
 def first(table: dict[str, Any], path: str) -> Any:
@@ -98,8 +138,8 @@ def leaves(values: Any, told: dict[str, str], path: str = "") -> Iterator[tuple[
 def schema(value: Any, told: dict[str, str], path: str = "") -> dict[str, Any]:
     """Return the JSON schema of one value and all below it."""
     description = {"description": told[path]} if path in told else {}
-    if path.endswith(".minAvailable"):
-        return {**description, "type": ["integer", "null"], "minimum": 1, "maximum": 9}
+    if value is None:
+        return {**description, **first(UNSET, path)}
     if isinstance(value, dict):
         if path and re.fullmatch(FREE_MAPS, path):
             items = {"additionalProperties": {"type": "string"}} if re.search("(abels|nnotations)$", path) else {}
@@ -130,7 +170,7 @@ def _items(path: str) -> dict[str, Any]:
     if path.endswith("pullSecrets"):
         name = {"type": "object", "additionalProperties": False, "properties": {"name": {"type": "string"}}}
         return {"items": {**name, "required": ["name"]}}
-    return {"items": {"type": "object"}}
+    return {"items": first(ITEMS, path) or {"type": "object"}}
 
 
 def _allow_null(parent: dict[str, Any]) -> None:

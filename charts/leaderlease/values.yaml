@@ -39,7 +39,7 @@ podSecurityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
-# -- Security context of all containers.
+# -- Security context of the chart's own containers.
 containerSecurityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -109,6 +109,8 @@ node:
     zone: ScheduleAnyway
   # -- Let the operator move a node away from a shared host, if another host is free and the volume can follow.
   rebalance: true
+  # -- Additional annotations of the StatefulSet.
+  statefulSetAnnotations: {}
   # -- Resource requests and limits. A CPU limit delays renewals.
   resources:
     requests: {cpu: 100m, memory: 96Mi}
@@ -125,10 +127,42 @@ node:
   podLabels: {}
   # -- Additional annotations of the pods.
   podAnnotations: {}
+  # -- Additional spread constraints. Each replaces the chart's constraint with the same topologyKey. The default labelSelector selects these pods.
+  topologySpreadConstraints: []
+  # -- RuntimeClass of the pods.
+  runtimeClassName: ""
+  # -- false runs the pods in a user namespace. Default: not set.
+  hostUsers: null
+  # -- DNS settings of the pods, in addition to those of the cluster.
+  dnsConfig: {}
+  # -- Additional entries in /etc/hosts of the pods.
+  hostAliases: []
+  # -- Additional flags, such as [--log-level=debug]. Flags that the chart manages are refused.
+  extraArgs: []
+  # -- Additional environment variables, with value or valueFrom. Variables that the chart manages are refused.
+  extraEnv: []
+  # -- ConfigMaps and Secrets with additional variables. They cannot override the chart's variables.
+  extraEnvFrom: []
+  # -- Additional volumes of the pods.
+  extraVolumes: []
+  # -- Additional mounts of the chart's container.
+  extraVolumeMounts: []
+  # -- Additional containers of the pods.
+  extraContainers: []
+  # -- Additional init containers, which run after those of the chart.
+  extraInitContainers: []
+  # -- Additional ingress rules of the NetworkPolicy, for example for the port of an extra container.
+  extraIngress: []
+  # -- Additional egress rules of the NetworkPolicy. Used only with networkPolicy.egress.
+  extraEgress: []
   service:
     # -- Additional annotations of the client Service.
     annotations: {}
   serviceAccount:
+    # -- Create the service account. false uses an existing one.
+    create: true
+    # -- Name of the service account. Default: that of the StatefulSet or Deployment.
+    name: ""
     # -- Annotations of the service account.
     annotations: {}
   livenessProbe:
@@ -163,6 +197,10 @@ operator:
   resyncSeconds: 300
   # -- Compact the quorum when this many leases have no holder and all nodes are healthy, at most every 10 minutes. 0 disables it. The pause can cost holders leases of 1 s.
   compactThreshold: 0
+  # -- Annotations of the Deployment.
+  deploymentAnnotations: {}
+  # -- Number of old ReplicaSets to keep. Default: that of Kubernetes.
+  revisionHistoryLimit: null
   # -- Seconds until Kubernetes kills a pod that does not stop.
   terminationGracePeriodSeconds: 15
   podDisruptionBudget:
@@ -189,7 +227,39 @@ operator:
   podLabels: {}
   # -- Additional annotations of the pods.
   podAnnotations: {}
+  # -- Additional spread constraints. Each replaces the chart's constraint with the same topologyKey. The default labelSelector selects these pods.
+  topologySpreadConstraints: []
+  # -- RuntimeClass of the pods.
+  runtimeClassName: ""
+  # -- false runs the pods in a user namespace. Default: not set.
+  hostUsers: null
+  # -- DNS settings of the pods, in addition to those of the cluster.
+  dnsConfig: {}
+  # -- Additional entries in /etc/hosts of the pods.
+  hostAliases: []
+  # -- Additional flags, such as [--log-level=debug]. Flags that the chart manages are refused.
+  extraArgs: []
+  # -- Additional environment variables, with value or valueFrom. Variables that the chart manages are refused.
+  extraEnv: []
+  # -- ConfigMaps and Secrets with additional variables. They cannot override the chart's variables.
+  extraEnvFrom: []
+  # -- Additional volumes of the pods.
+  extraVolumes: []
+  # -- Additional mounts of the chart's container.
+  extraVolumeMounts: []
+  # -- Additional containers of the pods.
+  extraContainers: []
+  # -- Additional init containers, which run after those of the chart.
+  extraInitContainers: []
+  # -- Additional ingress rules of the NetworkPolicy, for example for the port of an extra container.
+  extraIngress: []
+  # -- Additional egress rules of the NetworkPolicy. Used only with networkPolicy.egress.
+  extraEgress: []
   serviceAccount:
+    # -- Create the service account. false uses an existing one.
+    create: true
+    # -- Name of the service account. Default: that of the StatefulSet or Deployment.
+    name: ""
     # -- Annotations of the service account.
     annotations: {}
   livenessProbe:
@@ -222,6 +292,8 @@ webhook:
   timeoutSeconds: 5
   # -- Namespaces whose pods are injected. Default: all except kube-system and the namespace of the release.
   namespaceSelector: {}
+  # -- Additional annotations of the MutatingWebhookConfiguration.
+  annotations: {}
 
 auth:
   # -- tokens: clients need a ServiceAccount token or a certificate. open: every client has all permissions; for tests only.
@@ -258,6 +330,8 @@ tls:
     schedule: "17 3 * * *"
     # -- Annotations of the pods of both Jobs, also in mode selfSigned.
     podAnnotations: {}
+    # -- Resources of both Jobs, also in mode selfSigned. Default: requests of 50m and 128Mi, a limit of 256Mi, and the operator's CPU limit.
+    resources: {}
   certManager:
     # -- Issuer of all certificates, {kind, name, group}. Default: the chart creates two CAs.
     issuerRef: {}
@@ -280,10 +354,14 @@ crds:
   enabled: true
   # -- Keep the CustomResourceDefinitions and all LeaderLeases when the release is uninstalled.
   keep: true
+  # -- Additional annotations of the CustomResourceDefinitions.
+  annotations: {}
 
 rbac:
   # -- Create roles and bindings.
   create: true
+  # -- Add the permissions for LeaderLeases to the built-in roles view, edit and admin.
+  aggregateClusterRoles: true
 
 networkPolicy:
   # -- Create NetworkPolicies that restrict connections to the nodes and the operator.
@@ -305,6 +383,12 @@ metrics:
     sidecars: true
     # -- Time between two scrapes.
     interval: 15s
+    # -- Timeout of a scrape, at most the interval. Default: that of Prometheus.
+    scrapeTimeout: ""
+    # -- Additional relabeling rules for targets.
+    relabelings: []
+    # -- Relabeling rules for samples.
+    metricRelabelings: []
     # -- Additional labels, for the selector of your Prometheus.
     labels: {}
   serviceMonitor:
@@ -312,6 +396,12 @@ metrics:
     enabled: false
     # -- Time between two scrapes.
     interval: 15s
+    # -- Timeout of a scrape, at most the interval. Default: that of Prometheus.
+    scrapeTimeout: ""
+    # -- Additional relabeling rules for targets.
+    relabelings: []
+    # -- Relabeling rules for samples.
+    metricRelabelings: []
     # -- Additional labels, for the selector of your Prometheus.
     labels: {}
   prometheusRule:
@@ -334,3 +424,12 @@ tests:
   enabled: true
   # -- Additional annotations of that pod.
   podAnnotations: {}
+  # -- Node selector of that pod.
+  nodeSelector: {}
+  # -- Tolerations of that pod.
+  tolerations: []
+  # -- Resources of that pod. Default: requests of 50m and 64Mi, and a limit of 128Mi.
+  resources: {}
+
+# -- Additional objects of the release, as maps or as strings of YAML. Both can contain Helm templates.
+extraObjects: []

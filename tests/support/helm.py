@@ -21,6 +21,29 @@ CHART = ROOT / "charts" / "leaderlease"
 NAMESPACE = "leaderlease-system"
 KUBE_VERSION = "1.37.0"
 
+_CONTAINER = {
+    "image": "example.com/tool:1",
+    "securityContext": yaml.safe_load((CHART / "values.yaml").read_text())["containerSecurityContext"],
+    "volumeMounts": [{"name": "shared", "mountPath": "/shared"}],
+}
+EXTRAS: dict[str, Any] = {
+    "extraArgs": ["--log-level", "warning"],
+    "extraEnv": [{"name": "LEADERLEASE_LOG_LEVEL", "value": "debug"}, {"name": "SIZE", "value": 10_000_000}],
+    "extraEnvFrom": [{"secretRef": {"name": "mine"}}],
+    "extraVolumes": [{"name": "shared", "persistentVolumeClaim": {"claimName": "shared"}}],
+    "extraVolumeMounts": [{"name": "shared", "mountPath": "/tmp/shared"}],
+    "extraContainers": [{**_CONTAINER, "name": "exporter", "ports": [{"name": "exporter", "containerPort": 9100}]}],
+    "extraInitContainers": [{**_CONTAINER, "name": "prepare"}],
+    "extraIngress": [{"ports": [{"port": "exporter"}]}],
+    "extraEgress": [{"ports": [{"port": 4317}]}],
+    "topologySpreadConstraints": [
+        {"maxSkew": 2, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "ScheduleAnyway"}
+    ],
+    "dnsConfig": {"options": [{"name": "ndots", "value": 4}]},
+    "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["proxy.example.com"]}],
+}
+"""Additions that are valid under both ``node`` and ``operator``."""
+
 VALUES: Mapping[str, dict[str, Any]] = {
     "defaults": {},
     "one node": {"node": {"replicas": 1}},
@@ -97,6 +120,7 @@ VALUES: Mapping[str, dict[str, Any]] = {
             "dashboard": {"enabled": True, "labels": {"team": "x"}},
         },
     },
+    "extras": {"node": EXTRAS, "operator": EXTRAS, "networkPolicy": {"egress": True}, "logFormat": "json"},
     "host network": {"operator": {"hostNetwork": True}, "webhook": {"port": 10250}},
     "IPv6": {"node": {"listenAddress": "::"}, "operator": {"listenAddress": "[::]"}},
     "open, without definitions": {"auth": {"mode": "open"}, "crds": {"enabled": False}},

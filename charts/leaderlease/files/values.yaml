@@ -67,6 +67,7 @@ node:
     host: ScheduleAnyway
     zone: ScheduleAnyway
   rebalance: true
+  statefulSetAnnotations: {}
   resources:
     requests:
       cpu: 100m
@@ -79,9 +80,25 @@ node:
   affinity: {}
   podLabels: {}
   podAnnotations: {}
+  topologySpreadConstraints: []
+  runtimeClassName: ''
+  hostUsers: null
+  dnsConfig: {}
+  hostAliases: []
+  extraArgs: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraContainers: []
+  extraInitContainers: []
+  extraIngress: []
+  extraEgress: []
   service:
     annotations: {}
   serviceAccount:
+    create: true
+    name: ''
     annotations: {}
   livenessProbe:
     periodSeconds: 10
@@ -100,6 +117,8 @@ operator:
   podSelector: leaderlease.dev/inject
   resyncSeconds: 300
   compactThreshold: 0
+  deploymentAnnotations: {}
+  revisionHistoryLimit: null
   terminationGracePeriodSeconds: 15
   podDisruptionBudget:
     enabled: true
@@ -118,7 +137,23 @@ operator:
   affinity: {}
   podLabels: {}
   podAnnotations: {}
+  topologySpreadConstraints: []
+  runtimeClassName: ''
+  hostUsers: null
+  dnsConfig: {}
+  hostAliases: []
+  extraArgs: []
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraContainers: []
+  extraInitContainers: []
+  extraIngress: []
+  extraEgress: []
   serviceAccount:
+    create: true
+    name: ''
     annotations: {}
   livenessProbe:
     periodSeconds: 10
@@ -136,6 +171,7 @@ webhook:
   evictMissed: true
   timeoutSeconds: 5
   namespaceSelector: {}
+  annotations: {}
 auth:
   mode: tokens
   audience: leaderlease
@@ -155,6 +191,7 @@ tls:
     keep: false
     schedule: 17 3 * * *
     podAnnotations: {}
+    resources: {}
   certManager:
     issuerRef: {}
     duration: 2160h
@@ -167,8 +204,10 @@ tls:
 crds:
   enabled: true
   keep: true
+  annotations: {}
 rbac:
   create: true
+  aggregateClusterRoles: true
 networkPolicy:
   enabled: true
   egress: false
@@ -182,10 +221,16 @@ metrics:
     enabled: false
     sidecars: true
     interval: 15s
+    scrapeTimeout: ''
+    relabelings: []
+    metricRelabelings: []
     labels: {}
   serviceMonitor:
     enabled: false
     interval: 15s
+    scrapeTimeout: ''
+    relabelings: []
+    metricRelabelings: []
     labels: {}
   prometheusRule:
     enabled: false
@@ -199,3 +244,7 @@ metrics:
 tests:
   enabled: true
   podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  resources: {}
+extraObjects: []

@@ -1,4 +1,5 @@
 {{- include "leaderlease.complete" . }}
+{{- $quorum := dict "targetLabel" "quorum" "replacement" .Values.quorum.name }}
 {{- with .Values.metrics.podMonitor }}
 {{- if .enabled }}
 {{- range $component := list "node" "operator" }}
@@ -18,7 +19,7 @@ spec:
       path: /metrics
       interval: {{ $.Values.metrics.podMonitor.interval }}
       honorLabels: true  # keeps the metrics' own namespace and lease labels
-      relabelings: [{targetLabel: quorum, replacement: {{ $.Values.quorum.name | quote }}}]
+      {{- include "leaderlease.scraping" (dict "monitor" $.Values.metrics.podMonitor "ours" (list $quorum)) }}
 {{- end }}
 {{- if .sidecars }}
 ---
@@ -38,6 +39,7 @@ spec:
       path: /metrics
       interval: {{ .interval }}
       honorLabels: true
+      {{- include "leaderlease.scraping" (dict "monitor" . "ours" list) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -74,6 +76,18 @@ spec:
       path: /metrics
       interval: {{ .interval }}
       honorLabels: true  # keeps the metrics' own namespace and lease labels
-      relabelings: [{targetLabel: quorum, replacement: {{ $.Values.quorum.name | quote }}}]
+      {{- include "leaderlease.scraping" (dict "monitor" . "ours" (list $quorum)) }}
 {{- end }}
 {{- end }}
+{{- /* The optional fields of an endpoint. The user's relabelings follow "ours". */}}
+{{- define "leaderlease.scraping" -}}
+      {{- with .monitor.scrapeTimeout }}
+      scrapeTimeout: {{ . }}
+      {{- end }}
+      {{- with concat .ours .monitor.relabelings }}
+      relabelings: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .monitor.metricRelabelings }}
+      metricRelabelings: {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end -}}

@@ -28,11 +28,17 @@ spec:
       {{- with .Values.networkPolicy.metricsFrom }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with .Values.node.extraIngress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   {{- if .Values.networkPolicy.egress }}
   egress:
     - to: [{podSelector: {{ toJson $node }}}]
       ports: [{port: 7401}]
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    {{- with .Values.node.extraEgress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   {{- end }}
 {{- if .Values.operator.replicas }}
 ---
@@ -55,6 +61,9 @@ spec:
       {{- with .Values.networkPolicy.metricsFrom }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with .Values.operator.extraIngress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   {{- if .Values.networkPolicy.egress }}
   egress:
     - to: [{podSelector: {{ toJson $node }}}]
@@ -64,6 +73,9 @@ spec:
         {{- range .Values.networkPolicy.apiServerPorts }}
         - {port: {{ . }}}
         {{- end }}
+    {{- with .Values.operator.extraEgress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   {{- end }}
 {{- end }}
 {{- end }}

@@ -21,6 +21,11 @@ rules:
       {{- range until 9 }}
       - data-{{ include "leaderlease.node" $ }}-{{ . }}
       {{- end }}
+      {{- range .Values.node.extraVolumes }}
+      {{- with .persistentVolumeClaim }}
+      - {{ .claimName | quote }}
+      {{- end }}
+      {{- end }}
     verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -30,5 +35,5 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "leaderlease.operator" . }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "leaderlease.operatorAccount" . }}, namespace: {{ .Release.Namespace }}}
 {{- end }}

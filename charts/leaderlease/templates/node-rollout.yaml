@@ -35,6 +35,9 @@ spec:
       serviceAccountName: {{ $name }}
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- with include "leaderlease.sandbox" .Values.operator }}
+      {{- . | nindent 6 }}
+      {{- end }}
       # The pod has nothing to finish, and must not delay a drain or the next update, even if its host is down.
       terminationGracePeriodSeconds: 0
       securityContext: {{- include "leaderlease.podSecurity" . | nindent 8 }}

@@ -1,8 +1,9 @@
 {{- include "leaderlease.complete" . }}
+{{- if .Values.node.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "leaderlease.node" . }}
+  name: {{ include "leaderlease.nodeAccount" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "leaderlease.labels" . | nindent 4 }}
     app.kubernetes.io/component: node
@@ -10,3 +11,4 @@ metadata:
   annotations: {{- include "leaderlease.more" (dict "more" .) | nindent 4 }}
   {{- end }}
 automountServiceAccountToken: false
+{{- end }}

@@ -8,8 +8,13 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "leaderlease.labels" $ | nindent 4 }}
     app.kubernetes.io/component: node
-  {{- if $.Values.operator.replicas }}
+  {{- if or $.Values.operator.replicas .statefulSetAnnotations }}
   annotations:
+    {{- with include "leaderlease.more" (dict "more" .statefulSetAnnotations) }}
+    {{- . | nindent 4 }}
+    {{- end }}
+  {{- end }}
+  {{- if $.Values.operator.replicas }}
     # The operator moves a node away from a shared host, if another host is free and the volume can follow.
     leaderlease.dev/rebalance: {{ and .rebalance (not (empty .topologySpread.host)) (eq .updateStrategy.type "RollingUpdate") | quote }}
     {{- if include "leaderlease.ordersRestarts" $ }}
@@ -54,6 +59,9 @@ spec:
 {{- print (include "leaderlease.nodePod" .) .Values.node.updateStrategy.partition | sha256sum | trunc 16 -}}
 {{- end -}}
 {{- define "leaderlease.nodePod" -}}
+{{- include "leaderlease.withExtras" (dict "root" . "part" "node" "text" (include "leaderlease.plainNodePod" .)) -}}
+{{- end -}}
+{{- define "leaderlease.plainNodePod" -}}
 {{- $labels := printf "%s\napp.kubernetes.io/component: node" (include "leaderlease.selectorLabels" .) }}
 {{- with .Values.node }}
     metadata:
@@ -67,10 +75,13 @@ spec:
         {{- . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ include "leaderlease.node" $ }}
+      serviceAccountName: {{ include "leaderlease.nodeAccount" $ }}
       # Nodes never contact the API server, so they need no token.
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- with include "leaderlease.sandbox" . }}
+      {{- . | nindent 6 }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ .terminationGracePeriodSeconds }}
       securityContext: {{- include "leaderlease.podSecurity" $ | nindent 8 }}
       {{- with $.Values.images.pullSecrets }}

@@ -9,8 +9,14 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "leaderlease.labels" $ | nindent 4 }}
     app.kubernetes.io/component: operator
+  {{- with include "leaderlease.more" (dict "more" .deploymentAnnotations) }}
+  annotations: {{- . | nindent 4 }}
+  {{- end }}
 spec:
   replicas: {{ .replicas }}
+  {{- if not (kindIs "invalid" .revisionHistoryLimit) }}
+  revisionHistoryLimit: {{ .revisionHistoryLimit }}
+  {{- end }}
   strategy:
     type: RollingUpdate
     # On the host network, two pods on one host would need the same ports.
@@ -18,6 +24,12 @@ spec:
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:
+    {{- include "leaderlease.withExtras" (dict "root" $ "part" "operator" "text" (include "leaderlease.plainOperatorPod" $)) }}
+{{- end }}
+{{- end }}
+{{- define "leaderlease.plainOperatorPod" -}}
+{{- $labels := printf "%s\napp.kubernetes.io/component: operator" (include "leaderlease.selectorLabels" .) }}
+{{- with .Values.operator }}
     metadata:
       labels: {{- include "leaderlease.podLabels" (dict "root" $ "more" .podLabels) | nindent 8 }}
         app.kubernetes.io/component: operator
@@ -30,9 +42,12 @@ spec:
         {{- . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ include "leaderlease.operator" $ }}
+      serviceAccountName: {{ include "leaderlease.operatorAccount" $ }}
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- with include "leaderlease.sandbox" . }}
+      {{- . | nindent 6 }}
+      {{- end }}
       {{- if .hostNetwork }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet

@@ -42,7 +42,7 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $operator }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "leaderlease.operatorAccount" $ }}, namespace: {{ .Release.Namespace }}}
 ---
 # Lets the operator resize, restart and configure the nodes of this installation.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -80,7 +80,7 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $operator }}-nodes}
 subjects:
-  - {kind: ServiceAccount, name: {{ $operator }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "leaderlease.operatorAccount" $ }}, namespace: {{ .Release.Namespace }}}
 {{- range $namespace := .Values.operator.watchNamespaces }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -99,7 +99,7 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $operator }}, namespace: {{ $.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "leaderlease.operatorAccount" $ }}, namespace: {{ $.Release.Namespace }}}
 {{- end }}
 {{- end }}
 {{- define "leaderlease.operatorRules" -}}

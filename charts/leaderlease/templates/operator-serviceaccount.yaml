@@ -1,9 +1,9 @@
 {{- include "leaderlease.complete" . }}
-{{- if .Values.operator.replicas }}
+{{- if and .Values.operator.replicas .Values.operator.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "leaderlease.operator" . }}
+  name: {{ include "leaderlease.operatorAccount" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "leaderlease.labels" . | nindent 4 }}
     app.kubernetes.io/component: operator

@@ -127,6 +127,9 @@ spec:
   serviceAccountName: {{ $.name }}
   automountServiceAccountToken: false
   enableServiceLinks: false
+  {{- with include "leaderlease.sandbox" $root.Values.operator }}
+  {{- . | nindent 2 }}
+  {{- end }}
   securityContext: {{- include "leaderlease.podSecurity" $root | nindent 4 }}
   {{- with $root.Values.images.pullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
@@ -163,6 +166,12 @@ spec:
         {{- with include "leaderlease.logEnv" $root }}
         {{- . | nindent 8 }}
         {{- end }}
+        {{- with include "leaderlease.proxyEnv" $root }}
+        {{- . | nindent 8 }}
+        {{- end }}
+      {{- with $root.Values.tls.job.resources }}
+      resources: {{- toYaml . | nindent 8 }}
+      {{- else }}
       resources:
         requests: {cpu: 50m, memory: 128Mi}
         limits:
@@ -171,6 +180,7 @@ spec:
           {{- with dig "limits" "cpu" "" $root.Values.operator.resources }}
           cpu: {{ . | quote }}
           {{- end }}
+      {{- end }}
       securityContext: {{- include "leaderlease.containerSecurity" $root | nindent 8 }}
       volumeMounts:
         - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}

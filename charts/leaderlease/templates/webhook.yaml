@@ -21,9 +21,12 @@ metadata:
   name: {{ include "leaderlease.clusterName" . }}
   labels: {{- include "leaderlease.labels" . | nindent 4 }}
     app.kubernetes.io/component: webhook
+  {{- $annotations := deepCopy .Values.webhook.annotations }}
   {{- if eq .Values.tls.mode "certManager" }}
-  annotations:
-    cert-manager.io/inject-ca-from: {{ .Release.Namespace }}/{{ include "leaderlease.fullname" . }}-webhook
+  {{- $_ := set $annotations "cert-manager.io/inject-ca-from" (printf "%s/%s" .Release.Namespace $service) }}
+  {{- end }}
+  {{- with $annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 webhooks:
   - name: inject.leaderlease.dev

@@ -16,7 +16,7 @@ spec:
   quorum: {{ .Values.quorum.name | quote }}
   leaseDuration: 3s
   candidates:
-    serviceAccountNames: [{{ include "leaderlease.node" . }}]
+    serviceAccountNames: [{{ include "leaderlease.nodeAccount" . }}]
 ---
 apiVersion: v1
 kind: Pod
@@ -36,12 +36,21 @@ metadata:
 spec:
   restartPolicy: Never
   activeDeadlineSeconds: 120
-  serviceAccountName: {{ include "leaderlease.node" . }}
+  serviceAccountName: {{ include "leaderlease.nodeAccount" . }}
   automountServiceAccountToken: false
   enableServiceLinks: false
+  {{- with include "leaderlease.sandbox" .Values.operator }}
+  {{- . | nindent 2 }}
+  {{- end }}
   securityContext: {{- include "leaderlease.podSecurity" . | nindent 4 }}
   {{- with .Values.images.pullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with include "leaderlease.more" (dict "more" .Values.tests.nodeSelector) }}
+  nodeSelector: {{- . | nindent 4 }}
+  {{- end }}
+  {{- with .Values.tests.tolerations }}
+  tolerations: {{- toYaml . | nindent 4 }}
   {{- end }}
   containers:
     - name: test
@@ -58,9 +67,13 @@ spec:
         {{- with include "leaderlease.logEnv" $ }}
         {{- . | nindent 8 }}
         {{- end }}
+      {{- with .Values.tests.resources }}
+      resources: {{- toYaml . | nindent 8 }}
+      {{- else }}
       resources:
         requests: {cpu: 50m, memory: 64Mi}
         limits: {memory: 128Mi}
+      {{- end }}
       securityContext: {{- include "leaderlease.containerSecurity" . | nindent 8 }}
       volumeMounts:
         - {name: ca, mountPath: /etc/leaderlease/tls, readOnly: true}
