@@ -24,6 +24,10 @@ def test_exit_of_another_container_is_not_a_lost_disk() -> None:
     assert not with_crashed_exporter(0).is_disk_lost
 
 
+def test_report_names_the_other_container_that_fails() -> None:
+    assert "exporter" in with_crashed_exporter(0).trouble
+
+
 def test_node_with_a_crashed_container_is_not_restarted_if_the_majority_needs_it() -> None:
     found = nodes(with_crashed_exporter(0), node(1, "new"), node(2, "new"))
     assert next_restart(found, view("node-1"), NOW_S).pod is None

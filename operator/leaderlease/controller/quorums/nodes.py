@@ -22,7 +22,7 @@ import msgspec
 
 from leaderlease.controller.kube.resource import GROUP, Json
 from leaderlease.controller.link.quorum_view import QuorumView
-from leaderlease.controller.quorums.pod_trouble import STARTED_S, seconds, trouble_of
+from leaderlease.controller.quorums.pod_trouble import CONTAINER, STARTED_S, seconds, trouble_of
 from leaderlease.wire.session import NodeStatus
 
 SUFFIX_CLUSTERS: Final = "-clusters"
@@ -33,7 +33,6 @@ ANNOTATION_UPDATE: Final = f"{GROUP}/update-from"
 ANNOTATION_REBALANCE: Final = f"{GROUP}/rebalance"
 """StatefulSet annotation: ``true`` lets the operator move nodes away from a shared host."""
 LABEL_REVISION: Final = "controller-revision-hash"
-CONTAINER: Final = "node"
 DNS_CACHE_MAX_S: Final = 60.0
 """How long after a restart the operator waits for a member that is unreachable under its DNS name."""
 NOT_A_MEMBER: Final = 78

@@ -10,6 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
+CONTAINER: Final = "node"
+"""The name of the container that runs the node."""
 STARTED_S: Final = 10.0
 """How long a container must run to count as started."""
 SCHEDULED_S: Final = 15.0
@@ -36,7 +38,9 @@ def trouble_of(status: Mapping[str, Any], now_s: float) -> str:
             is_late = now_s >= seconds(condition.get("lastTransitionTime")) + SCHEDULED_S
             return f"cannot be scheduled: {_detail(condition)}" if is_late else ""
     containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
-    return next(filter(None, (_container_trouble(one, now_s) for one in containers)), "")
+    troubles = {one.get("name", CONTAINER): _container_trouble(one, now_s) for one in containers}
+    others = (f"{trouble} (container {name})" for name, trouble in troubles.items() if trouble)
+    return troubles.get(CONTAINER) or next(others, "")
 
 
 def _container_trouble(container: Mapping[str, Any], now_s: float) -> str:
