@@ -21,8 +21,7 @@ KUBE_VERSION: Final = "1.29.0"
 NAMESPACE: Final = "leaderlease-system"
 TABLE_BEGIN, TABLE_END = "<!-- values: begin -->", "<!-- values: end -->"
 FREE_MAPS: Final = (
-    r"(.*[lL]abels|.*[aA]nnotations|.*SecurityContext"
-    r"|.*\.(nodeSelector|resources|affinity|namespaceSelector|defaults|dnsConfig))"
+    r"(.*[lL]abels|.*[aA]nnotations|.*SecurityContext|.*\.(nodeSelector|resources|affinity|namespaceSelector|defaults))"
 )
 """Maps that hold what people want."""
 ENUMS: Final = {
@@ -144,6 +143,9 @@ def schema(value: Any, told: dict[str, str], path: str = "") -> dict[str, Any]:
         if path and re.fullmatch(FREE_MAPS, path):
             items = {"additionalProperties": {"type": "string"}} if re.search("(abels|nnotations)$", path) else {}
             return {**description, "type": "object", **items}
+        if path.endswith(".dnsConfig"):
+            lists = _object(nameservers=_list(TEXT), searches=_list(TEXT), options=_list(REFERENCE))
+            return description | lists | CLOSED
         if path == "tls.certManager.issuerRef":
             names = {name: {"type": "string"} for name in ("kind", "name", "group")}
             return {**description, "type": "object", "additionalProperties": False, "properties": names}

@@ -65,6 +65,11 @@ def test_text_of_users_is_unchanged(helm: Helm) -> None:
         assert texts.items() <= one["metadata"]["annotations"].items()
 
 
+def test_long_number_from_the_command_line_keeps_its_digits(helm: Helm) -> None:
+    text = helm.text(JOB, "--set", "node.extraEnv[0].name=ID,node.extraEnv[0].value=12345678901234567")
+    assert variables(pod_spec(read(text))["containers"][0])["ID"] == "12345678901234567"
+
+
 def test_template_in_an_extra_object_cannot_break_its_quoting(helm: Helm) -> None:
     spec = {"{{ .Chart.Name }}": ['{{ include "leaderlease.node" . }}', '{{ "it\'s: a\\nb" }}', 10_000_000, None, {}]}
     found = pick(read(helm.text({"extraObjects": [{**CONFIG_MAP, "spec": spec}]})), "ConfigMap", "-mine")

@@ -32,7 +32,7 @@ The pod template of the nodes or the operator, with the user's additions. The ch
 Without additions, the text is unchanged and keeps its comments. (dict "root" $ "part" "node" "text" ...)
 */}}
 {{- define "leaderlease.withExtras" -}}
-{{- $own := get .root.Values .part | toJson | fromJson -}}
+{{- $own := get .root.Values .part | deepCopy -}}
 {{- $pod := fromYaml .text -}}
 {{- with $pod.Error -}}{{- fail (printf "%s: the pod is not valid YAML: %s" $.part .) -}}{{- end -}}
 {{- $before := toJson $pod -}}
