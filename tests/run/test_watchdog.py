@@ -15,7 +15,8 @@ from leaderlease.run.wrapper import RunConfig, Wrapper
 
 STARTS_LATE = """
 import signal, sys
-from leaderlease.run.watchdog import boot_ms, fork_watchdog
+from leaderlease.run.watchdog import fork_watchdog
+from leaderlease.run.messages import boot_ms
 signal.signal(signal.SIGTERM, signal.SIG_IGN)  # CMD would inherit that, and could not be ended before it has run
 link = fork_watchdog(sys.argv[1:])
 link.socket.setblocking(True)

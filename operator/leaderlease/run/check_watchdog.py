@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.background.worker import Worker
-from leaderlease.run.watchdog import MESSAGE_BYTES_MAX, boot_ms
+from leaderlease.run.messages import MESSAGE_BYTES_MAX, boot_ms
 
 START_TIMEOUT_S: Final = 10.0
 """How long the watchdog may take to start. This does not count toward the check's timeout."""

@@ -22,8 +22,9 @@ import msgspec
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
+from leaderlease.run.messages import boot_ms
 from leaderlease.run.status_file import StatusFile
-from leaderlease.run.watchdog import WatchdogLink, boot_ms
+from leaderlease.run.watchdog import WatchdogLink
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 
 RELEASE_LIMIT_S: Final = 3.0

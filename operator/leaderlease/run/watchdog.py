@@ -26,10 +26,9 @@ from typing import Final, NoReturn
 
 from leaderlease.errors import ConfigError
 from leaderlease.run.deadlines import Deadlines
+from leaderlease.run.messages import MESSAGE_BYTES_MAX, boot_ms
 from leaderlease.run.processes import WATCHDOG_NAME, check_proc, children, kill_below
 
-MESSAGE_BYTES_MAX: Final = 65_536
-"""Maximum size of a message between wrapper and watchdog. CMD's environment variables are the largest part."""
 REAP_POLL_S: Final = 0.002
 """Polling interval while waiting for processes to exit after SIGKILL."""
 END_TIMEOUT_S: Final = 5.0
@@ -73,11 +72,6 @@ OnDeath = Callable[[list[str]], None]
 
 The callback receives the fields of the wrapper's last ``will`` message, which describes the lease to release.
 """
-
-
-def boot_ms() -> float:
-    """Read CLOCK_BOOTTIME, in milliseconds."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
 
 
 class _TimeSpec(ctypes.Structure):
