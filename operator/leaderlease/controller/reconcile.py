@@ -281,7 +281,7 @@ class Reconciler:
                 name,
                 decision.reason,
                 successor,
-                extra=about(name, term=decision.term),
+                extra=about(name, term=decision.term, holder=decision.holder),
             )
 
     # --- writes ----------------------------------------------------------------------------------------------

@@ -94,6 +94,7 @@ class Decision(msgspec.Struct, frozen=True):
         reason: Why the holder should step down now. If empty, no request is sent.
         successor: The successor pod's name. If empty, any candidate may take over.
         term: The term that the step-down request applies to.
+        holder: The name of that term's holder, for the log.
     """
 
     known: Known
@@ -101,6 +102,7 @@ class Decision(msgspec.Struct, frozen=True):
     reason: str = ""
     successor: str = ""
     term: int = 0
+    holder: str = ""
 
 
 def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Json], now_s: float) -> Pod | None:
@@ -142,7 +144,8 @@ def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, u
     pods = (pod for pod in pods if pod.name not in silent)
     decision = _decide(seen, pods, replace(known, silent=tuple(silent.items())), now_s=now_s, unix_s=unix_s)
     if decision.reason:
-        return replace(decision, term=seen.history.term)
+        holder = seen.history.holder
+        return replace(decision, term=seen.history.term, holder=holder.name if holder else "")
     if silent and decision.pause_s is not None:
         return replace(decision, pause_s=min(decision.pause_s, min(silent.values()) - now_s))
     return decision
@@ -244,12 +247,12 @@ class Handover:
                     "%s: term %d has ended before its holder was asked",
                     seen.name,
                     decision.term,
-                    extra=about(seen.name, term=decision.term),
+                    extra=about(seen.name, term=decision.term, holder=decision.holder),
                 )
             except LeaseRefused as error:
                 if not decision.successor:
                     raise
-                logger.warning("%s", error, extra=about(seen.name, term=decision.term))
+                logger.warning("%s", error, extra=about(seen.name, term=decision.term, holder=decision.holder))
                 silent = (*decision.known.silent, (decision.successor, time.monotonic() + SILENT_S))
                 decision = Decision(replace(decision.known, asked_s=None, silent=silent), pause_s=0.0)
         if seen.name not in self._known and len(self._known) >= HOLDERS_MAX:

@@ -145,7 +145,10 @@ class Leadership:
                         await lease.release()
                 except (LeaderLeaseError, TimeoutError) as error:
                     logger.info(
-                        "%s: could not be released and will expire: %s", self.name, error, extra=about(self.name)
+                        "%s: could not be released and will expire: %s",
+                        self.name,
+                        error,
+                        extra=about(self.name, term=lease.term, holder=lease.identity),
                     )
 
     async def _keep_declared(self) -> None:
