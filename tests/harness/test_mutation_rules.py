@@ -19,6 +19,8 @@ ACCEPTED = {
         'raise ConfigError(f"«|XX»nonce: {nonce!r} is used")',
         'raise ConfigError(«f"nonce: {nonce!r} is used"|None»)',
         'log.info("elected: %s", «name|None»)',
+        "print_error(text«, extra=about(name)|»)",
+        "extra = about(name, term=«term|None»)",
     ],
     "stays_false": ["is_held = «False|None»", 'end(«""|None»)'],
     "infinity": ['return float("«inf|INF»")'],

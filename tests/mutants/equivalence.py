@@ -13,7 +13,7 @@ from operator import attrgetter
 
 from mutants.edits import Edit, Kind
 
-LOG_CALLS = ("log.debug", "log.info", "log.warning", "log.error")
+LOG_CALLS = ("log.debug", "log.info", "log.warning", "log.error", "self._print_status", "about", "_about")
 
 
 def wording(edit: Edit) -> bool:
@@ -23,6 +23,8 @@ def wording(edit: Edit) -> bool:
             case ast.Constant(str() | bytes()) | ast.JoinedStr() if " " in ast.unparse(node):
                 return True
             case ast.Call(function) if ast.unparse(function) in LOG_CALLS:
+                return True
+            case ast.Call(keywords=[*_, ast.keyword("extra")]):
                 return True
     return False
 

@@ -5,6 +5,7 @@ import copy
 import pytest
 
 from leaderlease.controller.injection.inject import Injection, inject, patch, stand_by
+from leaderlease.controller.injection.parameters import check_defaults, read_parameters
 from leaderlease.controller.kube.resource import sidecar_state
 from leaderlease.parsing.sidecar import PORT_API
 from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
@@ -109,6 +110,19 @@ def test_default_injection_uses_only_flags_that_older_images_support() -> None:
         *("--lease", "--endpoints", "--listen", "--listen-pod", "--state-dir", "--file", "--token-file", "--tls-ca"),
         *("--log-level", "--successor-preference"),
     }
+
+
+@pytest.mark.parametrize(
+    ("pod", "default", "is_json"),
+    [(make(), "json", True), (make(log_format="JSON"), "text", True), (make(log_format="text"), "json", False)],
+)
+def test_json_log_format_adds_only_a_variable_to_the_sidecar(pod: Pod, default: str, is_json: bool) -> None:
+    expected = inject(make(), INJECTION)
+    assert "LEADERLEASE_LOG_FORMAT" not in variables(expected)
+    if is_json:
+        sidecar(expected)["env"].append({"name": "LEADERLEASE_LOG_FORMAT", "value": "json"})
+    asked = read_parameters(pod, check_defaults({"log-format": default}))
+    assert inject(pod, INJECTION, asked)["spec"] == expected["spec"]
 
 
 def test_prestop_hook_is_added_only_when_drain_is_enabled() -> None:

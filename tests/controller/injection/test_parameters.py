@@ -129,6 +129,7 @@ def test_quantities_are_parsed_with_kubernetes_suffixes() -> None:
         (make(port="8080"), ("leaderlease.dev/port", "8080")),
         (make(pod_port="8080"), ("leaderlease.dev/pod-port", "8080")),
         (make(pod_port="4040"), ("leaderlease.dev/pod-port", "4040", "leaderlease.dev/port")),
+        (make(log_format="yaml"), ("leaderlease.dev/log-format", "'yaml'")),
         (make(log_level="loud"), ("leaderlease.dev/log-level", "'loud'")),
         (make(health_http="web/x"), ("leaderlease.dev/health-http", "'web/x'", "from 1 to 65535", "http")),
         (make(health_http="8080/a b"), ("leaderlease.dev/health-http", "'8080/a b'", "PORT/PATH")),

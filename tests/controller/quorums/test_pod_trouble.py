@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from leaderlease.background.json_log import LINE_BYTES_MAX, JsonLog
 from leaderlease.controller.quorums.pod_trouble import NOT_WRITABLE, SCHEDULED_S, STARTED_S, seconds, trouble_of
 from leaderlease.storage.directory import explain
 
@@ -54,3 +55,11 @@ def test_unschedulable_pod_is_reported_only_after_grace_period() -> None:
 
 def test_operator_recognizes_an_unwritable_volume_from_the_error_message_of_a_node() -> None:
     assert NOT_WRITABLE in str(explain(Path("/data"), PermissionError(errno.EACCES, os.strerror(errno.EACCES))))
+
+
+@pytest.mark.parametrize("frames", [0, 500], ids=["whole record", "cut by the kubelet"])
+def test_cause_is_read_from_a_json_log(frames: int) -> None:
+    error = "OSError: no space"
+    line = JsonLog(LINE_BYTES_MAX).encode(40, "python", error, fields={"traceback": "  a frame\n" * frames + error})
+    state = {"terminated": {"exitCode": 1, "message": line.decode()[-2_048:]}}
+    assert trouble_of({"containerStatuses": [{"state": state}]}, 0) == f"exits with code 1: {error}"

@@ -1,5 +1,8 @@
 """Tests for the chosen values that a node stores and the events it sends to watchers."""
 
+import pytest
+
+from leaderlease.log_fields import ATTRIBUTE
 from leaderlease.node.engine.core.chosen import HISTORY_MAX, ChosenValues, Watch
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.paxos.ballot import Ballot
@@ -129,3 +132,16 @@ def test_restoring_value_from_disk_emits_no_event() -> None:
     watched.values.restore("shop/other", Ballot(1, "1", 1), Value(4, None, 1_000))
     watched.values.ended("shop/other", 4, "expired")
     assert watched.values.views["shop/other"].ended == "released"
+
+
+def test_debug_log_has_each_transition_with_the_holder_of_its_term(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("DEBUG", "leaderlease.leases")
+    watched = Watched()
+    watched.chosen(1, 1)
+    watched.chosen(2, 1, None, "released")
+    watched.chosen(5, 3, None, "released")
+    assert [getattr(record, ATTRIBUTE) for record in caplog.records] == [
+        {"lease": NAME, "term": 1, "ballot": "1.1.1", "holder": ALICE.name},
+        {"lease": NAME, "term": 1, "ballot": "2.1.1", "holder": ALICE.name},
+        {"lease": NAME, "term": 3, "ballot": "5.1.1"},
+    ]
