@@ -1,0 +1,74 @@
+"""Writes the lock files in ``requirements/`` from pyproject.toml. ``make lock`` runs it.
+
+Each NAME.txt is compiled from a NAME.in, which repeats a part of pyproject.toml. Dependabot needs these files: without
+them, it changes one pinned version at a time and does not resolve the others again.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from pathlib import Path
+from typing import Any, Final
+
+ROOT: Final = Path(__file__).parents[1]
+FOLDER: Final = ROOT / "requirements"
+HEADER: Final = "# Written from pyproject.toml by `make lock`: do not edit."
+RESOLVE_TIMEOUT_S: Final = 600
+
+
+def _read_project() -> dict[str, Any]:
+    return tomllib.loads((ROOT / "pyproject.toml").read_text())
+
+
+def _extend(name: str) -> list[str]:
+    """Return the lines that include the packages of another lock, in the same versions."""
+    return [f"-r {name}.in", f"-c {name}.txt"]
+
+
+def inputs() -> dict[str, str]:
+    """Return the text of each NAME.in. A lock comes after those that it extends."""
+    settings = _read_project()
+    extras, groups = settings["project"]["optional-dependencies"], settings["dependency-groups"]
+    development = [line for line in (*extras["dev"], *extras["mutation"]) if not line.startswith("leaderlease[")]
+    lines = {
+        "build": [*settings["build-system"]["requires"], *groups["editable"]],
+        "agent": settings["project"]["dependencies"],
+        "operator": [*_extend("agent"), *extras["operator"]],
+        "dev": [*_extend("build"), *_extend("operator"), *development],
+        "tools": groups["tools"],
+    }
+    return {name: "\n".join([HEADER, *content, ""]) for name, content in lines.items()}
+
+
+def _compile(name: str, folder: Path, upgrades: list[str]) -> None:
+    oldest_python = _read_project()["project"]["requires-python"].removeprefix(">=")
+    # Dependabot reads these options from the first lines of the lock.
+    options = ["--universal", f"--python-version={oldest_python}", "--generate-hashes", f"--output-file={name}.txt"]
+    command = ["uv", "pip", "compile", *options, f"{name}.in"]
+    environ = {"UV_SYSTEM_CERTS": "1", **os.environ, "UV_CUSTOM_COMPILE_COMMAND": " ".join(command)}
+    done = subprocess.run(
+        [sys.executable, "-m", *command, "--quiet", *upgrades], cwd=folder, env=environ, timeout=RESOLVE_TIMEOUT_S
+    )
+    if done.returncode:
+        raise SystemExit(f"cannot resolve requirements/{name}.txt; no lock was changed")
+
+
+def main() -> None:
+    """Renew all locks, or none if one of them cannot be resolved."""
+    parser = argparse.ArgumentParser(description="Renew the lock files.")
+    parser.add_argument("packages", nargs="*", help="the packages to upgrade; default: all")
+    upgrades = [f"--upgrade-package={name}" for name in parser.parse_args().packages] or ["--upgrade"]
+    with tempfile.TemporaryDirectory() as scratch:
+        folder = shutil.copytree(FOLDER, Path(scratch, FOLDER.name))
+        for name, text in inputs().items():
+            (folder / f"{name}.in").write_text(text)
+            _compile(name, folder, upgrades)
+        shutil.copytree(folder, FOLDER, dirs_exist_ok=True)
+
+
+if __name__ == "__main__":
+    main()
