@@ -11,7 +11,7 @@ from typing import Final
 from leaderlease.version import __version__
 
 ROOT: Final = Path(__file__).parents[1]
-NUMBER: Final = r"\d+\.\d+\.\d+"
+NUMBER: Final = r"\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?"
 IMAGE: Final = r"leaderlease/(?:agent|operator):"
 PLACES: Final = (
     ("charts/leaderlease/Chart.yaml", r"^(?:version|appVersion): "),

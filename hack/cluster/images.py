@@ -12,25 +12,34 @@ BASE: Final = "localhost/python-base:bookworm"
 BASE_RECIPE: Final = ("--variant=minbase", "--include=python3,python3-venv,ca-certificates,tini", "bookworm")
 TRUSTED: Final = "/etc/ssl/certs/ca-certificates.crt"
 """A build trusts the same CAs as this machine, so that it reaches the same package index."""
+BUILD: Final = (
+    "bud",
+    "--quiet",
+    "--layers",
+    "--network=host",
+    "--isolation=chroot",
+    f"--volume={TRUSTED}:{TRUSTED}:ro",
+)
 
 
-def _buildah(*arguments: str | Path) -> str:
+def buildah(*arguments: str | Path, stdin: str = "") -> str:
+    """Run buildah on the images in the cache, and return its output."""
     store = programs.cache() / "images"
     where = ("--root", store / "root", "--runroot", store / "run")
-    return run("buildah", *where, *arguments, timeout_s=INSTALL_TIMEOUT_S).strip()
+    return run("buildah", *where, *arguments, stdin=stdin, timeout_s=INSTALL_TIMEOUT_S).strip()
 
 
 def _from_folder(root: Path, name: str, *settings: str) -> None:
-    container = _buildah("from", "scratch")
-    _buildah("copy", "--quiet", container, root, "/")
-    _buildah("config", *settings, container)
-    _buildah("commit", "--quiet", "--rm", container, name)
+    container = buildah("from", "scratch")
+    buildah("copy", "--quiet", container, root, "/")
+    buildah("config", *settings, container)
+    buildah("commit", "--quiet", "--rm", container, name)
     shutil.rmtree(root)
 
 
 def save(name: str, archive: Path) -> None:
     """Write an image to a file that containerd can import."""
-    _buildah("push", "--quiet", "--disable-compression", name, f"oci-archive:{archive}:{name}")
+    buildah("push", "--quiet", "--disable-compression", name, f"oci-archive:{archive}:{name}")
 
 
 def pause_archive() -> Path:
@@ -46,23 +55,31 @@ def pause_archive() -> Path:
     return programs.cached("images/pause", entrypoint, make) / "pause.tar"
 
 
-def _make_base(folder: Path) -> None:
-    root = folder / "root"
-    root.mkdir(parents=True)
-    # With mounts of its own, an interrupted debootstrap leaves no /proc or /sys in the cache.
-    run("unshare", "--mount", "debootstrap", *BASE_RECIPE, root, timeout_s=INSTALL_TIMEOUT_S)
-    for downloads in ("var/cache/apt/archives", "var/lib/apt/lists"):
-        shutil.rmtree(root / downloads)
-        (root / downloads / "partial").mkdir(parents=True)
-    _from_folder(root, BASE)
+def base(architecture: str = "") -> str:
+    """Return the name of an image of Debian with Python, for this machine or for ``amd64`` or ``arm64``."""
+    name = f"{BASE}-{architecture}" if architecture else BASE
+    options = [f"--arch={architecture}"] if architecture else []
+    recipe = (*options, *BASE_RECIPE)
+
+    def make(folder: Path) -> None:
+        root = folder / "root"
+        root.mkdir(parents=True)
+        # With mounts of its own, an interrupted debootstrap leaves no /proc or /sys in the cache.
+        run("unshare", "--mount", "debootstrap", *recipe, root, timeout_s=INSTALL_TIMEOUT_S)
+        for downloads in ("var/cache/apt/archives", "var/lib/apt/lists"):
+            shutil.rmtree(root / downloads)
+            (root / downloads / "partial").mkdir(parents=True)
+        _from_folder(root, name, *options)
+
+    programs.cached("images/base", recipe, make)
+    return name
 
 
 def build(context: Path, name: str, *, target: str | None, dockerfile: Path | None) -> None:
     """Build an image from a Dockerfile. Its argument BASE gets Debian with Python."""
-    programs.cached("images/base", BASE_RECIPE, _make_base)
-    _buildah(
-        *("bud", "--quiet", "--layers", "--network=host", "--isolation=chroot", f"--volume={TRUSTED}:{TRUSTED}:ro"),
-        f"--build-arg=BASE={BASE}",
+    buildah(
+        *BUILD,
+        f"--build-arg=BASE={base()}",
         f"--tag={name}",
         *([f"--target={target}"] if target else []),
         *([f"--file={dockerfile}"] if dockerfile else []),

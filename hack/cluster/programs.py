@@ -73,7 +73,9 @@ def cached(name: str, recipe: object, make: Callable[[Path], object]) -> Path:
     return folder
 
 
-def _from_conda(name: str, *packages: str) -> Path:
+def from_conda(name: str, *packages: str) -> Path:
+    """Return a folder of the cache with these packages of conda-forge."""
+
     def install(folder: Path) -> None:
         program = next(filter(shutil.which, ("micromamba", "mamba", "conda")), None)
         if program is None:
@@ -87,36 +89,41 @@ def _from_conda(name: str, *packages: str) -> Path:
 def helm(version: str) -> Path:
     """Return the folder that holds helm."""
     release = VERSIONS[version].helm
-    return _from_conda(f"helm-{release}", f"kubernetes-helm={release}") / "bin"
+    return from_conda(f"helm-{release}", f"kubernetes-helm={release}") / "bin"
 
 
 def kubernetes(version: str) -> Path:
     """Return the folder that holds etcd, kubectl and the daemons of Kubernetes."""
     release = VERSIONS[version].kubernetes
     packages = (f"kubernetes-{part}={release}" for part in ("server", "node", "client"))
-    return _from_conda(f"kubernetes-{release}", *packages, ETCD) / "bin"
+    return from_conda(f"kubernetes-{release}", *packages, ETCD) / "bin"
 
 
 def pod_programs() -> Path:
     """Return the folder that holds bin/runc, bin/coredns and lib/cni."""
-    return _from_conda("pods", *POD_PACKAGES)
+    return from_conda("pods", *POD_PACKAGES)
 
 
 def unpacked() -> Path:
     """Return the folder that holds containerd, ctr and catatonit."""
+    return from_debian("containerd", *UNPACKED_PACKAGES)
+
+
+def from_debian(name: str, *packages: str) -> Path:
+    """Return a folder of the cache with the programs of these packages, which are unpacked and not installed."""
 
     def unpack(folder: Path) -> None:
         folder.mkdir()
         try:
-            _apt("download", *UNPACKED_PACKAGES, cwd=folder)
+            _apt("download", *packages, cwd=folder)
         except ClusterError:  # the package lists are missing or old
             _apt("update")
-            _apt("download", *UNPACKED_PACKAGES, cwd=folder)
+            _apt("download", *packages, cwd=folder)
         for package in folder.glob("*.deb"):
             run("dpkg", "--extract", package, folder)
             package.unlink()
 
-    return cached("containerd", UNPACKED_PACKAGES, unpack) / "usr" / "bin"
+    return cached(name, packages, unpack) / "usr" / "bin"
 
 
 def install_system_packages() -> None:

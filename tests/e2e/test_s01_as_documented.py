@@ -4,19 +4,23 @@ import base64
 import json
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from e2e.harness import kube
 from e2e.harness.report import Report
+from release.locks import locked
 from support.documented import commands, kubernetes_command, shown, type_in
+from support.make import make
 from support.manual import DOCS
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("s01_as_documented")]
 
 SPACE = "shop"
 """The namespace used in the manual."""
+REGISTRY = "registry.example.com/team"
 ROLE = "leaderlease.dev/role"
 READY_S = 60.0
 KEPT = {
@@ -56,17 +60,64 @@ def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
     kube.dismiss(SPACE)
 
 
-def test_manifests_install_and_uninstall_cleanly_without_helm(blank: None) -> None:
+@pytest.fixture(scope="module")
+def download(cluster: None, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a folder with the files of a release. The cluster gets images that were built from its sdist."""
+    folder, source = tmp_path_factory.mktemp("download"), tmp_path_factory.mktemp("sdist")
+    make("dist", f"REGISTRY={REGISTRY}", f"DIST={folder}")
+    type_in(f"tar xf leaderlease-*.tar.gz --strip-components=1 -C {source}", folder)
+    for target in kube.IMAGES:
+        kube.fault("build", str(source), f"{REGISTRY}/leaderlease-{target}:{kube.TAG}", "--target", target)
+    return folder
+
+
+def apply_manifests(command: str, folder: Path = kube.ROOT) -> None:
+    """Install without Helm, as the manual says for this version of Kubernetes."""
     page = (DOCS / "install.md").read_text()
-    apply, delete = "kubectl apply -k manifests/", "kubectl delete -k manifests/"
-    assert apply in page
-    assert delete in page
-    is_oldest = json.loads(kube.kubectl("get", "--raw", "/version"))["minor"] == "29"
+    assert command in page
     assert "`--validate=warn`" in page
-    type_in(f"{apply} --validate=warn" if is_oldest else apply)
+    is_oldest = json.loads(kube.kubectl("get", "--raw", "/version"))["minor"] == "29"
+    type_in(f"{command} --validate=warn" if is_oldest else command, folder)
     kube.settle()
+
+
+def elect_with_release(folder: Path) -> None:
+    """Run the README's steps after the installation, and check that every container has an image of the release."""
+    type_in(shown("../README.md", "helm install").partition(" --wait\n")[2], folder)
+    kube.until("a ready pod leads", settled)
+    pods = [pod["spec"] for space in (SPACE, kube.NAMESPACE) for pod in kube.get("pods", "-n", space)]
+    used = {one["image"] for pod in pods for one in (*pod["containers"], *pod.get("initContainers", ()))}
+    assert used == {f"{REGISTRY}/leaderlease-{target}:{kube.TAG}" for target in kube.IMAGES}
+    kube.dismiss(SPACE)
+
+
+@pytest.mark.nightly
+def test_manifests_install_and_uninstall_cleanly_without_helm(blank: None) -> None:
+    apply_manifests("kubectl apply -k manifests/")
+    delete = "kubectl delete -k manifests/"
+    assert delete in (DOCS / "install.md").read_text()
     type_in(delete)
     assert kube.all_objects(kube.MINE) == set()
+
+
+def test_the_manifest_of_a_release_installs_elects_and_uninstalls(blank: None, download: Path) -> None:
+    apply_manifests("kubectl apply -f install.yaml", download)
+    elect_with_release(download)
+    type_in("kubectl delete -f install.yaml", download)
+    kube.forget([SPACE])
+    assert kube.all_objects(kube.MINE) == set()
+
+
+def test_the_chart_of_a_release_elects_with_exactly_the_locked_packages(blank: None, download: Path) -> None:
+    type_in(shown("install.md", "SHA256SUMS"), download)
+    elect_with_release(download)
+    program = (kube.PROGRAMS / "installed.py").read_text()
+    for target, workload in (("agent", kube.QUORUM), ("operator", kube.OPERATOR)):
+        found = json.loads(kube.kubectl("exec", "-n", kube.NAMESPACE, workload, "--", "python3", "-c", program))
+        wanted = locked(kube.ROOT / "requirements" / f"{target}.txt", found["python"])
+        assert found["packages"] == {**wanted, "leaderlease": kube.TAG}
+    type_in(shown("install.md", "helm uninstall"))
+    kube.forget([SPACE])
 
 
 def test_new_leader_is_elected_after_leader_pod_is_deleted(first_steps: int) -> None:

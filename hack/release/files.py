@@ -1,0 +1,113 @@
+"""The files of a release. The same source, registry and version give the same bytes."""
+
+import hashlib
+import os
+import re
+import shutil
+from pathlib import Path
+from typing import Final
+
+import yaml
+
+from cluster.shell import run
+from release import packages, source
+from release.names import TARGETS, Release, ReleaseError
+
+CHECKSUMS: Final = "SHA256SUMS"
+NOTES: Final = "release-notes.md"
+FILE_TIME_S: Final = 1_580_601_600
+"""The time of every file in an archive. Hatchling uses the same for the wheel and the sdist."""
+_OURS: Final = re.compile(
+    rf"leaderlease-.*\.(whl|tar\.gz|tgz|cdx\.json)|(install|fix-owner)\.yaml|examples(\.tar\.gz)?|{CHECKSUMS}|{NOTES}"
+)
+
+
+def write(release: Release, tree: Path, folder: Path) -> None:
+    """Write all files except the checksums. ``tree`` comes from ``source.copy``, and names the registry afterwards."""
+    source.build_package(tree, "sdist", folder)
+    source.build_package(tree, "wheel", folder)
+    source.set_registry(release, tree)
+    _package_chart(tree, folder)
+    _write_manifests(release, tree, folder)
+    _write_examples(tree, folder)
+    _write_notes(release, tree, folder)
+    for target in TARGETS:
+        (folder / release.package_list(target)).write_text(packages.describe(release, tree, target))
+
+
+def _package_chart(tree: Path, folder: Path) -> None:
+    chart = tree / source.CHART
+    shutil.copy(tree / "LICENSE", chart)
+    for path in chart.rglob("*"):
+        os.utime(path, (FILE_TIME_S, FILE_TIME_S))
+    run("helm", "package", chart, "--destination", folder)
+
+
+def _write_manifests(release: Release, tree: Path, folder: Path) -> None:
+    names = yaml.safe_load((tree / "manifests" / "kustomization.yaml").read_text())["resources"]
+    # The comment at the top of each file is for those who edit the source.
+    texts = (re.sub(r"\A(#.*\n|---\n)*", "", (tree / "manifests" / name).read_text()) for name in names)
+    heading = f"# LeaderLease {release.version}: kubectl apply -f install.yaml\n"
+    (folder / "install.yaml").write_text(heading + "---\n".join(texts))
+    patch = (tree / source.FIX_OWNER).read_text()
+    (folder / "fix-owner.yaml").write_text(patch.replace(source.FIX_OWNER, "fix-owner.yaml"))
+
+
+def _write_examples(tree: Path, folder: Path) -> None:
+    """Write the folder, and an archive of it because a GitHub release cannot hold folders."""
+    shutil.copytree(tree / "examples", folder / "examples")
+    fixed = ("--sort=name", f"--mtime=@{FILE_TIME_S}", "--owner=0", "--group=0", "--numeric-owner", "--mode=a=rX,u+w")
+    run("tar", "--create", "--gzip", *fixed, "--file=examples.tar.gz", "examples", cwd=folder)
+
+
+def _changes(release: Release, tree: Path) -> str:
+    """Return what the changelog says about a version, or an empty string."""
+    section = rf"(?ms)^## {re.escape(release.final_version)}\n(.*?)(?=^## |\Z)"
+    found = re.search(section, (tree / "CHANGELOG.md").read_text())
+    return found[1].strip() if found else ""
+
+
+def _write_notes(release: Release, tree: Path, folder: Path) -> None:
+    install = f"helm install leaderlease {release.chart} --version {release.version}"
+    paragraphs = (
+        f"```sh\n{install} -n leaderlease-system --create-namespace --wait\n```",
+        "Images: " + ", ".join(f"`{release.image(target)}`" for target in TARGETS),
+        _changes(release, tree),
+    )
+    (folder / NOTES).write_text("\n\n".join(filter(None, paragraphs)) + "\n")
+
+
+def require_replaceable(output: Path) -> None:
+    """Refuse an output folder that holds anything but the files of a release."""
+    if not output.exists():
+        return
+    names = sorted(path.name for path in output.iterdir()) if output.is_dir() else None
+    other = next((name for name in names or () if not _OURS.fullmatch(name)), None)
+    if names and not other and CHECKSUMS not in names:  # then install.yaml and the examples are the user's own
+        other = next((name for name in names if not name.startswith("leaderlease-")), None)
+    if names is None or other:
+        problem = f"it holds {other!r}" if other else "it is a file"
+        raise ReleaseError(
+            f"DIST: invalid value {str(output)!r}: must be a new folder, or one with only the files of a release, "
+            f"but {problem}"
+        )
+
+
+def deliver(folder: Path, output: Path) -> None:
+    """Add the checksums, and replace the content of the output folder with the finished files."""
+    lines = (
+        f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.relative_to(folder)}\n"
+        for path in sorted(folder.rglob("*"))
+        if path.is_file()
+    )
+    checksums = "".join(lines)
+    require_replaceable(output)
+    output.mkdir(parents=True, exist_ok=True)
+    # Written first, so that an interrupted copy fails its check and the next run may replace it.
+    (output / CHECKSUMS).write_text(checksums)
+    for path in output.iterdir():
+        if path.is_dir():
+            shutil.rmtree(path)
+        elif path.name != CHECKSUMS:
+            path.unlink()
+    shutil.copytree(folder, output, dirs_exist_ok=True)

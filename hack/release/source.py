@@ -1,0 +1,47 @@
+"""A private copy of the source tree with the version and the registry of a release. The checkout is never changed."""
+
+import re
+import sys
+from pathlib import Path
+from typing import Final
+
+from cluster.shell import run
+from release.names import TARGETS, Release
+
+ROOT: Final = Path(__file__).parents[2]
+CHART: Final = "charts/leaderlease"
+FIX_OWNER: Final = "manifests/fix-owner.yaml"
+
+
+def build_package(tree: Path, kind: str, folder: Path) -> Path:
+    """Build the ``sdist`` or the ``wheel`` of a source tree with the locked backend, and return its path."""
+    run(sys.executable, "-m", "hatchling", "build", f"--target={kind}", f"--directory={folder}", cwd=tree)
+    (package,) = folder.glob("leaderlease-*.whl" if kind == "wheel" else "leaderlease-*.tar.gz")
+    return package
+
+
+def copy(release: Release, scratch: Path) -> Path:
+    """Copy the files of the sdist, which leaves out what git ignores. Set the version, and return the copy."""
+    tree = scratch / "source"
+    tree.mkdir()
+    run("tar", "--extract", "--strip-components=1", "--file", build_package(ROOT, "sdist", scratch), cwd=tree)
+    (tree / "PKG-INFO").unlink()  # Hatchling would take the version from there
+    module = tree / "operator" / "leaderlease" / "version.py"
+    module.write_text(re.sub(r"(?m)^__version__ = .*", f'__version__ = "{release.version}"', module.read_text()))
+    _run_script(tree, "hack/version.py")
+    _run_script(tree, "charts/render.py")
+    return tree
+
+
+def set_registry(release: Release, tree: Path) -> None:
+    """Make the chart, the manifests and the examples of a copy name the registry."""
+    image = re.compile(rf"(?<![\w/])leaderlease/({'|'.join(TARGETS)})\b")
+    readme = tree / CHART / "README.md"
+    readme.write_text(readme.read_text().replace(CHART, f"{release.chart} --version {release.version}"))
+    for path in (readme, tree / CHART / "values.yaml", tree / FIX_OWNER, *tree.glob("examples/**/*.yaml")):
+        path.write_text(image.sub(lambda found: release.repository(found[1]), path.read_text()))
+    _run_script(tree, "charts/render.py")
+
+
+def _run_script(tree: Path, script: str) -> None:
+    run("env", f"PYTHONPATH={tree / 'operator'}", sys.executable, "-B", tree / script)

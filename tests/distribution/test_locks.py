@@ -1,0 +1,39 @@
+"""The lock files agree with pyproject.toml and with each other."""
+
+import re
+
+import pytest
+from packaging.requirements import Requirement
+
+import lock
+from release.locks import locked
+
+INPUTS = lock.inputs()
+
+
+def versions(name: str, python: str = "3.11.0") -> dict[str, str]:
+    return locked(lock.FOLDER / f"{name}.txt", python)
+
+
+@pytest.mark.parametrize("name", INPUTS)
+def test_a_lock_satisfies_the_ranges_of_the_package(name: str) -> None:
+    assert (lock.FOLDER / f"{name}.in").read_text() == INPUTS[name], "run make lock"
+    pinned = versions(name)
+    for wanted in map(Requirement, re.findall(r"(?m)^\w.*", INPUTS[name])):
+        if wanted.marker is None or wanted.marker.evaluate({"python_version": "3.11"}):
+            assert pinned[wanted.name] in wanted.specifier
+
+
+@pytest.mark.parametrize("name", INPUTS)
+def test_a_lock_has_only_exact_versions_with_hashes_and_names_no_index(name: str) -> None:
+    text = (lock.FOLDER / f"{name}.txt").read_text()
+    assert "://" not in text
+    for entry in re.sub(r"(?m)^ *#.*\n|\\\n", "", text).splitlines():
+        assert re.fullmatch(r"[\w.-]+==[\w.]+( ; [^-]*[^- ])?( +--hash=sha256:[0-9a-f]{64})+", entry)
+
+
+@pytest.mark.parametrize("python", ["3.11.0", "3.13.0", "3.14.0"])
+def test_the_images_have_the_versions_that_the_tests_use(python: str) -> None:
+    build, agent, operator, dev = (versions(name, python).items() for name in ("build", "agent", "operator", "dev"))
+    assert agent < operator < dev
+    assert build < dev
