@@ -49,7 +49,15 @@ def test_ci_runs_every_test_suite_except_nightly_ones(tmp_path: Path) -> None:
     """When a new test level is added, this test fails until .ci/run includes it."""
     code, targets = _run_ci(tmp_path)
     assert code == 0
-    assert {"test", "lint", *HOW_TO_ENABLE} - targets == ONLY_NIGHTLY
+    assert {"test", "lint", "lint-workflows", *HOW_TO_ENABLE} - targets == ONLY_NIGHTLY
+
+
+def test_the_two_halves_of_ci_together_run_every_test_suite(tmp_path_factory: pytest.TempPathFactory) -> None:
+    whole, machine, cluster = (
+        _run_ci(tmp_path_factory.mktemp("ci"), *arguments)[1] for arguments in ((), ("machine",), ("cluster",))
+    )
+    assert machine | cluster == whole
+    assert whole - machine == cluster & {"test", *HOW_TO_ENABLE} == {"e2e"}
 
 
 @pytest.mark.parametrize("level", ["test", "chart", "apiserver", "e2e"])

@@ -1,0 +1,42 @@
+"""What the linters cannot know about the GitHub workflows: that they fit the Makefile, and who may write."""
+
+import re
+import shlex
+
+import pytest
+import yaml
+
+from support.make import make
+from support.manual import ROOT
+
+MAKEFILE = (ROOT / "Makefile").read_text()
+JOBS = {
+    f"{path.stem}/{name}": job
+    for path in ROOT.glob(".github/workflows/*.yml")
+    for name, job in yaml.safe_load(path.read_text())["jobs"].items()
+}
+AS_ROOT = 'sudo --preserve-env env "PATH=$PATH" '
+
+pytestmark = pytest.mark.skipif(not (ROOT / ".ci").exists(), reason="the source distribution has no workflows")
+
+
+def test_every_command_is_a_make_target_with_known_variables() -> None:
+    known = {*re.findall(r"(?m)^([a-z][a-z0-9-]*):", MAKEFILE), *re.findall(r"\$\(([A-Z_]+)\)", MAKEFILE)}
+    commands = [step["run"] for job in JOBS.values() for step in job.get("steps", ()) if "run" in step]
+    assert commands
+    for command in commands:
+        program, *words = shlex.split(command.removeprefix(AS_ROOT))
+        assert program == "make"
+        assert {word.partition("=")[0] for word in words} <= known
+
+
+def test_the_nightly_workflow_runs_every_part_once() -> None:
+    machine, cluster = (JOBS[f"nightly/{name}"]["strategy"]["matrix"]["part"] for name in ("machine", "cluster"))
+    assert sorted(machine + cluster) == sorted(make("nightly-parts").split())
+    recipes = re.findall(r"(?m)^nightly-([a-z-]+):.*\n((?:\t.*\n)*)", MAKEFILE)
+    assert set(cluster) == {part for part, recipe in recipes if re.search(r"ON_CLUSTER|\(MAKE\) e2e", recipe)}
+
+
+def test_only_the_job_that_publishes_may_write_and_it_waits_for_the_tests() -> None:
+    assert [name for name, job in JOBS.items() if job["permissions"] != {"contents": "read"}] == ["release/publish"]
+    assert JOBS["release/publish"]["needs"] == "test"
