@@ -2,8 +2,8 @@ apiVersion: v2
 name: leaderlease
 description: Leader election and leases, decided by an embedded Paxos quorum, with the API server up or down
 type: application
-version: 0.6.7
-appVersion: 0.6.7
+version: 0.7.0
+appVersion: 0.7.0
 kubeVersion: ">=1.29.0-0"
 keywords: [leader-election, lease, paxos, distributed-lock, operator]
 annotations:
