@@ -5,6 +5,8 @@ updates:
     versioning-strategy: lockfile-only # the ranges belong to pyproject.toml
     allow:
       - dependency-type: all
+    ignore:
+      - dependency-name: rpds-py # its version depends on that of Python, which only `make lock` can resolve
     schedule:
       interval: weekly
     cooldown:

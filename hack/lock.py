@@ -4,8 +4,8 @@ Each NAME.txt is compiled from a NAME.in, which repeats a part of pyproject.toml
 them, it changes one pinned version at a time and does not resolve the others again.
 """
 
-import argparse
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -57,18 +57,34 @@ def _compile(name: str, folder: Path, upgrades: list[str]) -> None:
         raise SystemExit(f"cannot resolve requirements/{name}.txt; no lock was changed")
 
 
+def _require_locked(packages: list[str], folder: Path) -> None:
+    """Refuse a package that is in no lock, which uv would ignore."""
+    known = {name for path in folder.glob("*.txt") for name in re.findall(r"(?m)^(\S+)==", path.read_text())}
+    for package in packages:
+        name = re.split(r"[^\w.-]", package)[0]
+        if re.sub(r"[-_.]+", "-", name).lower() not in known:
+            raise SystemExit(f"PACKAGES: invalid value {package!r}: must be a package in requirements/")
+
+
 def main() -> None:
-    """Renew all locks, or none if one of them cannot be resolved."""
-    parser = argparse.ArgumentParser(description="Renew the lock files.")
-    parser.add_argument("packages", nargs="*", help="the packages to upgrade; default: all")
-    upgrades = [f"--upgrade-package={name}" for name in parser.parse_args().packages] or ["--upgrade"]
+    """Renew all locks, or none if one of them cannot be resolved. The variable PACKAGES limits the upgrade."""
+    packages = os.environ.get("PACKAGES", "").split()
+    upgrades = [f"--upgrade-package={package}" for package in packages] or ["--upgrade"]
     with tempfile.TemporaryDirectory() as scratch:
         folder = shutil.copytree(FOLDER, Path(scratch, FOLDER.name))
         for name, text in inputs().items():
             (folder / f"{name}.in").write_text(text)
             _compile(name, folder, upgrades)
-        shutil.copytree(folder, FOLDER, dirs_exist_ok=True)
+        _require_locked(packages, folder)
+        for new in sorted(folder.iterdir()):
+            path = FOLDER / new.name
+            if not path.exists() or path.read_bytes() != new.read_bytes():  # make installs again after each write
+                path.write_bytes(new.read_bytes())
+                print(f"wrote {path.relative_to(ROOT)}", file=sys.stderr)
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except KeyboardInterrupt:
+        sys.exit("interrupted")

@@ -22,11 +22,11 @@ BUILD: Final = (
 )
 
 
-def buildah(*arguments: str | Path, stdin: str = "") -> str:
+def buildah(*arguments: str | Path, stdin: str = "", timeout_s: float = INSTALL_TIMEOUT_S) -> str:
     """Run buildah on the images in the cache, and return its output."""
     store = programs.cache() / "images"
     where = ("--root", store / "root", "--runroot", store / "run")
-    return run("buildah", *where, *arguments, stdin=stdin, timeout_s=INSTALL_TIMEOUT_S).strip()
+    return run("buildah", *where, *arguments, stdin=stdin, timeout_s=timeout_s).strip()
 
 
 def _from_folder(root: Path, name: str, *settings: str) -> None:

@@ -71,6 +71,7 @@ def _act(action: str) -> None:
     release = Release.parse(os.environ["REGISTRY"], os.environ["VERSION"] or __version__)
     output = Path(os.environ["DIST"]).expanduser()
     files.require_replaceable(output)
+    source.require_current_locks()
     if action == "publish":
         _publish(release, output)
     else:

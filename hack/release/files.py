@@ -17,9 +17,8 @@ CHECKSUMS: Final = "SHA256SUMS"
 NOTES: Final = "release-notes.md"
 FILE_TIME_S: Final = 1_580_601_600
 """The time of every file in an archive. Hatchling uses the same for the wheel and the sdist."""
-_OURS: Final = re.compile(
-    rf"leaderlease-.*\.(whl|tar\.gz|tgz|cdx\.json)|(install|fix-owner)\.yaml|examples(\.tar\.gz)?|{CHECKSUMS}|{NOTES}"
-)
+_PACKAGE: Final = re.compile(r"leaderlease-[^/]*\.(whl|tar\.gz|tgz)")
+"""What pip and Helm may have written into the output folder."""
 
 
 def write(release: Release, tree: Path, folder: Path) -> None:
@@ -79,18 +78,16 @@ def _write_notes(release: Release, tree: Path, folder: Path) -> None:
 
 def require_replaceable(output: Path) -> None:
     """Refuse an output folder that holds anything but the files of a release."""
-    if not output.exists():
-        return
-    names = sorted(path.name for path in output.iterdir()) if output.is_dir() else None
-    other = next((name for name in names or () if not _OURS.fullmatch(name)), None)
-    if names and not other and CHECKSUMS not in names:  # then install.yaml and the examples are the user's own
-        other = next((name for name in names if not name.startswith("leaderlease-")), None)
-    if names is None or other:
-        problem = f"it holds {other!r}" if other else "it is a file"
-        raise ReleaseError(
-            f"DIST: invalid value {str(output)!r}: must be a new folder, or one with only the files of a release, "
-            f"but {problem}"
-        )
+    refusal = f"DIST: invalid value {str(output)!r}: must be a new folder, or one with only the files of a release"
+    if output.exists() and not output.is_dir():
+        raise ReleaseError(f"{refusal}, but it is a file")
+    checksums = output / CHECKSUMS
+    listed = re.findall(r"(?m)^\w+  (.*)", checksums.read_text(errors="replace")) if checksums.exists() else []
+    ours = {CHECKSUMS, *listed} if any(map(_PACKAGE.fullmatch, listed)) else set()
+    for path in output.rglob("*"):
+        name = str(path.relative_to(output))
+        if (path.is_symlink() or not path.is_dir()) and name not in ours and not _PACKAGE.fullmatch(name):
+            raise ReleaseError(f"{refusal}, but it holds {name!r}")
 
 
 def deliver(folder: Path, output: Path) -> None:
@@ -103,11 +100,11 @@ def deliver(folder: Path, output: Path) -> None:
     checksums = "".join(lines)
     require_replaceable(output)
     output.mkdir(parents=True, exist_ok=True)
-    # Written first, so that an interrupted copy fails its check and the next run may replace it.
-    (output / CHECKSUMS).write_text(checksums)
     for path in output.iterdir():
         if path.is_dir():
             shutil.rmtree(path)
         elif path.name != CHECKSUMS:
             path.unlink()
+    # Written first, so that an interrupted copy fails its check and the next run may replace it.
+    (output / CHECKSUMS).write_text(checksums)
     shutil.copytree(folder, output, dirs_exist_ok=True)

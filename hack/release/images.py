@@ -18,6 +18,8 @@ from release.names import Release, ReleaseError
 SYFT: Final = "syft=1.44.0"
 MACHINES: Final = {"linux/amd64": "x86_64", "linux/arm64": "aarch64"}
 """The supported platforms, and the names that the kernel and QEMU have for them."""
+BUILD_TIMEOUT_S: Final = 3_600.0
+"""For one image. An emulated build is many times slower than a native one."""
 EMULATORS: Final = Path("/proc/sys/fs/binfmt_misc")
 
 
@@ -73,13 +75,29 @@ def build(recipe: Recipe, tree: Path, target: str, platform: str, index: str) ->
             *BUILD,
             *recipe.login,
             *(f"--target={target}", f"--platform={platform}", f"--iidfile={id_file.name}"),
-            *([f"--build-arg=BASE={recipe.base}"] if recipe.base else []),
+            # Without the argument, buildah 1.28 takes the stage default-base for unused, and skips it.
+            f"--build-arg=BASE={recipe.base or 'default-base'}",
             *([f"--label=org.opencontainers.image.source={recipe.source_url}"] if recipe.source_url else []),
             tree,
+            timeout_s=BUILD_TIMEOUT_S,
         )
         image = id_file.read().removeprefix("sha256:")
+    _require_runs(recipe, image, platform)
     buildah("manifest", "add", index, f"containers-storage:{image}")
     return image
+
+
+def _require_runs(recipe: Recipe, image: str, platform: str) -> None:
+    """Start a built image. If its base lacks the platform, buildah only warns, and uses another."""
+    container = buildah("from", "--pull-never", image)
+    try:
+        inside = ("run", "--isolation=chroot", container)
+        buildah(*inside, "leaderlease", "version")
+        machine = buildah(*inside, "python3", "-c", "import platform; print(platform.machine())")
+    finally:
+        buildah("rm", container)
+    if machine != MACHINES[platform]:
+        raise ReleaseError(f"BASE: invalid value {recipe.base!r}: must exist for {platform}, but is for {machine}")
 
 
 def scan(release: Release, target: str, image: str) -> str:

@@ -5,8 +5,9 @@ import sys
 from pathlib import Path
 from typing import Final
 
+import lock
 from cluster.shell import run
-from release.names import TARGETS, Release
+from release.names import TARGETS, Release, ReleaseError
 
 ROOT: Final = Path(__file__).parents[2]
 CHART: Final = "charts/leaderlease"
@@ -20,17 +21,37 @@ def build_package(tree: Path, kind: str, folder: Path) -> Path:
     return package
 
 
+def require_current_locks() -> None:
+    """Refuse locks that were made for other ranges than those of the package."""
+    for name, text in lock.inputs().items():
+        if (lock.FOLDER / f"{name}.in").read_text() != text:
+            raise ReleaseError(f"requirements/{name}.in does not match pyproject.toml: run `make lock`")
+
+
 def copy(release: Release, scratch: Path) -> Path:
-    """Copy the files of the sdist, which leaves out what git ignores. Set the version, and return the copy."""
+    """Copy the files of the sdist, set the version, and return the copy."""
     tree = scratch / "source"
     tree.mkdir()
     run("tar", "--extract", "--strip-components=1", "--file", build_package(ROOT, "sdist", scratch), cwd=tree)
     (tree / "PKG-INFO").unlink()  # Hatchling would take the version from there
+    require_tracked(tree, ROOT)
     module = tree / "operator" / "leaderlease" / "version.py"
     module.write_text(re.sub(r"(?m)^__version__ = .*", f'__version__ = "{release.version}"', module.read_text()))
     _run_script(tree, "hack/version.py")
     _run_script(tree, "charts/render.py")
     return tree
+
+
+def require_tracked(tree: Path, checkout: Path) -> None:
+    """Refuse a copy with files that git does not track. They may hold secrets, as a file of chart values does."""
+    if not (checkout / ".git").exists():
+        return
+    copied = {str(path.relative_to(tree)) for path in tree.rglob("*") if path.is_file()}
+    if untracked := sorted(copied - set(run("git", "ls-files", "-z", cwd=checkout).split("\0"))):
+        raise ReleaseError(
+            f"the release would include files that git does not track: {', '.join(untracked)}; "
+            "add them with `git add`, list them in .gitignore, or move them away"
+        )
 
 
 def set_registry(release: Release, tree: Path) -> None:

@@ -60,9 +60,9 @@ def test_the_checksums_cover_every_file_of_a_download(dist: Path, tmp_path: Path
     assert {dist / name for name in (*checked, "SHA256SUMS")} == set(filter(Path.is_file, dist.rglob("*")))
 
 
-def test_a_second_run_writes_the_same_bytes(dist: Path) -> None:
+def test_a_second_run_with_the_settings_in_the_environment_writes_the_same_bytes(dist: Path) -> None:
     before = (dist / "SHA256SUMS").read_text()
-    make("dist", f"REGISTRY={REGISTRY}", f"VERSION={VERSION}", f"DIST={dist}")
+    make("dist", environ={"REGISTRY": REGISTRY, "VERSION": VERSION, "DIST": str(dist)})
     assert (dist / "SHA256SUMS").read_text() == before
 
 

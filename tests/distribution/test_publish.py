@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import platform
+import re
 import shutil
 import ssl
 import urllib.request
@@ -20,9 +21,10 @@ import yaml
 from cluster import images, programs
 from cluster.shell import run
 from leaderlease import __version__
-from release.images import EMULATORS, MACHINES, new_index, scan
+from release import source
+from release.images import EMULATORS, MACHINES, Recipe, build, new_index, scan
 from release.locks import locked
-from release.names import TARGETS, Release
+from release.names import TARGETS, Release, ReleaseError
 from support.certificates import issue_files
 from support.levels import require
 from support.make import make
@@ -171,6 +173,23 @@ def test_a_second_build_without_a_cache_has_the_same_packages(published: Registr
     images.buildah("rmi", image)
     for kind in ("pypi", "deb"):
         assert packages(second, kind) == packages(first, kind)
+
+
+def test_a_build_without_a_base_uses_the_image_in_the_dockerfile(registry: Registry, tmp_path: Path) -> None:
+    tree = source.copy(registry.release, tmp_path)
+    dockerfile = tree / "Dockerfile"
+    dockerfile.write_text(re.sub(r"\S+(?= AS default-base)", images.base(), dockerfile.read_text()))
+    with new_index() as index:
+        image = build(Recipe((NATIVE,), base="", source_url=""), tree, "agent", NATIVE, index)
+    assert "leaderlease" in packages(scan(registry.release, "agent", image), "pypi")
+
+
+def test_a_base_that_lacks_the_platform_is_refused(registry: Registry, tmp_path: Path) -> None:
+    (other,) = MACHINES.keys() - {NATIVE}
+    base, login = f"{registry.host}/one-platform:1", f"--creds={USER}:{PASSWORD}"
+    images.buildah("push", login, images.base(), f"docker://{base}")
+    with new_index() as index, pytest.raises(ReleaseError, match=f"BASE: invalid value .*: must exist for {other}"):
+        build(Recipe((other,), base, "", (login,)), source.copy(registry.release, tmp_path), "agent", other, index)
 
 
 def test_the_published_chart_is_the_one_with_the_checksum(published: Registry) -> None:

@@ -1,10 +1,13 @@
-"""The registries, versions, platforms and output folders that a release accepts."""
+"""The registries, versions, platforms, output folders and source trees that a release accepts."""
 
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from release import files
+import lock
+from release import files, source
 from release.images import Recipe
 from release.names import Release, ReleaseError
 
@@ -43,10 +46,39 @@ def test_an_unknown_platform_is_refused(platforms: tuple[str, ...]) -> None:
         Recipe(platforms, base="", source_url="")
 
 
-@pytest.mark.parametrize("names", [("install.yaml",), ("notes.txt", "SHA256SUMS")])
-def test_a_folder_with_other_files_is_not_replaced(tmp_path: Path, names: tuple[str, ...]) -> None:
-    for name in names:
-        (tmp_path / name).write_text("mine")
-    with pytest.raises(ReleaseError, match=f"DIST: invalid value .* it holds '{names[0]}'"):
-        files.deliver(tmp_path / "new", tmp_path)
-    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == dict.fromkeys(names, "mine")
+@pytest.mark.parametrize("name", ["install.yaml", "examples/mine.yaml"])
+def test_a_file_that_the_last_release_did_not_write_is_not_deleted(tmp_path: Path, name: str) -> None:
+    built, output = tmp_path / "built", tmp_path / "dist"
+    (built / "examples").mkdir(parents=True)
+    (built / "leaderlease-1.2.3.tgz").touch()
+    files.deliver(built, output)
+    (output / name).write_text("mine")
+    with pytest.raises(ReleaseError, match=f"DIST: invalid value .* it holds '{name}'"):
+        files.deliver(built, output)
+    assert (output / name).read_text() == "mine"
+
+
+def test_the_release_of_another_project_is_not_deleted(tmp_path: Path) -> None:
+    (tmp_path / "other.tgz").touch()
+    (tmp_path / "SHA256SUMS").write_text(f"{'0' * 64}  other.tgz\n")
+    with pytest.raises(ReleaseError, match="DIST: invalid value"):
+        files.require_replaceable(tmp_path)
+
+
+@pytest.mark.skipif(not shutil.which("git"), reason="no git")
+def test_a_file_that_git_does_not_track_is_not_released(tmp_path: Path) -> None:
+    checkout = tmp_path / "checkout"
+    checkout.mkdir()
+    for name in ("values.yaml", "my-values.yaml"):
+        (checkout / name).touch()
+    tree = shutil.copytree(checkout, tmp_path / "copy")
+    subprocess.run("git init --quiet && git add values.yaml", shell=True, cwd=checkout, check=True)
+    with pytest.raises(ReleaseError, match=r"does not track: my-values\.yaml;"):
+        source.require_tracked(tree, checkout)
+
+
+def test_locks_for_other_ranges_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "pyproject.toml").write_text((lock.ROOT / "pyproject.toml").read_text().replace("kopf>=", "kopf>=9"))
+    monkeypatch.setattr(lock, "ROOT", tmp_path)
+    with pytest.raises(ReleaseError, match=r"operator\.in does not match pyproject\.toml: run `make lock`"):
+        source.require_current_locks()

@@ -37,6 +37,11 @@ def test_the_nightly_workflow_runs_every_part_once() -> None:
     assert set(cluster) == {part for part, recipe in recipes if re.search(r"ON_CLUSTER|\(MAKE\) e2e", recipe)}
 
 
-def test_only_the_job_that_publishes_may_write_and_it_waits_for_the_tests() -> None:
-    assert [name for name, job in JOBS.items() if job["permissions"] != {"contents": "read"}] == ["release/publish"]
-    assert JOBS["release/publish"]["needs"] == "test"
+def test_only_the_jobs_that_publish_may_write_and_they_wait_for_the_tests() -> None:
+    writers = {
+        (name, scope, job["needs"])
+        for name, job in JOBS.items()
+        for scope, access in job["permissions"].items()
+        if access != "read"
+    }
+    assert writers == {("release/publish", "packages", "test"), ("release/attach", "contents", "publish")}
