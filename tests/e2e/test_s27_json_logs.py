@@ -110,4 +110,5 @@ def test_every_log_line_is_json(system: str, space: str, tmp_path: Path) -> None
     assert having(chart, logger="leaderlease.operator.leadership", **active), "the killed container's log is missing"
     assert having(chart, logger="leaderlease.operator.webhook", lease=app.lease)
     assert having(chart, logger="leaderlease.certificates")
-    assert records(kube.kubectl("logs", f"{RELEASE}-test", "-n", system))
+    tested = records(kube.kubectl("logs", f"{RELEASE}-test", "-n", system))
+    assert having(tested, lease=f"{system}/{RELEASE}-test", holder="helm-test")[0]["term"] >= 1

@@ -7,6 +7,7 @@ import leaderlease
 from leaderlease.errors import LeaderLeaseError
 
 DEADLINE_S = 90
+log_fields = {}  # with logFormat=json, each printed line gets them
 
 
 def token():
@@ -14,6 +15,7 @@ def token():
 
 
 async def elect(name):
+    log_fields.update(lease=name)
     tls = (None, None, "/etc/leaderlease/tls/ca.crt")
     uid = os.environ["POD_UID"]
     async with leaderlease.connect(tls=tls, token=token, pod_uid=uid, name="helm-test", wait=60.0) as client:
@@ -24,6 +26,7 @@ async def elect(name):
             except LeaderLeaseError as error:
                 print("not yet:", error)
                 await asyncio.sleep(0.5)
+        log_fields.update(term=lease.term, holder="helm-test")
         print(f"elected: {name}, term {lease.term}")
         found = await client.get(name)
         print("read:", found.holder.name, found.term)

@@ -10,8 +10,9 @@ class JsonFormat(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the line for a record."""
-        when = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        when = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
         line = {"ts": when, "level": record.levelname.lower(), "logger": record.name, "msg": record.getMessage()}
+        line |= getattr(record, "leaderlease_fields", {})
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
         return json.dumps(line)
@@ -19,9 +20,10 @@ class JsonFormat(logging.Formatter):
 
 def print(*words: object) -> None:  # noqa: A001
     """Log what the script prints."""
-    log.info(" ".join(map(str, words)))
+    log.info(" ".join(map(str, words)), extra={"leaderlease_fields": log_fields})
 
 
+log_fields: dict[str, object] = {}  # a script can replace them
 handler = logging.StreamHandler()
 handler.setFormatter(JsonFormat())
 logging.basicConfig(handlers=[handler])
