@@ -89,6 +89,28 @@ def test_invalid_extra_object_is_refused_with_its_index(helm: Helm, item: Any) -
     assert "hunter2" not in error
 
 
+@pytest.mark.parametrize(
+    ("text", "name"), [("{{ $labels.pod }}", "$labels"), ("a {{ .password | b64enc }}", ".password")]
+)
+@pytest.mark.parametrize("form", [dict, yaml.safe_dump])
+def test_a_template_for_another_program_is_refused_with_the_escape(helm: Helm, text: str, name: str, form: Any) -> None:
+    error = helm.error({**JOB, "extraObjects": [CONFIG_MAP, form({**CONFIG_MAP, "data": {"a": [text]}})]})
+    assert f"extraObjects[1]: invalid value {name}: " in error
+    assert '{{ "{{" }}' in error
+
+
+def test_own_variables_and_quoted_templates_are_accepted_in_an_extra_object(helm: Helm) -> None:
+    results = {
+        "{{ $a := .Chart }}{{ $a.Name }} $b .c": "leaderlease $b .c",
+        "{{ with .Chart }}{{ .Name }}{{ end }}": "leaderlease",
+        "{{ ($.Chart).Name }}{{/* .x $y */}}": "leaderlease",
+        "{{ `{{ $labels.a }} {{ .b }}` }}": "{{ $labels.a }} {{ .b }}",
+        '{{ "{{ .a }} \\" {{ $b }}" }}': '{{ .a }} " {{ $b }}',
+    }
+    objects = read(helm.text({"extraObjects": [{**CONFIG_MAP, "spec": list(results)}]}))
+    assert pick(objects, "ConfigMap", "-mine")["spec"] == list(results.values())
+
+
 def test_example_in_the_manual_renders_literal_braces(helm: Helm) -> None:
     [example] = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs" / "chart.md").read_text(), re.DOTALL)
     found = pick(read(helm.text(yaml.safe_load(example))), "ConfigMap", "exporter")
