@@ -131,7 +131,7 @@ node:
   topologySpreadConstraints: []
   # -- RuntimeClass of the pods.
   runtimeClassName: ""
-  # -- false runs the pods in a user namespace. Default: not set.
+  # -- false runs the pods in a user namespace, which excludes the host network. Default: not set.
   hostUsers: null
   # -- DNS settings of the pods, in addition to those of the cluster.
   dnsConfig: {}
@@ -231,7 +231,7 @@ operator:
   topologySpreadConstraints: []
   # -- RuntimeClass of the pods.
   runtimeClassName: ""
-  # -- false runs the pods in a user namespace. Default: not set.
+  # -- false runs the pods in a user namespace, which excludes the host network. Default: not set.
   hostUsers: null
   # -- DNS settings of the pods, in addition to those of the cluster.
   dnsConfig: {}
