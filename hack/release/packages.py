@@ -9,7 +9,6 @@ from cyclonedx.model.bom import Bom, BomMetaData
 from cyclonedx.model.component import Component, ComponentType
 from cyclonedx.output.json import JsonV1Dot6
 from packageurl import PackageURL
-from packaging.version import Version
 
 from release.locks import locked
 from release.names import Release, ReleaseError
@@ -27,7 +26,7 @@ def describe(release: Release, tree: Path, target: str) -> str:
             "Dockerfile: the stage default-base must use an image whose tag begins with its Python version"
         )
     versions = locked(tree / "requirements" / f"{target}.txt", base["python"])
-    versions["leaderlease"] = str(Version(release.version))
+    versions["leaderlease"] = release.version
     parts = [_image(base["name"], base["tag"]), *(_library(name, version) for name, version in versions.items())]
     image = _image(release.repository(target), release.version)
     bom = Bom(metadata=BomMetaData(component=image), components=parts)

@@ -106,7 +106,7 @@ def test_a_package_list_is_valid_cyclonedx(dist: Path, target: str) -> None:
     text = (dist / f"leaderlease-{target}-{VERSION}.cdx.json").read_text()
     assert JsonStrictValidator(SchemaVersion.V1_6).validate_str(text) is None
     versions = {one["name"]: one["version"] for one in json.loads(text)["components"]}
-    assert versions["leaderlease"] == "9.8.7rc1"
+    assert versions["leaderlease"] == VERSION
     assert ("kopf" in versions) == (target == "operator")
 
 
