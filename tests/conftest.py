@@ -145,7 +145,14 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
 @pytest.fixture
 def caplog(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> pytest.LogCaptureFixture:
-    """Make the SDK wait for its logging thread, so that records are captured even on a busy machine."""
+    """Make the SDK wait for its logging thread, so that records are captured even on a busy machine.
+
+    The SDK does not wait while that thread is behind. So first deliver what earlier tests have left in its queue.
+    """
+    from leaderlease.background.relay import _backlog
+
+    _backlog.worker.submit(lambda: None)  # starts the thread, if an earlier test has prevented that
+    assert _backlog.worker.join(60.0)
     monkeypatch.setattr("leaderlease.background.worker.allowance_s", lambda *_: 60.0)
     return caplog
 
