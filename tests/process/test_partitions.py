@@ -115,11 +115,12 @@ def test_lease_has_no_holder_until_three_way_partition_heals(network: Network, s
     until("three durations have passed", lambda: boot_ms() > cut_ms + 3 * SHORT_MS)
     assert Kind.BELIEVE not in bob.kinds()
     assert Kind.BELIEVE not in alice.kinds(cut_ms)
-    network.heal()
+    healing_ms = boot_ms()
+    network.heal()  # one machine after the other, so a majority can grant the lease before this returns
     healed_ms = boot_ms()
     until(
         "somebody holds",
-        lambda: any(e.kind is Kind.BELIEVE and e.at_ms > healed_ms for e in split_quorum.history()),
+        lambda: any(e.kind is Kind.BELIEVE and e.at_ms > healing_ms for e in split_quorum.history()),
     )
     check_progress(split_quorum.history(), healed_ms, {first.lease: SHORT_MS}, NOISE_MS)
     check_belief(split_quorum.history())
