@@ -7,10 +7,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -35,10 +35,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -61,10 +61,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -83,10 +83,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -108,10 +108,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -131,10 +131,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -147,10 +147,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -163,10 +163,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -179,10 +179,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -195,10 +195,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -215,10 +215,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -230,10 +230,10 @@ data:
     metadata:
       name: "default"
       labels:
-        helm.sh/chart: leaderlease-0.7.0
+        helm.sh/chart: leaderlease-0.8.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         leaderlease.dev/operator: leaderlease-system
@@ -265,10 +265,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -299,10 +299,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -368,10 +368,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -388,10 +388,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-view
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -408,10 +408,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-edit
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -427,10 +427,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -444,10 +444,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -461,10 +461,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -479,10 +479,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -513,10 +513,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -548,10 +548,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -577,10 +577,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -595,10 +595,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -613,10 +613,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -631,10 +631,10 @@ metadata:
   name: leaderlease
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: client
@@ -654,10 +654,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -681,10 +681,10 @@ metadata:
   name: leaderlease-webhook
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
@@ -706,10 +706,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -727,10 +727,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.7.0
+        helm.sh/chart: leaderlease-0.8.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: rollout
@@ -750,7 +750,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: wait
-          image: leaderlease/operator:0.7.0
+          image: leaderlease/operator:0.8.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, -c]
           args:
@@ -834,7 +834,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "cd20a10b1475e21f"}
+            - {name: ROLLOUT, value: "0ee574e9396ea800"}
           resources:
             limits:
               memory: 64Mi
@@ -854,7 +854,7 @@ spec:
             - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: done
-          image: leaderlease/operator:0.7.0
+          image: leaderlease/operator:0.8.0
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           resources:
@@ -889,10 +889,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -910,16 +910,16 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.7.0
+        helm.sh/chart: leaderlease-0.8.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "c25a3daec8e768a8"
+        leaderlease.dev/config: "ce7043577d561639"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -964,7 +964,7 @@ spec:
               app.kubernetes.io/component: operator
       containers:
         - name: operator
-          image: leaderlease/operator:0.7.0
+          image: leaderlease/operator:0.8.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -989,7 +989,7 @@ spec:
             - {name: LEADERLEASE_WEBHOOK_LISTEN, value: "0.0.0.0:9443"}
             - {name: LEADERLEASE_WEBHOOK_CERT, value: /etc/leaderlease/webhook/tls.crt}
             - {name: LEADERLEASE_WEBHOOK_KEY, value: /etc/leaderlease/webhook/tls.key}
-            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.7.0"}
+            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.8.0"}
             - {name: LEADERLEASE_INJECT_PULL_POLICY, value: IfNotPresent}
             - {name: LEADERLEASE_INJECT_DEFAULTS, value: "{}"}
             - {name: LEADERLEASE_EVICT_MISSED, value: "true"}
@@ -1053,10 +1053,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -1067,7 +1067,7 @@ metadata:
     # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "cd20a10b1475e21f"
+    leaderlease.dev/rollout: "0ee574e9396ea800"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1084,10 +1084,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.7.0
+        helm.sh/chart: leaderlease-0.8.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: node
@@ -1138,7 +1138,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: node
-          image: leaderlease/agent:0.7.0
+          image: leaderlease/agent:0.8.0
           imagePullPolicy: IfNotPresent
           args: [node]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1238,13 +1238,13 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job is immutable, so its name changes with its content.
-  name: leaderlease-certificates-c985c6f0
+  name: leaderlease-certificates-df41e581
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1253,10 +1253,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.7.0
+        helm.sh/chart: leaderlease-0.8.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: certificates
@@ -1275,7 +1275,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: certificates
-          image: leaderlease/operator:0.7.0
+          image: leaderlease/operator:0.8.0
           imagePullPolicy: IfNotPresent
           args: [certificates]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1327,10 +1327,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1347,10 +1347,10 @@ spec:
       template:
         metadata:
           labels:
-            helm.sh/chart: leaderlease-0.7.0
+            helm.sh/chart: leaderlease-0.8.0
             app.kubernetes.io/name: leaderlease
             app.kubernetes.io/instance: leaderlease
-            app.kubernetes.io/version: "0.7.0"
+            app.kubernetes.io/version: "0.8.0"
             app.kubernetes.io/managed-by: kustomize
             app.kubernetes.io/part-of: leaderlease
             app.kubernetes.io/component: certificates
@@ -1369,7 +1369,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: certificates
-              image: leaderlease/operator:0.7.0
+              image: leaderlease/operator:0.8.0
               imagePullPolicy: IfNotPresent
               args: [certificates]
               # Show the reason for an exit in `kubectl describe pod`.
@@ -1419,10 +1419,10 @@ kind: MutatingWebhookConfiguration
 metadata:
   name: leaderlease-leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.7.0
+    helm.sh/chart: leaderlease-0.8.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook

@@ -1,0 +1,64 @@
+"""The answer of ``why``. The names of these attributes are the keys of its JSON output."""
+
+import msgspec
+
+
+class Leader(msgspec.Struct, frozen=True):
+    """The holder of a lease. It has no nonce, so anybody may see it."""
+
+    name: str
+    pod_uid: str = ""
+
+
+class Candidate(msgspec.Struct, frozen=True):
+    """A process or pod that competes for the lease, or is meant to.
+
+    Attributes:
+        reason: ``Held`` for the holder, ``Waiting`` if the candidate lacks nothing, and otherwise a cause.
+        message: What the candidate lacks.
+    """
+
+    name: str
+    reason: str
+    message: str
+
+
+class Term(msgspec.Struct, frozen=True):
+    """One term of a lease. Times are on the wall clock in milliseconds, and None if they are unknown.
+
+    Attributes:
+        ended_by: ``released``, ``transferred``, ``expired``, ``revoked`` or ``unknown``. Empty for the current term.
+        leaderless_ms: The time without a leader before this term. After an expiry, it counts from the last renewal.
+    """
+
+    term: int
+    holder: str
+    acquired_at_ms: int | None = None
+    ended_at_ms: int | None = None
+    ended_by: str = ""
+    leaderless_ms: int | None = None
+
+
+class Explanation(msgspec.Struct, frozen=True, kw_only=True):
+    """Who holds a lease, or why nobody does.
+
+    Attributes:
+        reason: ``Held``, or the cause that must be removed first.
+        advice: What to do next. It ends with ``command``, if there is one.
+        command: The next command to run, quoted for a POSIX shell. May be empty.
+        holder: The current leader, or None if nobody is known to lead.
+        term: The latest known term, or 0.
+        transitions: The recent terms, newest first.
+        notes: Facts that could not be read, and why.
+    """
+
+    name: str
+    reason: str
+    message: str
+    advice: str = ""
+    command: str = ""
+    holder: Leader | None = None
+    term: int = 0
+    candidates: tuple[Candidate, ...] = ()
+    transitions: tuple[Term, ...] = ()
+    notes: tuple[str, ...] = ()
