@@ -124,6 +124,40 @@ spec:
       app.kubernetes.io/instance: leaderlease
       app.kubernetes.io/component: operator
 ---
+# Source: leaderlease/templates/access.yaml
+# The nodes accept short tokens of this account. It has no permissions in Kubernetes, and no pod runs as it.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: leaderlease-viewer
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.8.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: access
+automountServiceAccountToken: false
+---
+# Source: leaderlease/templates/access.yaml
+# The nodes accept short tokens of this account. It has no permissions in Kubernetes, and no pod runs as it.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: leaderlease-administrator
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.8.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: access
+automountServiceAccountToken: false
+---
 # Source: leaderlease/templates/node-rollout.yaml
 apiVersion: v1
 kind: ServiceAccount
@@ -471,6 +505,82 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: leaderlease-leaderlease-system-certificates}
 subjects:
   - {kind: ServiceAccount, name: leaderlease-certificates, namespace: leaderlease-system}
+---
+# Source: leaderlease/templates/access.yaml
+# Bind this to the people who use `kubectl leaderlease`. The chart binds it to nobody.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: leaderlease-viewer
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.8.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: access
+rules:
+  - apiGroups: [""]
+    resources: [serviceaccounts/token]
+    resourceNames: [leaderlease-viewer]
+    verbs: [create]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list]
+  # A port-forward over WebSockets is a get.
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    resourceNames:
+      - leaderlease-node-0
+      - leaderlease-node-1
+      - leaderlease-node-2
+      - leaderlease-node-3
+      - leaderlease-node-4
+      - leaderlease-node-5
+      - leaderlease-node-6
+      - leaderlease-node-7
+      - leaderlease-node-8
+    verbs: [get, create]
+---
+# Source: leaderlease/templates/access.yaml
+# Bind this to the people who use `kubectl leaderlease`. The chart binds it to nobody.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: leaderlease-administrator
+  namespace: leaderlease-system
+  labels:
+    helm.sh/chart: leaderlease-0.8.0
+    app.kubernetes.io/name: leaderlease
+    app.kubernetes.io/instance: leaderlease
+    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/part-of: leaderlease
+    app.kubernetes.io/component: access
+rules:
+  - apiGroups: [""]
+    resources: [serviceaccounts/token]
+    resourceNames: [leaderlease-viewer, leaderlease-administrator]
+    verbs: [create]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list]
+  # A port-forward over WebSockets is a get.
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    resourceNames:
+      - leaderlease-node-0
+      - leaderlease-node-1
+      - leaderlease-node-2
+      - leaderlease-node-3
+      - leaderlease-node-4
+      - leaderlease-node-5
+      - leaderlease-node-6
+      - leaderlease-node-7
+      - leaderlease-node-8
+    verbs: [get, create]
 ---
 # Source: leaderlease/templates/node-rollout.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -834,7 +944,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "0ee574e9396ea800"}
+            - {name: ROLLOUT, value: "949d81ff6c17726b"}
           resources:
             limits:
               memory: 64Mi
@@ -1067,7 +1177,7 @@ metadata:
     # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "0ee574e9396ea800"
+    leaderlease.dev/rollout: "949d81ff6c17726b"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1165,6 +1275,8 @@ spec:
             - {name: LEADERLEASE_LISTEN_PEER, value: "0.0.0.0:7401"}
             - {name: LEADERLEASE_LISTEN_HTTP, value: "0.0.0.0:7402"}
             - {name: LEADERLEASE_AUTH, value: tokens}
+            - {name: LEADERLEASE_VIEWER_ACCOUNT, value: "leaderlease-system/leaderlease-viewer"}
+            - {name: LEADERLEASE_ADMINISTRATOR_ACCOUNT, value: "leaderlease-system/leaderlease-administrator"}
             - {name: LEADERLEASE_TLS_CERT, value: /etc/leaderlease/tls/tls.crt}
             - {name: LEADERLEASE_TLS_KEY, value: /etc/leaderlease/tls/tls.key}
             - {name: LEADERLEASE_TLS_CA, value: /etc/leaderlease/tls/ca.crt}

@@ -31,6 +31,8 @@ node:
     tls-key: use tls.mode and tls.existingSecret.node
     tls-ca: use tls.mode and tls.existingSecret.node
     auth: use auth.mode
+    viewer-account: bind the chart's Role for viewers to those who may read
+    administrator-account: bind the chart's Role for administrators to those who may do everything
   variables: {}
 operator:
   options: [compact-threshold, inject-defaults, inject-image, inject-pull-policy, log-format, log-level, pod-selector, resync]

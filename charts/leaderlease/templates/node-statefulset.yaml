@@ -156,6 +156,10 @@ spec:
             - {name: LEADERLEASE_LISTEN_PEER, value: {{ include "leaderlease.listen" (dict "host" .listenAddress "port" 7401) | quote }}}
             - {name: LEADERLEASE_LISTEN_HTTP, value: {{ include "leaderlease.listen" (dict "host" .listenAddress "port" 7402) | quote }}}
             - {name: LEADERLEASE_AUTH, value: {{ $.Values.auth.mode }}}
+            {{- if eq $.Values.auth.mode "tokens" }}
+            - {name: LEADERLEASE_VIEWER_ACCOUNT, value: {{ printf "%s/%s" $.Release.Namespace (include "leaderlease.viewer" $) | quote }}}
+            - {name: LEADERLEASE_ADMINISTRATOR_ACCOUNT, value: {{ printf "%s/%s" $.Release.Namespace (include "leaderlease.administrator" $) | quote }}}
+            {{- end }}
             - {name: LEADERLEASE_TLS_CERT, value: /etc/leaderlease/tls/tls.crt}
             - {name: LEADERLEASE_TLS_KEY, value: /etc/leaderlease/tls/tls.key}
             - {name: LEADERLEASE_TLS_CA, value: /etc/leaderlease/tls/ca.crt}

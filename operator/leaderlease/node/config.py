@@ -8,7 +8,7 @@ import msgspec
 
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.hosts import is_loopback, parse_address, parse_listen, refuse_address
-from leaderlease.parsing.names import UUID_HINT, parse_uuid
+from leaderlease.parsing.names import LABEL_FORM, UUID_HINT, is_label, parse_uuid
 from leaderlease.parsing.times import parse_seconds, parse_timeout
 from leaderlease.parsing.values import refuse, split_list
 from leaderlease.paxos.membership import ERA_MAX, MEMBERS_MAX
@@ -65,6 +65,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         tls_client_auth: Require clients to present a certificate signed by the same CA.
         auth: ``open`` or ``tokens``. With ``tokens``, clients must present a CA-signed certificate or a ServiceAccount
             token.
+        viewer_account: The ServiceAccount, as ``namespace/name``, whose tokens without a pod may read everything
+            except nonces. Empty for none.
+        administrator_account: The ServiceAccount whose tokens without a pod may do everything. Empty for none.
     """
 
     name: str
@@ -93,6 +96,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     tls_ca: Path | None = None
     tls_client_auth: bool = False
     auth: str = "open"
+    viewer_account: str = ""
+    administrator_account: str = ""
 
     @property
     def address(self) -> str:
@@ -183,7 +188,22 @@ def check_config(config: NodeConfig) -> list[str]:
             "--auth tokens requires TLS, because tokens must not be sent in cleartext; set --tls-cert, --tls-key and "
             "--tls-ca"
         )
+    _check_accounts(config)
     return [*_shared_addresses(config.peers), *size_warnings(len(config.peers))]
+
+
+def _check_accounts(config: NodeConfig) -> None:
+    accounts = {"--viewer-account": config.viewer_account, "--administrator-account": config.administrator_account}
+    for flag, account in accounts.items():
+        if not account:
+            continue
+        namespace, _, name = account.partition("/")
+        if not is_label(namespace) or not all(map(is_label, name.split("."))):
+            refuse(flag, account, f"namespace/name of a ServiceAccount, where each part has {LABEL_FORM}")
+        if config.auth != "tokens":
+            raise ConfigError(f"{flag} requires --auth tokens, because otherwise every client is an administrator")
+    if config.viewer_account and config.viewer_account == config.administrator_account:
+        refuse("--viewer-account", config.viewer_account, "different from --administrator-account")
 
 
 def _shared_addresses(peers: tuple[tuple[str, str], ...]) -> list[str]:

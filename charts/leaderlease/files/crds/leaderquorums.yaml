@@ -98,6 +98,18 @@ spec:
                 summary: {type: string, description: 'Healthy members and all members, for example 3/3.'}
                 progress: {type: string, description: 'Current step of a resize or a replacement. Absent if there is none.'}
                 ballotHighest: {type: integer, format: int64, description: 'Highest ballot number at the time of this status.'}
+                access:
+                  type: object
+                  description: How `kubectl leaderlease` reaches the nodes. Absent if this operator does not manage the nodes.
+                  properties:
+                    namespace: {type: string, description: 'Namespace of the nodes and of the two ServiceAccounts.'}
+                    statefulSet: {type: string, description: 'StatefulSet of the nodes.'}
+                    podSelector: {type: string, description: 'Label selector for the pods of the nodes.'}
+                    port: {type: integer, format: int32, description: 'Client port of the nodes.'}
+                    ca: {type: string, description: 'Certificates of the CAs of the nodes, in PEM format. Absent without TLS.'}
+                    audience: {type: string, description: 'Audience of the tokens that the nodes accept. Absent if they verify no tokens.'}
+                    viewer: {type: string, description: 'ServiceAccount whose tokens may only read. Absent if the nodes verify no tokens.'}
+                    administrator: {type: string, description: 'ServiceAccount whose tokens may do everything. Absent if the nodes verify no tokens.'}
                 members:
                   type: array
                   maxItems: 32

@@ -25,6 +25,7 @@ from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.link.leadership import Leadership
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.quorums.access import access_of
 from leaderlease.controller.quorums.compaction import is_compaction_due
 from leaderlease.controller.quorums.config_maps import own_data
 from leaderlease.controller.quorums.nodes import (
@@ -35,6 +36,7 @@ from leaderlease.controller.quorums.nodes import (
     failures_tolerated,
     next_restart,
     node_set_of,
+    pod_selector,
     without_scale_owners,
 )
 from leaderlease.controller.quorums.rebalance import is_calm
@@ -71,6 +73,8 @@ class Installation:
         on_change: Called when the state reported in the LeaderQuorum's status changes.
         longest_ms: Returns the longest grant duration among leases that are declared or about to be declared.
         compact_threshold: The number of vacant leases that triggers compaction. 0 disables compaction.
+        ca: Returns the content of the nodes' CA file, or None without TLS.
+        audience: The audience of the tokens that the nodes accept, or empty if they accept none.
 
     Attributes:
         nodes: The last observed StatefulSet and pods. None if the StatefulSet is missing or another replica watches it.
@@ -94,6 +98,8 @@ class Installation:
         cache: Cache,
         longest_ms: Callable[[], int],
         compact_threshold: int,
+        ca: Callable[[], str | None],
+        audience: str,
     ) -> None:
         self._api = api
         self._apply = apply
@@ -107,6 +113,8 @@ class Installation:
         self._cache = cache
         self._recoverer = Recoverer(self._objects, cache, longest_ms)
         self._compact_threshold = compact_threshold
+        self._ca = ca
+        self._audience = audience
         self._compacted_at = -math.inf
         self._rebalancer = Rebalancer(api)
         self._evicted_uid = ""
@@ -141,7 +149,7 @@ class Installation:
     def wake(self) -> None:
         """Trigger an immediate check of the quorum's StatefulSet and pods.
 
-        Called when this operator replica becomes the leader or the LeaderQuorum changes.
+        Called when this operator replica becomes the leader, or the LeaderQuorum or the nodes' CA changes.
         """
         self._wake.set()
 
@@ -333,9 +341,9 @@ class Installation:
         if (patch := without_scale_owners(body)) is not None:
             with step("release the ownership of spec.replicas"):
                 await self._apply([Merge(STATEFUL_SET, self._namespace, self._name, patch)])
-        labels = body["spec"]["selector"].get("matchLabels") or {}
-        pods, _ = await self._api.list(POD, self._namespace, ",".join(f"{k}={v}" for k, v in labels.items()))
-        return node_set_of(body, pods, time.time()), pods
+        pods, _ = await self._api.list(POD, self._namespace, pod_selector(body))
+        access = access_of(body, ca=self._ca(), audience=self._audience)
+        return replace(node_set_of(body, pods, time.time()), access=access), pods
 
 
 def _scale_undone(body: Json, nodes: NodeSet, replicas: int) -> Json:

@@ -89,6 +89,7 @@ class NodeSet(msgspec.Struct, frozen=True):
         rebalance_note: A message that describes the rebalancing progress or why no pod is moved. Empty if unknown.
         uid: The StatefulSet's UID, which changes on reinstallation.
         may_found: Whether the nodes are allowed to bootstrap a new cluster.
+        access: How to reach the nodes from outside the cluster (``access.py``), or None if that is unknown.
     """
 
     name: str
@@ -105,6 +106,7 @@ class NodeSet(msgspec.Struct, frozen=True):
     rebalance_note: str = ""
     uid: str = ""
     may_found: bool = True
+    access: Json | None = None
 
     @property
     def old(self) -> tuple[NodePod, ...]:
@@ -129,6 +131,18 @@ class Restart(msgspec.Struct, frozen=True):
     is_stuck: bool = False
 
 
+def container_settings(body: Mapping[str, Any]) -> dict[str, str | None]:
+    """Return the environment variables of the node's container in a StatefulSet. A reference has the value None."""
+    containers = _own(body["spec"].get("template", {}).get("spec", {}).get("containers", ()))
+    return {variable["name"]: variable.get("value") for one in containers for variable in one.get("env", ())}
+
+
+def pod_selector(body: Mapping[str, Any]) -> str:
+    """Return the label selector for the pods of a StatefulSet, as kubectl takes it."""
+    labels = body["spec"]["selector"].get("matchLabels") or {}
+    return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
+
+
 def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_s: float = math.inf) -> NodeSet:
     """Build a ``NodeSet`` from a StatefulSet and its pods.
 
@@ -145,7 +159,7 @@ def node_set_of(body: Mapping[str, Any], pods: Iterable[Mapping[str, Any]], now_
     owned = [one for one in pods if _is_owned(one, metadata["uid"])]
     containers = _own(spec.get("template", {}).get("spec", {}).get("containers", ()))
     sources = {source.get("configMapRef", {}).get("name") for one in containers for source in one.get("envFrom", ())}
-    settings = {variable["name"]: variable.get("value") for one in containers for variable in one.get("env", ())}
+    settings = container_settings(body)
     return NodeSet(
         name=metadata["name"],
         replicas=spec.get("replicas", 1),

@@ -2,6 +2,8 @@
 
 Rule 1: pod-related status is updated only while a majority responds, so that losing the majority causes a single write.
         Pod failures are always reported, because they may explain why the majority was lost.
+Rule 2: ``access`` does not depend on the nodes' answers, because it is needed most when they fail. A replica that has
+        not read the StatefulSet or the CA yet keeps the previous value.
 """
 
 import zlib
@@ -80,6 +82,8 @@ def plan_quorum(
     status = {"observedGeneration": generation, **numbers, **_member_fields(spec, view, nodes, old, now)}
     if progress:
         status["progress"] = progress
+    if access := (nodes.access if nodes is not None else None) or old.get("access"):
+        status["access"] = access
     status["conditions"] = merge(old.get("conditions") or [], [*conditions, *problems], generation, now)
     if is_same_status(status, old, ignored="ballotHighest"):  # it rises with every election
         return []

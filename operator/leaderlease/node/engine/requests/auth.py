@@ -10,6 +10,9 @@ Rule 4: every rejection is counted and includes a one-sentence reason.
 Rule 5: a client's nonce is hidden from other clients, because the nonce is the only proof of holding a lease (H19).
 Rule 6: when the issuer changes, pods keep their old tokens until the kubelet renews them. The previous issuer is
         therefore accepted for ``ISSUER_OVERLAP_S``, but only with the current keys.
+Rule 7: a token that is not bound to a pod is accepted only from the viewer's and the administrator's service account.
+        Nodes cannot see that the right to request such a token was revoked. So the token must be short, and its session
+        ends when it expires.
 """
 
 from collections.abc import Callable
@@ -34,12 +37,16 @@ ISSUER_OVERLAP_S: Final = 86_400
 """How long a previous issuer is accepted: the longest lifetime of a sidecar's token."""
 ISSUERS_MAX: Final = 4
 """Maximum number of previous issuers to keep."""
+UNBOUND_LIFETIME_MAX_S: Final = 3_600
+"""The longest lifetime of a token that is not bound to a pod. It is also the default of ``kubectl create token``."""
 ALGORITHMS: Final = {
     "RSA": ("RS256", "RS384", "RS512"),
     "EC": ("ES256", "ES384", "ES512"),
     "OKP": ("EdDSA",),
 }
 """Allowed algorithms by key type. All are asymmetric: with a shared secret, every verifier could forge tokens."""
+
+_NO_POD: Final = "token: not bound to a pod; use a projected ServiceAccount token"
 
 
 class Principal(msgspec.Struct, frozen=True):
@@ -48,6 +55,8 @@ class Principal(msgspec.Struct, frozen=True):
     Attributes:
         is_admin: Whether the client is allowed to send any request.
         namespace: The pod's namespace. Like the service account, pod name and pod UID, it is read from the token.
+        is_viewer: Whether the client may read all leases, and change nothing.
+        expires_s: The wall-clock time at which the client's token expires, if that also ends its session (rule 7).
     """
 
     is_admin: bool
@@ -55,12 +64,26 @@ class Principal(msgspec.Struct, frozen=True):
     service_account: str = ""
     pod_name: str = ""
     pod_uid: str = ""
+    is_viewer: bool = False
+    expires_s: float | None = None
 
     def __str__(self) -> str:
+        if self.is_viewer:
+            return f"the service account {self.namespace}/{self.service_account}"
         return "an administrator" if self.is_admin else f"{self.namespace}/{self.pod_name} ({self.service_account})"
 
 
 ADMIN: Final = Principal(True)
+
+
+class Accounts(msgspec.Struct, frozen=True, kw_only=True):
+    """The service accounts whose tokens need no pod (rule 7), each as ``namespace/name``, or empty for none."""
+
+    viewer: str = ""
+    administrator: str = ""
+
+
+NO_ACCOUNTS: Final = Accounts()
 
 
 class Keys(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -95,10 +118,14 @@ class Authenticator:
         driver: Provides access to the register that stores the keys.
         mode: The authentication mode. In ``open`` mode, every client is an administrator.
         wall_s: Returns the wall-clock time in seconds, which is used to check a token's validity period.
+        accounts: The service accounts of viewers and administrators.
     """
 
-    def __init__(self, driver: Driver, mode: str, wall_s: Callable[[], float]) -> None:
+    def __init__(
+        self, driver: Driver, mode: str, wall_s: Callable[[], float], accounts: Accounts = NO_ACCOUNTS
+    ) -> None:
         self.mode = mode
+        self._accounts = accounts
         self._wall_s = wall_s
         self._keys: Keys | None = None
         self._public: dict[str, tuple[Any, tuple[str, ...]]] = {}
@@ -131,6 +158,10 @@ class Authenticator:
             return "this node has not received the keys to verify tokens yet; check that the operator is running"
         return self._verify_token(hello.token, self._keys)
 
+    def has_expired(self, principal: Principal) -> bool:
+        """Return whether a session must end, because its token would no longer be accepted (rule 7)."""
+        return principal.expires_s is not None and principal.expires_s + LEEWAY_S < self._wall_s()
+
     def _verify_token(self, token: str, keys: Keys) -> Principal | str:
         import jwt
 
@@ -155,6 +186,7 @@ class Authenticator:
             )
             begins_s = float(claims.get("nbf", 0))
             ends_s = float(claims["exp"])
+            issued_s = float(claims.get("iat", begins_s))
         except (jwt.PyJWTError, TypeError, ValueError, RecursionError) as error:
             # Clients can send anything: an unexpected error of the library is a refusal, too.
             return f"token: {error}"
@@ -165,7 +197,33 @@ class Authenticator:
             return f"token: expired {now_s - ends_s:.0f} s ago"
         if begins_s - LEEWAY_S > now_s:
             return f"token: not valid for another {begins_s - now_s:.0f} s; check the clocks"
-        return _principal_from_claims(claims)
+        try:
+            kubernetes = claims["kubernetes.io"]
+            if "pod" in kubernetes:
+                return _pod_of(kubernetes)
+            return self._identify_account(kubernetes, issued_s, ends_s)
+        except (KeyError, TypeError):
+            return _NO_POD
+
+    def _identify_account(self, kubernetes: dict[str, Any], issued_s: float, ends_s: float) -> Principal | str:
+        """Return the viewer or administrator for a valid token without a pod, or the reason to reject it (rule 7)."""
+        namespace = str(kubernetes["namespace"])
+        name = str(kubernetes["serviceaccount"]["name"])
+        account = f"{namespace}/{name}"
+        if account not in (self._accounts.viewer, self._accounts.administrator):
+            return _NO_POD
+        # Deleting the object would seem to revoke the token, but nodes never see that.
+        if bound := [kind for kind in ("secret", "node") if kind in kubernetes]:
+            return f"token: bound to a {bound[0].title()}; request a token of {account} that is bound to no object"
+        if ends_s - issued_s > UNBOUND_LIFETIME_MAX_S:
+            return (
+                f"token: lasts {ends_s - issued_s:.0f} s, but a token of {account} may last at most "
+                f"{UNBOUND_LIFETIME_MAX_S} s; request one with a shorter --duration"
+            )
+        is_viewer = account == self._accounts.viewer
+        return Principal(
+            is_admin=not is_viewer, namespace=namespace, service_account=name, is_viewer=is_viewer, expires_s=ends_s
+        )
 
     def on_accepted(self, record: Record) -> None:
         """Update the cached verification keys when the local acceptor accepts a new key set."""
@@ -244,15 +302,11 @@ def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> str:
     return ""
 
 
-def _principal_from_claims(claims: dict[str, Any]) -> Principal | str:
-    try:
-        kubernetes = claims["kubernetes.io"]
-        return Principal(
-            is_admin=False,
-            namespace=str(kubernetes["namespace"]),
-            service_account=str(kubernetes["serviceaccount"]["name"]),
-            pod_name=str(kubernetes["pod"]["name"]),
-            pod_uid=str(kubernetes["pod"]["uid"]),
-        )
-    except (KeyError, TypeError):
-        return "token: not bound to a pod; use a projected ServiceAccount token"
+def _pod_of(kubernetes: dict[str, Any]) -> Principal:
+    return Principal(
+        is_admin=False,
+        namespace=str(kubernetes["namespace"]),
+        service_account=str(kubernetes["serviceaccount"]["name"]),
+        pod_name=str(kubernetes["pod"]["name"]),
+        pod_uid=str(kubernetes["pod"]["uid"]),
+    )

@@ -1,4 +1,4 @@
-"""Authorizes requests from pods. Administrators may send any request.
+"""Authorizes requests from pods. Administrators may send any request; for viewers, see ``viewers``.
 
 Each permission function returns the reason for denying a request, or an empty string to allow the request.
 ``Sessions.routes`` maps each request type to its permission function. Unlisted request types are denied to all clients.
