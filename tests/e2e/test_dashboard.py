@@ -1,9 +1,5 @@
-"""Monitoring that needs a real cluster: dashboard queries for the operator and certificates, and the PrometheusRule.
+"""The dashboard and the PrometheusRule in a real cluster, with the labels that the chart's PodMonitors add."""
 
-The other queries are tested in ``observability/test_prometheus.py``.
-"""
-
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,18 +9,16 @@ import pytest
 from e2e.harness import monitors
 from e2e.harness.kube import Deploy
 from e2e.harness.report import Report
-from support import dashboard
+from support import dashboard, panels
 from support.prometheus import Prometheus
 
-WINDOW_S = 30
 SCRAPES = 20
 """The number of scrapes to wait for after the failover, so that every rate has enough samples."""
 PARTS = {"leaderlease_quorum_available": 3, "leaderlease_reconcile_is_active": 2, "leaderlease_is_leader": 3}
 """One metric each for nodes, operators and sidecars, with the number of pods that export it."""
 HEALTHY = {"leaderlease.dev/health-http": "8080/healthz"}
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
-ONLY_HERE = re.compile(r"leaderlease_(reconcile|api|injections|certificate)_.*")
-"""Metrics that have data only with an API server and TLS."""
+FAILOVER = "increase(leaderlease_failover_seconds_count[10m]) > 0"
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
@@ -40,8 +34,9 @@ def watched(deploy: Deploy, tmp_path: Path) -> Iterator[Prometheus]:
         app.patch({"lockDelay": "1s"})
         app.wait_ready()
         for metric, count in PARTS.items():
-            often = f"count(count_over_time({metric}[{WINDOW_S}s]) >= {SCRAPES}) >= {count}"
+            often = f"count(count_over_time({metric}[{panels.WINDOW_S}s]) >= {SCRAPES}) >= {count}"
             prometheus.until(f"{SCRAPES} scrapes of {metric}", lambda q=often: prometheus.query(q), 60)
+        prometheus.until("the failover is scraped", lambda: prometheus.query(FAILOVER), 60)
         yield prometheus
 
 
@@ -50,22 +45,12 @@ def seen(prometheus: Prometheus, metric: str, count: int) -> list[dict[str, Any]
     return prometheus.query(f"count(count by (pod) ({metric})) >= {count}")
 
 
-def test_dashboard_queries_for_operator_and_certificate_metrics_return_data(
-    watched: Prometheus, report: Report
-) -> None:
+def test_every_panel_has_data_and_distinct_legends(watched: Prometheus, report: Report) -> None:
     """The queries run after an election, a failover and a change to the LeaderLease."""
-    queries = {
-        f"{title}: {query}": query
-        for title, query in dashboard.queries(WINDOW_S)
-        if any(ONLY_HERE.fullmatch(metric) for metric in dashboard.metrics_of(query))
-    }
-    empty = sorted(name for name, query in queries.items() if not watched.query_range(query, WINDOW_S))
-    report.add("dashboard", queries=len(queries))
-    assert queries
-    assert empty == []
-    assert watched.query_range("leaderlease_host_failures_tolerated", WINDOW_S), (
-        "no data for a metric that an alert uses"
-    )
+    report.add("dashboard", queries=len(list(dashboard.queries(panels.WINDOW_S))))
+    for selection in ({}, panels.select_every_value(watched)):
+        assert panels.faults(watched, selection, lambda expression: not panels.is_rare(expression)) == []
+    assert watched.query_range("leaderlease_host_failures_tolerated"), "no data for a metric that an alert uses"
     assert_rules_are_loaded(watched)
 
 

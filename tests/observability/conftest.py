@@ -1,20 +1,20 @@
-"""A fixture that runs a quorum and two sidecars through a failover while Prometheus scrapes them."""
+"""A fixture that runs a quorum and sidecars through a failover while Prometheus scrapes them."""
 
 import contextlib
 import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 
 from leaderlease.local.quorum import LocalQuorum
+from support.dashboard import CHART_FILES
 from support.prometheus import Prometheus
 from support.sidecars import Sidecars
 
-RULES = Path(__file__).parents[2] / "charts/leaderlease/files/rules.yaml"
 SCRAPES = 4
 """The minimum number of scrapes before and after the failover, so that every rate has enough samples."""
+FAILOVER = "increase(leaderlease_failover_seconds_count[5m]) > 0 and on () count(leaderlease_is_leader == 1) == 2"
 
 
 @dataclass
@@ -43,11 +43,15 @@ def _see(prometheus: Prometheus, count: int, selector: str) -> None:
 
 @pytest.fixture(scope="session")
 def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
-    """Start the monitored system, kill the leading sidecar, and wait until Prometheus has recorded the failover."""
+    """Start the monitored system, kill the leading sidecar, and wait until Prometheus has recorded the failover.
+
+    A second namespace has a lease and a pod with the same names, which the dashboard must keep apart.
+    """
     folder = tmp_path_factory.mktemp("observed")
     with (
         LocalQuorum(folder / "quorum", 3) as quorum,
         contextlib.closing(Sidecars(folder, quorum.endpoints)) as sidecars,
+        contextlib.closing(Sidecars(tmp_path_factory.mktemp("other"), quorum.endpoints)) as others,
         contextlib.ExitStack() as stack,
     ):
         health = ("--health", f"http://127.0.0.1:{quorum.nodes[0].http_port}/livez", "--duration", "1s")
@@ -55,17 +59,21 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
         first.until_leader()
         second = sidecars.start("billing-1", "billing", *health)
         second.until_state("waiting")
+        namesake = others.start("billing-0", "billing", "--namespace", "other")
+        namesake.until_leader()
         targets = {
             node.http_port: {"quorum": "default", "namespace": "leaderlease-system", "pod": node.name}
             for node in quorum.nodes
         }
         targets |= {one.port: {"namespace": "test", "pod": one.identity} for one in (first, second)}
-        prometheus = Prometheus(folder, targets, RULES)
+        targets[namesake.port] = {"namespace": "other", "pod": namesake.identity}
+        prometheus = Prometheus(folder, targets, CHART_FILES / "rules.yaml")
         stack.callback(prometheus.stop)
         _see(prometheus, SCRAPES, "leaderlease_has_leader")
         _see(prometheus, SCRAPES, "leaderlease_is_leader")
         first.kill()
         second.until_leader()
         _see(prometheus, 3 * SCRAPES, "leaderlease_has_leader")
+        prometheus.until("the failover is scraped", lambda: prometheus.query(FAILOVER))
         prometheus.until("rules", lambda: prometheus.query("leaderlease:term:max == 2"))
         yield Plant(prometheus, _scrape(quorum.nodes[0].http_port), _scrape(second.port))

@@ -6,27 +6,22 @@ from typing import Any
 
 import pytest
 
-from support import dashboard
+from support import dashboard, panels
 from support.alerts import CASES
-
-WINDOW_S = 20
 
 NO_API_SERVER = "the operator runs with an API server only"
 NO_TLS = "this quorum runs without TLS"
-NOT_YET = "told only after a minute of pings"
-ALL_WELL = "nothing of that kind happened"
+RARE = "it takes a minute, or nothing of that kind happened"
 WITHOUT_DATA = {
     r"leaderlease_(reconcile|api|injections|host)_.*": NO_API_SERVER,
     r"leaderlease_certificate_.*": NO_TLS,
-    r"leaderlease_clock_rate_.*": NOT_YET,
-    r"leaderlease_requests_refused_total": ALL_WELL,
-    r"ALERTS": ALL_WELL,
+    panels.RARE.pattern: RARE,
 }
-"""Metrics that cannot have data here, and why."""
+"""Metrics that cannot have data here, and why. ``e2e/test_dashboard.py`` and ``test_rare_data.py`` have them."""
 
 
 def _expressions() -> Iterator[tuple[str, str]]:
-    yield from dashboard.queries(WINDOW_S)
+    yield from dashboard.queries(panels.WINDOW_S)
     for rule in dashboard.rules():
         yield rule.get("alert") or rule["record"], rule["expr"]
 
@@ -35,17 +30,31 @@ def _why_empty(metrics: set[str]) -> list[str]:
     return [why for name in sorted(metrics) for pattern, why in WITHOUT_DATA.items() if re.fullmatch(pattern, name)]
 
 
+def _needs_data(expression: str) -> bool:
+    return not _why_empty(dashboard.metrics_of(expression))
+
+
 @pytest.mark.process
-def test_every_query_succeeds_and_returns_data(plant: Any) -> None:
-    """Alerts and queries for the metrics in ``WITHOUT_DATA`` may return empty results."""
-    empty = []
-    for name, expression in _expressions():
-        assert "$" not in expression, f"{name}: unresolved variable in {expression}"
-        series = plant.prometheus.query_range(expression, WINDOW_S)
-        is_alert = name.startswith("LeaderLease") and "ALERTS" not in expression
-        if not series and not is_alert and not _why_empty(dashboard.metrics_of(expression)):
-            empty.append(f"{name}: {expression}")
-    assert not empty, "\n" + "\n".join(empty)
+def test_variables_offer_the_quorums_namespaces_and_leases(plant: Any) -> None:
+    offered = panels.select_every_value(plant.prometheus)
+    assert offered == {"quorum": ["default"], "namespace": ["other", "test"], "lease": ["billing"]}
+
+
+@pytest.mark.process
+@pytest.mark.parametrize(
+    "selection",
+    [{}, {"quorum": ["default"], "namespace": ["test"], "lease": ["billing"]}],
+    ids=["all leases", "one lease"],
+)
+def test_every_panel_has_data_and_distinct_legends(plant: Any, selection: dashboard.Selection) -> None:
+    assert panels.faults(plant.prometheus, selection, _needs_data) == []
+
+
+@pytest.mark.process
+def test_every_rule_query_succeeds_and_recording_rules_return_data(plant: Any) -> None:
+    for rule in dashboard.rules():
+        series = plant.prometheus.query_range(rule["expr"])
+        assert series or "alert" in rule, rule["record"]
 
 
 @pytest.mark.process
@@ -56,7 +65,7 @@ def test_every_queried_metric_exists(plant: Any) -> None:
     missing = {name for name in asked - there if not _why_empty({name})}
     assert not missing
     excused = {why for pattern, why in WITHOUT_DATA.items() for name in there if re.fullmatch(pattern, name)}
-    assert excused <= {ALL_WELL, NOT_YET}, "WITHOUT_DATA lists a metric that has data"
+    assert excused <= {RARE}, "WITHOUT_DATA lists a metric that has data"
 
 
 @pytest.mark.process
@@ -72,11 +81,11 @@ def test_rules_evaluate_without_errors(plant: Any) -> None:
 def test_metrics_record_failover(plant: Any) -> None:
     """The metrics show the new leader, its term, and the expiry of the previous holder's lease."""
     query = plant.prometheus.query
-    leaders = query("leaderlease_is_leader == 1")
+    leaders = query('leaderlease_is_leader{namespace="test"} == 1')
     assert [(one["metric"]["pod"], one["metric"]["lease"]) for one in leaders] == [("billing-1", "billing")]
-    assert [one["value"][1] for one in query("leaderlease:term:max")] == ["2"]
+    assert [one["value"][1] for one in query('leaderlease:term:max{namespace="test"}')] == ["2"]
     assert query("max(leaderlease_expired_total) == 1")
-    assert query("max(sum by (pod) (leaderlease_leader_changes_total)) == 2")
+    assert query("max(sum by (pod) (leaderlease_leader_changes_total)) == 3")
     assert query("max(leaderlease_failover_seconds_count) == 1")
     assert query("sum(leaderlease_candidates_waiting) == 0")
 
@@ -97,10 +106,11 @@ def test_dashboard_definition_is_well_formed() -> None:
     """The dashboard has a fixed UID, the expected variables, unique panel IDs and no overlapping panels."""
     whole = dashboard.dashboard()
     assert whole["uid"] == "leaderlease"
-    variables = {one["name"]: one for one in whole["templating"]["list"]}
+    variables = dashboard.variables()
     assert set(variables) == {"datasource", "quorum", "namespace", "lease"}
     assert variables["datasource"]["type"] == "datasource"
-    ids = [panel["id"] for panel in whole["panels"]]
+    assert all(one.get("builtIn") for one in whole["annotations"]["list"]), "no test runs an annotation's query"
+    ids = [panel["id"] for panel in (*dashboard.panels(), *dashboard.panels("row"))]
     assert len(ids) == len(set(ids))
     taken: set[tuple[int, int]] = set()
     for panel in whole["panels"]:

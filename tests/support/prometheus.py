@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import shutil
 import time
 import urllib.error
@@ -18,6 +19,8 @@ from support.program import Program, free_ports
 from support.waiting import PATIENCE_S, until
 
 SCRAPE = "500ms"
+POINTS_MAX = 1000
+"""The number of points per series above which a range query takes longer steps."""
 T = TypeVar("T")
 
 
@@ -59,6 +62,7 @@ class Prometheus(Program):
             *("prometheus", f"--config.file={config}", f"--storage.tsdb.path={folder / 'data'}"),
             *(f"--web.listen-address=127.0.0.1:{self.port}", "--log.level=warn"),
         ]
+        self._started_s = time.time()
         self.launch(command)
 
     def ask(self, path: str, **parameters: str) -> Any:
@@ -81,12 +85,20 @@ class Prometheus(Program):
         found: list[dict[str, Any]] = self.ask("query", query=expression)["result"]
         return found
 
-    def query_range(self, expression: str, seconds: int) -> list[dict[str, Any]]:
-        """Run a range query over the last ``seconds``, as a dashboard panel does."""
-        now = time.time()
-        found: list[dict[str, Any]] = self.ask(
-            "query_range", query=expression, start=f"{now - seconds:.3f}", end=f"{now:.3f}", step="1"
-        )["result"]
+    def query_range(self, expression: str) -> list[dict[str, Any]]:
+        """Run a range query from the start of this server until now, and return the series."""
+        end_ms = math.ceil(time.time() * 1000)
+        span_s = end_ms / 1000 - self._started_s
+        step_s = math.ceil(span_s / POINTS_MAX)
+        # With a whole number of steps, the last point includes the latest scrape.
+        start_ms = end_ms - math.ceil(span_s / step_s) * step_s * 1000
+        times = {"start": f"{start_ms / 1000:.3f}", "end": f"{end_ms / 1000:.3f}", "step": str(step_s)}
+        found: list[dict[str, Any]] = self.ask("query_range", query=expression, **times)["result"]
+        return found
+
+    def label_values(self, label: str, selector: str) -> list[str]:
+        """Return the values that a label has in the selected series."""
+        found: list[str] = self.ask(f"label/{label}/values", **{"match[]": selector})
         return found
 
     def until(self, what: str, look: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
