@@ -185,5 +185,7 @@ class Dev:
             "leaderlease get --watch",
         ):
             lines.append(Text(f"   {command}", "cyan"))
+        lines += [Text(), Text("To see the quorum in a browser, run this and open the address that it prints:", "bold")]
+        lines.append(Text(f"   leaderlease ui --endpoints {','.join(self._quorum.endpoints)}", "cyan"))
         for line in [*lines, Text()]:
             self._console.print(line)

@@ -1,0 +1,210 @@
+"""Fills the table of leases from one node: a watch for new holders, and a repeated list for everything else.
+
+Rule 1: the table is current only if it was listed, and has been watched since, at a node that has had a majority all
+        that time. The node that has had one for longest is chosen, because a restarted node may have missed terms.
+Rule 2: a list never replaces what the watch has reported since that list began.
+Rule 3: if the node lists an earlier term than the table has, a majority is asked about that lease.
+Rule 4: a request that the nodes have refused is not repeated, because they count refusals.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from leaderlease.client.sdk import Client
+from leaderlease.errors import LeaderLeaseError, LeaseRefused
+from leaderlease.ui.probe import Probe
+from leaderlease.ui.table import LEASES_MAX, Row, Table
+from leaderlease.wire.session import LeaseInfo, Transition
+from leaderlease.wire.spec import Spec
+
+CHECK_S: Final = 0.1
+"""How often the choice of the node is checked."""
+RETRY_S: Final = 1.0
+LIST_PAUSE_MIN_S: Final = 2.0
+LIST_PAUSE_MAX_S: Final = 60.0
+LIST_PAUSE_FACTOR: Final = 30
+"""The pause after a list is this many times as long as the list took, to limit the load on the node."""
+READS_MAX: Final = 100
+"""Maximum number of leases that one list reads from a majority (rule 3). The others keep their rows."""
+
+
+class Feed:
+    """Keeps ``table`` up to date.
+
+    Args:
+        prefix: Only leases whose names begin with this are read.
+        own_prefix: The prefix to use if the nodes refuse to list all leases. May be empty.
+
+    Attributes:
+        failure: Why the last attempt has failed. Empty after a success.
+        refusal: Why the nodes refuse to list the leases. Empty if they do not.
+    """
+
+    def __init__(self, table: Table, probes: Sequence[Probe], *, prefix: str, own_prefix: str) -> None:
+        self.prefix = prefix
+        self.failure = ""
+        self.refusal = ""
+        self._table = table
+        self._probes = probes
+        self._own_prefix = own_prefix
+        self._refusal_of_declarations = ""
+        self._cluster = ""
+        self._listed: tuple[Probe, float] | None = None
+        self._needs_list = asyncio.Event()
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the table is current (rule 1)."""
+        return self._listed is not None and _is_steady(*self._listed)
+
+    @property
+    def notes(self) -> list[str]:
+        """What the table leaves out, and why."""
+        notes = []
+        if self.prefix:
+            notes.append(f"Only leases whose names begin with {self.prefix} are listed.")
+        if self._refusal_of_declarations:
+            notes.append(f"Leases that have never been held are not listed: {self._refusal_of_declarations}.")
+        if self._table.is_full:
+            notes.append(f"Only {LEASES_MAX} leases are listed.")
+        return notes
+
+    async def run(self) -> None:
+        """Follow one node after another, until cancelled or refused."""
+        while not self.refusal:
+            steady = [probe for probe in self._probes if probe.has_majority]
+            try:
+                if steady:
+                    await self._follow(min(steady, key=lambda probe: probe.steady_since_s))
+                elif not self._cluster:
+                    await self._list_without_majority()
+            except LeaseRefused as error:
+                if self._own_prefix and not self.prefix:
+                    self.prefix = self._own_prefix
+                else:
+                    self.refusal = str(error)
+            except LeaderLeaseError as error:
+                self.failure = str(error)
+                await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(CHECK_S)
+
+    async def _list_without_majority(self) -> None:
+        """Fill an empty table with what any node knows, so that the page can show the last known holders."""
+        for probe in self._probes:
+            if probe.client is not None and (status := probe.status) is not None:
+                await self._list(probe.client, status.cluster)
+                return
+
+    async def _follow(self, probe: Probe) -> None:
+        client, status, since_s = probe.client, probe.last, probe.steady_since_s
+        assert client is not None
+        assert status is not None
+
+        async def list_repeatedly() -> None:
+            while True:
+                began_s = time.monotonic()
+                self._needs_list.clear()
+                await self._list(client, status.cluster)
+                self._listed = (probe, since_s)
+                self.failure = ""
+                await self._pause(time.monotonic() - began_s)
+
+        # The watch starts first, so that no change falls between it and the list.
+        tasks = [asyncio.create_task(self._watch(client)), asyncio.create_task(list_repeatedly())]
+        try:
+            while _is_steady(probe, since_s):
+                done, _ = await asyncio.wait(tasks, timeout=CHECK_S)
+                for task in done:
+                    task.result()
+        finally:
+            self._listed = None
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _pause(self, took_s: float) -> None:
+        """Wait until the next list is due. That is soon if the watch may have missed a change."""
+        await asyncio.sleep(LIST_PAUSE_MIN_S)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(min(LIST_PAUSE_MAX_S, LIST_PAUSE_FACTOR * took_s) - LIST_PAUSE_MIN_S):
+                await self._needs_list.wait()
+
+    async def _watch(self, client: Client) -> None:
+        async for change in client.watch(f"{self.prefix}*"):
+            if change.kind == "resync":
+                self._needs_list.set()
+            known = self._table.rows.get(change.name) or Row(change.name)
+            # The list has the initial state, with more detail.
+            if change.kind != "state" and change.term >= known.term:
+                self._table.put(_changed(known, change))
+
+    async def _list(self, client: Client, cluster: str) -> None:
+        table = self._table
+        if self._cluster not in ("", cluster):
+            for name in list(table.rows):
+                table.remove(name)
+        version = table.version
+        infos: dict[str, LeaseInfo | None] = {info.name: info for info in await client.list(self.prefix)}
+        specs = await self._read_declarations(client)
+        behind = [name for name, info in infos.items() if self._is_behind(name, info, version)]
+        for name in behind[:READS_MAX]:
+            infos[name] = await client.get(name)
+        if kept := set(behind[READS_MAX:]):
+            self._needs_list.set()
+        for name in sorted(table.rows.keys() | infos.keys() | specs.keys()):
+            known, info, spec = table.rows.get(name), infos.get(name), specs.get(name)
+            if known is not None and (name in kept or table.version_of(name) > version):
+                table.put(_with_settings(known, info, spec))
+            elif info is not None or spec is not None:
+                table.put(_with_settings(_listed(name, info, known), info, spec))
+            elif known is not None:
+                table.remove(name)
+        self._cluster = cluster
+
+    def _is_behind(self, name: str, info: LeaseInfo | None, version: int) -> bool:
+        known = self._table.rows.get(name)
+        if known is None or info is None or self._table.version_of(name) > version:
+            return False
+        return info.term < known.term
+
+    async def _read_declarations(self, client: Client) -> dict[str, Spec]:
+        if not self._refusal_of_declarations:
+            try:
+                return await client.declared(self.prefix)
+            except LeaseRefused as error:
+                self._refusal_of_declarations = str(error)
+        return {}
+
+
+def _is_steady(probe: Probe, since_s: float) -> bool:
+    return probe.has_majority and probe.steady_since_s == since_s
+
+
+def _changed(known: Row, change: Transition) -> Row:
+    holder = change.holder.name if change.holder is not None else ""
+    since_ms = 0 if change.kind == "resync" else change.at_ms
+    return msgspec.structs.replace(known, holder=holder, term=change.term, since_ms=since_ms)
+
+
+def _listed(name: str, info: LeaseInfo | None, known: Row | None) -> Row:
+    if info is None:
+        return Row(name)
+    holder = info.holder.name if info.holder is not None else ""
+    if known is not None and known.since_ms and (known.term, known.holder) == (info.term, holder):
+        return known
+    return Row(name, holder=holder, term=info.term, since_ms=info.acquired_at_ms if holder else 0)
+
+
+def _with_settings(row: Row, info: LeaseInfo | None, spec: Spec | None) -> Row:
+    """Add the mode, and the duration of the current grant or else of the declaration."""
+    source = (info or spec) if row.holder else (spec or info)
+    return msgspec.structs.replace(
+        row,
+        duration_ms=source.duration_ms if source is not None else row.duration_ms,
+        is_paused=spec is not None and spec.mode == "Paused",
+    )

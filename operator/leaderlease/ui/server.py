@@ -1,0 +1,73 @@
+"""The routes of the page: its files, and the JSON that its scripts read. No route changes anything.
+
+Rule 1: every response is short, and the scripts poll. A browser opens only six connections to one server, so a stream
+        for each tab would block the seventh tab.
+"""
+
+from collections.abc import Awaitable
+from importlib.resources import files
+from pathlib import PurePath
+from typing import Final
+
+from leaderlease.errors import ConfigError
+from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request, Response, json_response
+from leaderlease.http.router import GET, Route, Router
+from leaderlease.parsing.names import parse_lease
+from leaderlease.ui import guard
+from leaderlease.ui.answers import Answers
+from leaderlease.ui.monitor import Monitor
+from leaderlease.ui.scenes.api import catalog, play
+
+CONTENT_TYPES: Final = {
+    ".html": b"text/html; charset=utf-8",
+    ".css": b"text/css; charset=utf-8",
+    ".js": b"text/javascript; charset=utf-8",
+    ".svg": b"image/svg+xml",
+}
+
+
+class Site:
+    """Answers the requests of browsers."""
+
+    def __init__(self, monitor: Monitor, answers: Answers) -> None:
+        self._monitor = monitor
+        self._answers = answers
+        self._files = {
+            file.name: (file.read_bytes(), CONTENT_TYPES[suffix])
+            for file in (files("leaderlease.ui") / "static").iterdir()
+            if (suffix := PurePath(file.name).suffix) in CONTENT_TYPES
+        }
+        self._router: Router[Response | Awaitable[Response]] = Router(
+            [
+                Route(GET, "/", lambda request: self._file(request, "index.html")),
+                Route(GET, "/static/NAME", self._file),
+                Route(GET, "/api/state?cursor=TEXT", self._state),
+                Route(GET, "/api/why?name=NAME", self._why),
+                Route(GET, "/api/scenes", lambda request: json_response(200, catalog())),
+                Route(GET, "/api/scenes/play", lambda request: json_response(200, play(request.query))),
+            ]
+        )
+
+    async def handle(self, request: Request) -> Response:
+        """Return the response to a request. Errors have the security headers, too."""
+        try:
+            guard.check_request(request)
+            answer = self._router.handle(request)
+            response = answer if isinstance(answer, Response) else await answer
+        except HttpError as error:
+            response = error.response()
+        except ConfigError as error:
+            response = HttpError(400, str(error)).response()
+        response.headers += guard.HEADERS
+        return response
+
+    def _file(self, request: Request, name: str) -> Response:
+        if name not in self._files:
+            raise HttpError(404, f"file {name[:QUOTED_CHARS_MAX]!r} does not exist")
+        return Response(200, *self._files[name])
+
+    def _state(self, request: Request) -> Response:
+        return json_response(200, self._monitor.state(request.query.get("cursor", "")))
+
+    async def _why(self, request: Request) -> Response:
+        return json_response(200, await self._answers.about(parse_lease(request.query.get("name", ""))))

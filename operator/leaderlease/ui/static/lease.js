@@ -1,0 +1,96 @@
+// One lease: the answer of `why`, its candidates and its terms.
+
+import { badge, h, patch, sentence, table } from "./dom.js";
+import { Poll } from "./poll.js";
+import { terms } from "./timeline.js";
+
+const PERIOD_MS = 500;
+
+export class LeasePane {
+  #store;
+  #poll;
+  #name = "";
+  #answer = null;
+  #copied = "";
+
+  constructor(element, store, onChange) {
+    this.element = element;
+    this.#store = store;
+    this.#poll = new Poll({
+      address: () => `/api/why?name=${encodeURIComponent(this.#name)}`,
+      take: (answer, isOk) => {
+        this.#answer = answer;
+        // A name that is invalid stays so.
+        if (!isOk) this.#poll.stop();
+      },
+      periodMs: PERIOD_MS,
+      onChange,
+    });
+    element.addEventListener("click", (event) => {
+      if (event.target.matches(".copy")) this.#copy();
+    });
+  }
+
+  /** Shows the named lease, or nothing if the name is empty. */
+  open(name) {
+    this.#name = name;
+    this.#answer = null;
+    this.#copied = "";
+    this.element.hidden = !name;
+    this.element.scrollTop = 0;
+    if (name) this.#poll.start();
+    else this.#poll.stop();
+  }
+
+  draw() {
+    if (!this.#name) return;
+    const { explanation, error, is_current } = this.#answer ?? {};
+    const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && this.#store.phase !== "offline";
+    // Each part keeps its place, so that a part that appears does not take the focus from a later one.
+    const parts = explanation
+      ? [this.#verdict(explanation, isCurrent), candidates(explanation, isCurrent), terms(explanation, isCurrent),
+        explanation.notes.map((note) => h("p.note", {}, sentence(note)))]
+      : [error ? h("p.verdict.bad", {}, sentence(error)) : h("p.muted", {}, "Waiting for the answer…")];
+    patch(this.element,
+      h("div.lease-head", {},
+        h("h2", { id: "lease-name" }, this.#name),
+        h("a.button", { href: "#/leases", "aria-keyshortcuts": "Escape" }, "Close")),
+      parts.map((part) => h("div.lease-part", {}, part)));
+  }
+
+  #verdict({ reason, message, advice, command, holder }, isCurrent) {
+    const tone = !isCurrent ? "quiet" : holder ? "good" : "warn";
+    const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
+    return h(`div.verdict.${tone}`, {},
+      h("div", { role: "status" },
+        h("p.reason", {}, badge(tone, isCurrent ? reason : "Out of date")),
+        h("p.message", {}, !isCurrent && "The last answer was: ", sentence(message))),
+      h("p.advice", {}, sentence(shownAdvice)),
+      command && h("div.command", {},
+        h("code", {}, command),
+        h("button.button.copy", { type: "button", "aria-live": "polite" }, this.#copied === command ? "Copied" : "Copy")));
+  }
+
+  async #copy() {
+    const { command } = this.#answer.explanation;
+    try {
+      await navigator.clipboard.writeText(command);
+      this.#copied = command;
+      this.draw();
+    } catch {
+      // The browser denies the clipboard. The reader can still copy the selection.
+      getSelection().selectAllChildren(this.element.querySelector(".command code"));
+    }
+  }
+}
+
+function candidates(explanation, isCurrent) {
+  if (!explanation.candidates.length) return null;
+  const tones = { Held: "good", Waiting: "quiet" };
+  const rows = explanation.candidates.map(({ name, reason, message }) =>
+    h("tr", {},
+      h("th.identity", { scope: "row" }, h("bdi", {}, name)),
+      h("td", {}, isCurrent ? badge(Object.hasOwn(tones, reason) ? tones[reason] : "warn", reason) : badge("quiet", "Unknown")),
+      h("td.wraps.muted", {}, isCurrent && sentence(message))));
+  return [h("h3", {}, "Candidates"), table("Candidates", ["Candidate", "State", "Details"], rows)];
+}

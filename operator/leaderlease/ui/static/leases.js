@@ -1,0 +1,136 @@
+// The view "Leases": the filters, the list, and one open lease beside it.
+
+import { badge, h, patch } from "./dom.js";
+import { NOTHING, count, plural, since, span } from "./format.js";
+import { LeasePane } from "./lease.js";
+import { List } from "./list.js";
+
+const FILTERS = [
+  ["All", () => true],
+  ["Held", (lease) => lease.holder !== ""],
+  ["No leader", (lease) => lease.holder === ""],
+  ["Never held", (lease) => lease.term === 0],
+  ["Paused", (lease) => lease.is_paused],
+];
+const LEASE_NAME = /^[^/\s]+\/[^/\s]+$/;
+
+export class LeasesView {
+  #store;
+  #view = document.getElementById("leases");
+  #grid = document.getElementById("list");
+  #text = document.getElementById("filter-text");
+  #states = document.getElementById("filter-state");
+  #list;
+  #pane;
+  #shown = [];
+  #filteredAt = null;
+  #openName = "";
+  #isRevealed = true;
+
+  constructor(store, onChange) {
+    this.#store = store;
+    this.#pane = new LeasePane(document.getElementById("lease"), store, onChange);
+    this.#list = new List(this.#grid, {
+      head: () => head(store.phase === "live"),
+      cells: (lease) => cells(lease, store.phase === "live"),
+      isOpen: (lease) => lease.name === this.#openName,
+      open: (name) => (location.hash = addressOf(name)),
+    });
+    this.#states.append(...FILTERS.map(([label], index) =>
+      h("label", {},
+        h("input", { type: "radio", name: "state", value: index, checked: index === 0 }),
+        h("span", {}, label, " ", h("span.count")))));
+    document.getElementById("filters").addEventListener("input", () => {
+      this.#filteredAt = null;
+      this.#list.rewind();
+      this.draw();
+    });
+    document.addEventListener("keydown", (event) => this.#onKey(event));
+  }
+
+  /** Opens the named lease, or closes the open one if the name is empty. */
+  open(name) {
+    const hadFocus = this.#pane.element.contains(document.activeElement);
+    if (name === this.#openName) return;
+    this.#openName = name;
+    this.#isRevealed = !name;
+    this.#view.classList.toggle("has-lease", name !== "");
+    this.#pane.open(name);
+    // In a narrow window, the lease takes the place of the list.
+    if (name && !this.#grid.offsetParent) this.#pane.element.focus();
+    if (!name && hadFocus) this.#grid.focus();
+  }
+
+  draw() {
+    if (this.#filteredAt !== this.#store.version) this.#filter();
+    this.#isRevealed ||= this.#grid.offsetParent !== null && this.#list.reveal(this.#openName);
+    this.#list.draw();
+    patch(document.getElementById("list-foot"), this.#foot());
+    this.#pane.draw();
+  }
+
+  #filter() {
+    const words = this.#text.value.toLowerCase().split(/\s+/).filter(Boolean);
+    const matching = this.#store.sorted.filter((lease) => words.every((word) => lease.text.includes(word)));
+    const groups = FILTERS.map(([, test]) => matching.filter(test));
+    this.#states.querySelectorAll(".count").forEach((element, index) => patch(element, count(groups[index].length)));
+    this.#list.items = this.#shown = groups[this.#states.querySelector(":checked").value];
+    const highest = matching.reduce((term, lease) => Math.max(term, lease.term), 0);
+    this.#grid.style.setProperty("--term-digits", String(highest).length);
+    this.#filteredAt = this.#store.version;
+  }
+
+  #foot() {
+    const { leases, phase, state } = this.#store;
+    const typed = this.#text.value.trim();
+    let summary = `${count(this.#shown.length)} of ${plural(leases.size, "lease")}.`;
+    if (!leases.size) summary = phase === "live" ? "There are no leases yet." : "No leases have been read.";
+    else if (this.#shown.length === leases.size) summary = `${plural(leases.size, "lease")}.`;
+    const isUnlisted = !this.#shown.length && LEASE_NAME.test(typed) && !leases.has(typed);
+    return [
+      h("p", {}, summary, " ", state?.leases_note, " ",
+        isUnlisted && h("a", { href: addressOf(typed) }, `Ask why nobody holds ${typed}`)),
+      h("p.keys", {}, h("kbd", {}, "/"), " filter ", h("kbd", {}, "↑"), h("kbd", {}, "↓"), " move ",
+        h("kbd", {}, "Enter"), " open ", h("kbd", {}, "Esc"), " close"),
+    ];
+  }
+
+  #onKey(event) {
+    if (this.#view.hidden || event.altKey || event.ctrlKey || event.metaKey) return;
+    const isTyping = event.target === this.#text;
+    if (event.key === "/" && !isTyping) this.#text.focus();
+    else if (isTyping && (event.key === "ArrowDown" || event.key === "Enter")) this.#grid.focus();
+    else if (event.key === "Escape" && this.#openName && !(isTyping && this.#text.value)) location.hash = "#/leases";
+    else return;
+    event.preventDefault();
+  }
+}
+
+function addressOf(name) {
+  return `#/leases/${encodeURIComponent(name).replace("%2F", "/")}`;
+}
+
+function head(isLive) {
+  const holder = isLive ? "Holder" : "Last known holder";
+  const titles = { name: "Lease", state: "State", holder, term: "Term", age: "For", duration: "Duration" };
+  return Object.entries(titles).map(([kind, title]) => h(`div.${kind}`, { role: "columnheader" }, title));
+}
+
+function cells(lease, isLive) {
+  const duration = lease.duration_ms === null ? "permanent" : lease.duration_ms ? span(lease.duration_ms) : NOTHING;
+  const contents = {
+    name: h("a", { href: addressOf(lease.name), tabindex: -1, title: lease.name }, lease.name),
+    state: isLive ? stateOf(lease) : badge("quiet", "Unknown"),
+    holder: lease.holder ? h("bdi", { title: lease.holder }, lease.holder) : h("span.muted", {}, NOTHING),
+    term: lease.term || NOTHING,
+    age: isLive && lease.since_ms ? since(lease.since_ms) : NOTHING,
+    duration,
+  };
+  return Object.entries(contents).map(([kind, content]) => h(`div.${kind}`, { role: "gridcell" }, content));
+}
+
+function stateOf(lease) {
+  if (lease.holder) return lease.is_paused ? badge("good", "Held, paused") : badge("good", "Held");
+  if (lease.is_paused) return badge("quiet", "Paused");
+  return badge("warn", lease.term ? "Vacant" : "Never held");
+}

@@ -1,0 +1,67 @@
+// This tab's copy of the server's state.
+
+import { Poll } from "./poll.js";
+
+const PERIOD_MS = 500;
+
+export class Store {
+  #poll;
+  #cursor = "";
+  #sorted = null;
+
+  /** The server's last answer, or null. */
+  state = null;
+  /** The leases by name. */
+  leases = new Map();
+  /** Changes whenever a lease does. */
+  version = 0;
+  /** When the holders were last known to be current, or 0. */
+  liveAt = 0;
+
+  constructor(onChange) {
+    this.#poll = new Poll({
+      address: () => `/api/state?cursor=${encodeURIComponent(this.#cursor)}`,
+      take: (state) => this.#take(state),
+      periodMs: PERIOD_MS,
+      onChange,
+    });
+    this.#poll.start();
+  }
+
+  /** The server's phase, or "offline" if the server does not answer. Holders are current only if it is "live". */
+  get phase() {
+    return { fresh: this.state?.phase, waiting: "connecting", lost: "offline" }[this.#poll.contact];
+  }
+
+  /** The leases, sorted by name. */
+  get sorted() {
+    this.#sorted ??= [...this.leases.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return this.#sorted;
+  }
+
+  #take(state) {
+    const { cursor, is_first, has_more, rows, removed } = state.leases;
+    if (is_first) this.leases.clear();
+    if (is_first || removed.length) this.#sorted = null;
+    for (const name of removed) this.leases.delete(name);
+    for (const row of rows) this.#put(row);
+    if (is_first || rows.length || removed.length) this.version += 1;
+    if (state.phase === "live" && !has_more) this.liveAt = Date.now();
+    this.#cursor = cursor;
+    // Until the last batch has arrived, some of the rows are missing or old.
+    const isLoading = has_more && (is_first || this.state.phase !== "live");
+    this.state = isLoading && state.phase === "live" ? { ...state, phase: "loading" } : state;
+    return has_more;
+  }
+
+  #put({ name, holder = "", term = 0, since_ms = 0, duration_ms = 0, is_paused = false }) {
+    const lease = { name, holder, term, since_ms, duration_ms, is_paused, text: `${name}\n${holder}`.toLowerCase() };
+    const known = this.leases.get(name);
+    if (known) {
+      Object.assign(known, lease);
+    } else {
+      this.leases.set(name, lease);
+      this.#sorted = null;
+    }
+  }
+}
