@@ -358,7 +358,7 @@ crds:
   annotations: {}
 
 rbac:
-  # -- Create roles and bindings.
+  # -- Create roles and bindings, including the Roles for viewers and administrators, which are bound to nobody.
   create: true
   # -- Add the permissions for LeaderLeases to the built-in roles view, edit and admin.
   aggregateClusterRoles: true
