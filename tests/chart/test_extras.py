@@ -152,6 +152,7 @@ def test_pods_and_bindings_use_the_named_service_accounts(helm: Helm, create: bo
     assert {subject["name"] for one in objects for subject in one.get("subjects", ())} - others == {"on"}
     assert pick(objects, "LeaderLease")["spec"]["candidates"]["serviceAccountNames"] == ["123"]
     created = {one["metadata"]["name"] for one in objects if one["kind"] == "ServiceAccount"}
+    others |= {"leaderlease-viewer", "leaderlease-administrator"}
     assert created - others == (set() if create is False else {"123", "on"})
 
 
