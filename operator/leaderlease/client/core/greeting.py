@@ -5,7 +5,16 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.parsing.eras import cluster_of
-from leaderlease.wire.session import LOCKS_LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, ConfirmLocksRequest, Hello, ReleaseRequest
+from leaderlease.wire.session import (
+    DETAILS_LEVEL,
+    LOCKS_LEVEL,
+    PROTOCOL_MAX,
+    PROTOCOL_MIN,
+    ConfirmLocksRequest,
+    DetailsRequest,
+    Hello,
+    ReleaseRequest,
+)
 from leaderlease.wire.session.members import MembersRequest
 
 REFUSES: Final = "the node refuses this client"
@@ -81,6 +90,8 @@ def unsendable(message: object, hello: Hello | None) -> str:
         )
     if isinstance(message, MembersRequest) and message.above and hello is not None and hello.level < 3:
         return "the connected node runs a version that does not support raising terms; upgrade it first"
+    if isinstance(message, DetailsRequest) and hello is not None and hello.level < DETAILS_LEVEL:
+        return "the connected node runs a version before 0.8.0, which does not report the details of a lease"
     if isinstance(message, ConfirmLocksRequest) and hello is not None and hello.level < LOCKS_LEVEL:
         return (
             "the connected node runs a version that does not support confirming locks; connect to a newer node, or "

@@ -20,6 +20,7 @@ from leaderlease.wire.session.admin import (
 )
 from leaderlease.wire.session.base import Done, Failed
 from leaderlease.wire.session.handshake import (
+    DETAILS_LEVEL,
     LEVEL,
     LOCKS_LEVEL,
     PROTOCOL_MAX,
@@ -52,6 +53,9 @@ from leaderlease.wire.session.leases import (
 from leaderlease.wire.session.members import Endpoints, Members, MembersRequest
 from leaderlease.wire.session.queries import (
     CANDIDATES_SHOWN,
+    Applicant,
+    Details,
+    DetailsRequest,
     GetRequest,
     LeaseInfo,
     Leases,
@@ -66,6 +70,7 @@ from leaderlease.wire.spec import Spec
 
 __all__ = [
     "CANDIDATES_SHOWN",
+    "DETAILS_LEVEL",
     "LEVEL",
     "LOCKS_LEVEL",
     "PROTOCOL_MAX",
@@ -75,12 +80,15 @@ __all__ = [
     "STEP_DOWN_TERM_LEVEL",
     "UNREADY_MAX",
     "AcquireRequest",
+    "Applicant",
     "CancelRequest",
     "ClientMessage",
     "ConfirmLocksRequest",
     "DeclareRequest",
     "DeclaredSpecs",
     "Denied",
+    "Details",
+    "DetailsRequest",
     "Done",
     "Failed",
     "GetRequest",
@@ -130,6 +138,7 @@ ClientMessage = (
     | WatchRequest
     | UnwatchRequest
     | VerifyRequest
+    | DetailsRequest
     | DeclareRequest
     | KeysRequest
     | SpecsRequest
@@ -154,6 +163,7 @@ NodeMessage = (
     | DeclaredSpecs
     | Transition
     | Verified
+    | Details
     | NodeStatus
     | Members
     | Endpoints

@@ -4,6 +4,7 @@ import msgspec
 
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session.base import SessionMessage
+from leaderlease.wire.spec import Spec
 
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates listed in a ``LeaseInfo``."""
@@ -51,6 +52,13 @@ class VerifyRequest(SessionMessage, frozen=True, tag="ver"):
     term: int
 
 
+class DetailsRequest(SessionMessage, frozen=True, tag="det"):
+    """Ask a node for the facts that explain the state of one lease."""
+
+    request: int
+    name: str
+
+
 class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
     """The state of a lease.
 
@@ -62,6 +70,7 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
         acquired_at_ms: The wall-clock time at which the lease was acquired, for display only.
         preference: The declared policy for ranking candidates.
         unready: The candidates that are not ready, according to their own report or the operator's.
+        lock_delay_ms: The lock delay of this term, which is part of ``remaining_ms``. Nodes before 0.8.0 report 0.
     """
 
     name: str
@@ -74,6 +83,12 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
     candidates: tuple[str, ...] = ()
     preference: str = "None"
     unready: tuple[str, ...] = ()
+    lock_delay_ms: int = 0
+
+    @property
+    def is_in_lock_delay(self) -> bool:
+        """Whether the holder's time has run out, and only the lock delay keeps the next holder waiting."""
+        return self.holder is not None and 0 < (self.remaining_ms or 0) <= self.lock_delay_ms
 
 
 class Leases(SessionMessage, frozen=True, tag="LS"):
@@ -93,6 +108,8 @@ class Transition(SessionMessage, frozen=True, tag="T"):
     Attributes:
         kind: ``acquired``, ``released``, ``expired``, ``revoked`` or ``transferred``. The initial event has the kind
             ``state``. The kind ``resync`` means that transitions may have been missed since the previous event.
+        leaderless_ms: At the start of a term, the time since the previous term was released, or was last renewed before
+            it expired. None if the node does not know it.
     """
 
     request: int
@@ -101,6 +118,7 @@ class Transition(SessionMessage, frozen=True, tag="T"):
     term: int
     holder: Holder | None
     at_ms: int
+    leaderless_ms: int | None = None
 
 
 class Verified(SessionMessage, frozen=True, tag="V"):
@@ -109,3 +127,33 @@ class Verified(SessionMessage, frozen=True, tag="V"):
     request: int
     is_current: bool
     term: int
+
+
+class Applicant(msgspec.Struct, frozen=True, array_like=True):
+    """A client that has asked a node for a lease, and does not hold it.
+
+    Attributes:
+        refusal: Why its latest request was refused. Empty if it waits in the queue.
+    """
+
+    identity: str
+    pod_uid: str = ""
+    is_unready: bool = False
+    refusal: str = ""
+
+
+class Details(SessionMessage, frozen=True, tag="DE"):
+    """The response to ``DetailsRequest``.
+
+    Attributes:
+        spec: The declaration, as read from a majority. None if the lease is not declared.
+        is_automatic: Whether this node grants leases that are not declared.
+        transitions: The recent transitions that this node has seen, oldest first.
+        applicants: The first candidates in this node's queue, and those that it has recently refused.
+    """
+
+    request: int
+    spec: Spec | None
+    is_automatic: bool
+    transitions: tuple[Transition, ...] = ()
+    applicants: tuple[Applicant, ...] = ()

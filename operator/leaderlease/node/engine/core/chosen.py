@@ -96,13 +96,14 @@ class ChosenValues:
                 self._end(name, view, term=value.term, kind=reason or "released", is_missed=is_missed)
         elif value.term > before:
             self._count_gap(view)
+            leaderless_ms = self._leaderless_ms(view, reason) if value.term == before + 1 else None
             view.term = value.term
             view.holder = value.holder
             view.ended = ""
             self._stats.leader_changes[reason or "acquired"] += 1
             # This node missed some terms, so watchers learn that they missed something, too.
             kind = "resync" if value.term not in (before + 1, self.floor + 1) else reason or "acquired"
-            self._emit(name, view, kind=kind, holder=value.holder)
+            self._emit(name, view, kind=kind, holder=value.holder, leaderless_ms=leaderless_ms)
 
     def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None) -> None:
         """Record the end of a lease term. ``kind`` is either ``released`` or ``expired``.
@@ -143,6 +144,11 @@ class ChosenValues:
         if value is None:
             self._remove(name)
 
+    def history(self, name: str) -> tuple[Transition, ...]:
+        """Return the recent transitions of a lease, oldest first."""
+        view = self.views.get(name)
+        return view.history or () if view is not None else ()
+
     def has_heard_of(self, name: str, holder: Holder) -> bool:
         """Return whether ``holder`` has the same nonce as the lease's last known holder."""
         view = self.views.get(name)
@@ -150,10 +156,8 @@ class ChosenValues:
 
     def has_released(self, name: str, holder: Holder) -> bool:
         """Return whether ``holder`` has already released the lease, in which case its messages are stale (H18)."""
-        view = self.views.get(name)
-        history = view.history or () if view is not None else ()
         nonce = holder.nonce
-        for began, ended in pairwise(history):
+        for began, ended in pairwise(self.history(name)):
             if began.holder is not None and began.holder.nonce == nonce and ended.kind in HAS_RELEASED:
                 return True
         return False
@@ -244,11 +248,26 @@ class ChosenValues:
             self._stats.leaderless_ms += gap_ms
             self._stats.failover_seconds.observe(gap_ms / 1000)
 
-    def _emit(self, name: str, view: View, kind: str, holder: Holder | None) -> None:
+    def _leaderless_ms(self, view: View, reason: str) -> int | None:
+        """Return how long the lease has been without a leader, or None if this node did not see the last term end."""
+        if not view.ended:
+            return 0 if reason == "transferred" else None
+        has_seen_end = view.history and view.history[-1].kind != "resync"
+        return self._now_ms() - view.ended_at_ms if has_seen_end else None
+
+    def _emit(self, name: str, view: View, kind: str, holder: Holder | None, leaderless_ms: int | None = None) -> None:
         if view.history:
             # All of a lease's transitions share one string.
             name = view.history[0].name
-        transition = Transition(request=0, name=name, kind=kind, term=view.term, holder=holder, at_ms=self._wall_ms())
+        transition = Transition(
+            request=0,
+            name=name,
+            kind=kind,
+            term=view.term,
+            holder=holder,
+            at_ms=self._wall_ms(),
+            leaderless_ms=leaderless_ms,
+        )
         # A tuple: there is one of these for every lease, and the garbage collector would visit each list.
         view.history = (*(view.history or ())[1 - HISTORY_MAX :], transition)
         for watch in self._watches.of(name):

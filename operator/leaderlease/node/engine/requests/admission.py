@@ -21,6 +21,7 @@ from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesChanged
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
+from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.parsing.names import parse_identity, parse_name
 from leaderlease.parsing.values import TEXT_CHARS_MAX, UID_CHARS_MAX, plain_line, refuse
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
@@ -55,6 +56,7 @@ class Admission:
         self._locks = locks
         self._readiness = readiness
         self._preferences = preferences
+        self.refusals = Refusals(driver.ports.now_ms)
 
     def on_acquire(self, session: Session, message: AcquireRequest) -> None:
         """Validate an acquire request, then either queue the client as a candidate or reject the request.
@@ -116,6 +118,7 @@ class Admission:
             elif reading.state is ReadState.UNAVAILABLE:
                 self._refuse_without_quorum(session, message, self._driver.quorum.missing(reading.answered))
             elif why_not := _refusal_reason(session.principal, message.name, message.holder, spec):
+                self.refusals.add(message.name, message.holder, why_not)
                 self._refuse(session, message, "refused", why_not)
             else:
                 self._add_candidate(session, message, spec or AUTOMATIC)
@@ -136,6 +139,7 @@ class Admission:
     def _add_candidate(self, session: Session, message: AcquireRequest, spec: Spec) -> None:
         if message.request not in session.waits:
             return
+        self.refusals.discard(message.name, message.holder)
         is_declared = message.name in self._declarations.declared
         duration_ms = message.duration_ms
         if is_declared or duration_ms == 0:
@@ -195,6 +199,7 @@ class Admission:
             if session is None or who.held_term or self._is_held_by(name, who.holder):
                 continue
             if why_not := _refusal_reason(session.principal, name, who.holder, spec):
+                self.refusals.add(name, who.holder, why_not)
                 refused.append((who, why_not))
             elif is_barred and not who.is_waiting:
                 refused.append((who, self._locks.refusal(name)))

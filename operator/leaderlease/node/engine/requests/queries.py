@@ -16,11 +16,16 @@ from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.preferences import Preferences
+from leaderlease.node.engine.lease.state import Candidate
+from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.parsing.names import parse_name
 from leaderlease.paxos.lease import Value
 from leaderlease.wire.session import (
     CANDIDATES_SHOWN,
+    Applicant,
     DeclaredSpecs,
+    Details,
+    DetailsRequest,
     Failed,
     GetRequest,
     LeaseInfo,
@@ -63,6 +68,7 @@ class Queries:
         leases: Leases,
         declarations: Declarations,
         preferences: Preferences,
+        refusals: Refusals,
         open_sessions: Mapping[Session, Callable[[], bool]],
     ) -> None:
         self._driver = driver
@@ -70,6 +76,7 @@ class Queries:
         self._leases = leases
         self._declarations = declarations
         self._preferences = preferences
+        self._refusals = refusals
         self._open_sessions = open_sessions
 
     def on_get(self, session: Session, message: GetRequest) -> None:
@@ -100,9 +107,13 @@ class Queries:
             state = "in transition"
         return self._describe_lease(name, state, value, reading.remaining_ms)
 
-    def _describe_lease(self, name: str, state: str, value: Value, remaining_ms: int | None) -> LeaseInfo:
+    def _queue(self, name: str) -> tuple[Candidate, ...]:
+        """Return the first candidates that wait for a lease at this node."""
         lease = self._leases.states.get(LEASE + name)
-        shown = tuple(islice(lease.queue, CANDIDATES_SHOWN)) if lease is not None and lease.queue else ()
+        return tuple(islice(lease.queue, CANDIDATES_SHOWN)) if lease is not None and lease.queue else ()
+
+    def _describe_lease(self, name: str, state: str, value: Value, remaining_ms: int | None) -> LeaseInfo:
+        shown = self._queue(name)
         candidates = tuple(who.holder.name for who in shown)
         unready = tuple(who.holder.name for who in shown if who.info.is_unready)
         holder = plain_holder(value.holder) if value.holder is not None and state != "vacant" else None
@@ -117,6 +128,7 @@ class Queries:
             candidates=candidates,
             preference=self._preferences.of(name) or PREFERENCE.default,
             unready=unready,
+            lock_delay_ms=value.lock_delay_ms,
         )
 
     def local_view(self, prefix: str = "", after: str = "", limit: int = 0) -> list[LeaseInfo]:
@@ -171,6 +183,27 @@ class Queries:
             items = ((name, spec),) if spec is not None else ()
             generations = (self._declarations.generation(name),)
             session.push(DeclaredSpecs(request, items, generations=generations, carried=self._carried_names(items)))
+
+        self._declarations.look_up(name, on_spec, is_sure=True)
+
+    def on_details(self, session: Session, message: DetailsRequest) -> None:
+        """Respond with the declaration of a lease, and with the transitions and refusals that this node remembers."""
+        name = message.name
+        parse_name(name)
+
+        def on_spec(_: Spec | None, text: str) -> None:
+            if text:
+                session.push(Failed(message.request, "quorum", text))
+                return
+            queued = (Applicant(who.holder.name, who.holder.pod_uid, who.info.is_unready) for who in self._queue(name))
+            details = Details(
+                request=message.request,
+                spec=self._declarations.declared.get(name),
+                is_automatic=self._declarations.is_automatic,
+                transitions=tuple(_hide_nonce(session, one) for one in self._driver.chosen.history(name)),
+                applicants=(*queued, *self._refusals.of(name)),
+            )
+            session.push(details)
 
         self._declarations.look_up(name, on_spec, is_sure=True)
 

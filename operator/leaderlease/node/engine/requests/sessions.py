@@ -5,7 +5,7 @@ Rule 1: every request gets exactly one response, which is the result, ``Denied``
 Rule 2: invalid input is rejected before a ballot is started. The error message gives the field, its value and the
         allowed values.
 Rule 3: the number of outstanding requests per session is limited. Excess requests are rejected rather than queued.
-Rule 4: requests are denied by default. A single table maps each request type to its handler and its permission check.
+Rule 4: requests are denied by default. A single table maps each request type to its handler and its permission checks.
 """
 
 from collections.abc import Callable
@@ -27,7 +27,7 @@ from leaderlease.node.engine.grants.releases import Releases
 from leaderlease.node.engine.grants.renewals import Renewals
 from leaderlease.node.engine.grants.transfers import Transfers
 from leaderlease.node.engine.lease.events import AcquireCancelled, LeaseAbandoned
-from leaderlease.node.engine.requests import permissions
+from leaderlease.node.engine.requests import permissions, viewers
 from leaderlease.node.engine.requests.admission import Admission
 from leaderlease.node.engine.requests.auth import ADMIN, KEYS_KEY, Principal, encode_keys, with_previous_issuers
 from leaderlease.node.engine.requests.queries import Queries
@@ -39,6 +39,7 @@ from leaderlease.wire.session import (
     CancelRequest,
     ConfirmLocksRequest,
     DeclareRequest,
+    DetailsRequest,
     Done,
     Failed,
     GetRequest,
@@ -64,10 +65,11 @@ OPEN_MAX: Final = 512
 
 
 class Route(NamedTuple):
-    """The handler for one kind of request, and the permission that a pod needs to send it."""
+    """The handler for one kind of request, and the checks of whether a pod or a viewer may send it."""
 
     handler: Callable[[Session, Any], None]
-    permission: permissions.Permission
+    for_pod: permissions.Permission
+    for_viewer: permissions.Permission
 
 
 class Sessions:
@@ -120,27 +122,31 @@ class Sessions:
             leases=leases,
             declarations=declarations,
             preferences=preferences,
+            refusals=self.admission.refusals,
             open_sessions=self.open_sessions,
         )
         self.routes: dict[type, Route] = {
-            KeepAlive: Route(self._on_keepalive, permissions.own_session),
-            AcquireRequest: Route(self._on_acquire, permissions.own_pod),
-            ResumeRequest: Route(renewals.resume, permissions.own_leases),
-            CancelRequest: Route(self._on_cancel, permissions.own_session),
-            ReleaseRequest: Route(self._on_release, permissions.own_release),
-            StepDownRequest: Route(self._on_step_down, permissions.own_lease),
-            RevokeRequest: Route(self._on_revoke, permissions.administrators),
-            GetRequest: Route(self.queries.on_get, permissions.own_lease),
-            ListRequest: Route(self.queries.on_list, permissions.own_prefix),
-            WatchRequest: Route(self.queries.on_watch, permissions.own_prefix),
-            UnwatchRequest: Route(self.queries.on_unwatch, permissions.own_session),
-            VerifyRequest: Route(self.queries.on_verify, permissions.own_lease),
-            DeclareRequest: Route(self._on_declare, permissions.administrators),
-            ConfirmLocksRequest: Route(self._on_confirm_locks, permissions.administrators),
-            KeysRequest: Route(self._on_keys, permissions.administrators),
-            SpecsRequest: Route(self.queries.on_specs, permissions.administrators),
-            StatusRequest: Route(self._on_status, permissions.status_without_report),
-            MembersRequest: Route(on_members, permissions.administrators),
+            KeepAlive: Route(self._on_keepalive, permissions.own_session, viewers.allowed),
+            AcquireRequest: Route(self._on_acquire, permissions.own_pod, viewers.denied("acquire a lease")),
+            ResumeRequest: Route(renewals.resume, permissions.own_leases, viewers.denied("renew a lease")),
+            CancelRequest: Route(self._on_cancel, permissions.own_session, viewers.allowed),
+            ReleaseRequest: Route(self._on_release, permissions.own_release, viewers.denied("release a lease")),
+            StepDownRequest: Route(self._on_step_down, permissions.own_lease, viewers.denied("transfer a lease")),
+            RevokeRequest: Route(self._on_revoke, permissions.administrators, viewers.denied("revoke a lock")),
+            GetRequest: Route(self.queries.on_get, permissions.own_lease, viewers.allowed),
+            DetailsRequest: Route(self.queries.on_details, permissions.own_lease, viewers.allowed),
+            ListRequest: Route(self.queries.on_list, permissions.own_prefix, viewers.allowed),
+            WatchRequest: Route(self.queries.on_watch, permissions.own_prefix, viewers.allowed),
+            UnwatchRequest: Route(self.queries.on_unwatch, permissions.own_session, viewers.allowed),
+            VerifyRequest: Route(self.queries.on_verify, permissions.own_lease, viewers.allowed),
+            DeclareRequest: Route(self._on_declare, permissions.administrators, viewers.denied("change a declaration")),
+            ConfirmLocksRequest: Route(
+                self._on_confirm_locks, permissions.administrators, viewers.denied("confirm locks")
+            ),
+            KeysRequest: Route(self._on_keys, permissions.administrators, viewers.denied("distribute keys")),
+            SpecsRequest: Route(self.queries.on_specs, permissions.administrators, viewers.allowed),
+            StatusRequest: Route(self._on_status, permissions.status_without_report, viewers.status_only),
+            MembersRequest: Route(on_members, permissions.administrators, viewers.list_only),
         }
         """Every kind of request that a node answers (rule 4)."""
 
@@ -201,7 +207,8 @@ class Sessions:
         route = self.routes.get(type(message))
         if route is None:
             raise RemoteProtocolError(f"unexpected message {type(message).__name__}")
-        if not session.principal.is_admin and (text := route.permission(session.principal, message)):
+        permission = route.for_viewer if session.principal.is_viewer else route.for_pod
+        if not session.principal.is_admin and (text := permission(session.principal, message)):
             self.driver.stats.requests_refused[type(message).__name__] += 1
             session.push(Failed(message.request, "refused", text[:SENTENCE_CHARS_MAX]))
             return
