@@ -1,0 +1,172 @@
+"""Asks the nodes for the facts about one lease.
+
+Rule 1: every endpoint is asked, because a node knows only its own candidates.
+Rule 2: once a majority has confirmed the lease, a silent node delays the answer by at most ``STRAGGLERS_S``.
+Rule 3: a node before 0.8.0 reports no details. The answer then has a note, and lacks only what that node cannot tell.
+"""
+
+import asyncio
+import contextlib
+from typing import Final
+
+import msgspec
+
+from leaderlease.cli.connection import Connection
+from leaderlease.cli.survey import ask_standings
+from leaderlease.client.queries import read_details
+from leaderlease.client.sdk import Client
+from leaderlease.diagnosis.explanation import Leader, Term
+from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts
+from leaderlease.diagnosis.similar import similar_leases
+from leaderlease.diagnosis.terms import terms_in
+from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused
+from leaderlease.wire.reasons import NO_MAJORITY
+from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, Details, LeaseInfo, NodeStatus
+
+STRAGGLERS_S: Final = 1.5
+NAMES_TIMEOUT_S: Final = 2.0
+"""How long the search for similar names may list leases."""
+IN_TRANSITION: Final = "in transition"
+
+
+class _Answer(msgspec.Struct, frozen=True):
+    """What one node has said. ``details`` is None unless the node has read the lease from a majority."""
+
+    endpoint: str
+    status: NodeStatus | None = None
+    info: LeaseInfo | None = None
+    details: Details | None = None
+    is_old: bool = False
+    failure: str = ""
+
+
+async def ask_nodes(connection: Connection, name: str) -> Facts:
+    """Return what the nodes know about a lease. Nodes that fail are facts, too.
+
+    Raises:
+        LeaseRefused: This client may not read the lease.
+        ConfigError: A setting of the connection is invalid.
+    """
+    answers = await _ask_all(connection, name)
+    confirmed = [one for one in answers if one.details is not None]
+    if not confirmed:
+        standings = await ask_standings(connection, connection.timeout_s)
+        pairs = zip(answers, standings, strict=True)
+        return Facts(
+            name=name, nodes=tuple(NodeFacts(a.endpoint, a.status, standing, a.failure) for a, standing in pairs)
+        )
+    details = [one.details for one in confirmed if one.details is not None]
+    latest = max(confirmed, key=_recency)
+    lease = _lease_facts(latest.info, details)
+    terms = [term for one in details for term in terms_in(one.transitions)]
+    if (info := latest.info) is not None:
+        holder = info.holder.name if info.holder is not None else ""
+        terms.append(Term(info.term, holder, acquired_at_ms=(info.acquired_at_ms or None) if holder else None))
+    is_unknown = lease.spec is None and lease.holder is None
+    return Facts(
+        name=name,
+        lease=lease,
+        nodes=tuple(NodeFacts(one.endpoint, one.status, failure=one.failure) for one in answers),
+        applicants=tuple(who for one in details for who in one.applicants),
+        names=await _other_names(connection, latest.endpoint, name) if is_unknown else frozenset(),
+        terms=tuple(terms),
+        notes=_notes(confirmed),
+    )
+
+
+async def _ask_all(connection: Connection, name: str) -> list[_Answer]:
+    tasks = [asyncio.create_task(_ask_node(connection, endpoint, name)) for endpoint in connection.endpoints]
+    try:
+        for next_answer in asyncio.as_completed(tasks):
+            if (await next_answer).details is not None:
+                await asyncio.wait(tasks, timeout=STRAGGLERS_S)
+                break
+    finally:
+        for task in tasks:
+            task.cancel()
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+    return [
+        result if isinstance(result, _Answer) else _Answer(endpoint, failure="no answer in time")
+        for endpoint, result in zip(connection.endpoints, results, strict=True)
+    ]
+
+
+async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer:
+    status = None
+    try:
+        async with connection.connected([endpoint]) as client:
+            status = await client.status()
+            if not status.is_quorum_available:
+                return _Answer(endpoint, status, failure=NO_MAJORITY)
+            info = await client.get(name)
+            try:
+                return _Answer(endpoint, status, info, await read_details(client, name))
+            except LeaseRefused:
+                return _Answer(endpoint, status, info, await _details_at_old_node(client, name, info), is_old=True)
+    except (ConfigError, LeaseRefused):
+        raise
+    except LeaderLeaseError as error:
+        reasons = error.reasons if isinstance(error, ConnectionFailed) else {}
+        return _Answer(endpoint, status, failure=reasons.get(endpoint) or str(error))
+
+
+async def _details_at_old_node(client: Client, name: str, info: LeaseInfo | None) -> Details:
+    """Gather the details from older requests. Only an administrator may read the declaration."""
+    declaration = await client.declaration(name)
+    waiting = [Applicant(who, is_unready=who in info.unready) for who in info.candidates] if info is not None else []
+    # A lease that was granted without ever being declared proves that the nodes run with --auto-declare.
+    is_automatic = info is not None and not declaration.generation
+    return Details(0, declaration.spec, is_automatic=is_automatic, applicants=tuple(waiting))
+
+
+def _recency(answer: _Answer) -> tuple[int, bool, bool, bool]:
+    """Order the reads of one lease by time: a term is first granted, then held, then vacant."""
+    info = answer.info
+    if info is None:
+        return (0, False, False, False)
+    return (info.term, info.state != IN_TRANSITION, info.holder is None, not answer.is_old)
+
+
+def _lease_facts(info: LeaseInfo | None, details: list[Details]) -> LeaseFacts:
+    spec = details[0].spec
+    is_automatic = any(one.is_automatic for one in details)
+    if info is None:
+        return LeaseFacts(spec=spec, is_automatic=is_automatic)
+    return LeaseFacts(
+        spec=spec,
+        is_automatic=is_automatic,
+        holder=Leader(info.holder.name, info.holder.pod_uid) if info.holder is not None else None,
+        term=info.term,
+        is_permanent=info.duration_ms is None,
+        is_changing=info.state == IN_TRANSITION,
+        is_in_lock_delay=info.is_in_lock_delay,
+        remaining_ms=info.remaining_ms,
+    )
+
+
+def _notes(confirmed: list[_Answer]) -> tuple[str, ...]:
+    statuses = {one.status.member: one.status for one in confirmed if one.status is not None}
+    notes = []
+    if len({status.cluster for status in statuses.values()}) > 1:
+        notes.append("the endpoints belong to several clusters, so this answer mixes them; `status` names the clusters")
+    if unasked := sorted({peer[0] for one in statuses.values() for peer in one.peers if peer[1] not in statuses}):
+        notes.append(f"candidates at {', '.join(unasked)} are not listed: no answer, or not among the endpoints")
+    if any(one.info is not None and len(one.info.candidates) >= CANDIDATES_SHOWN for one in confirmed):
+        notes.append(f"a node lists only its first {CANDIDATES_SHOWN} candidates")
+    if any(one.is_old for one in confirmed):
+        notes.append("nodes before 0.8.0 report no refused candidates, earlier terms, lock delay or --auto-declare")
+    return tuple(notes)
+
+
+async def _other_names(connection: Connection, endpoint: str, name: str) -> frozenset[str]:
+    """Return the names of the lease's namespace, and if none is similar, those of all namespaces."""
+    names: set[str] = set()
+    # A pod may list only its own namespace, and only the leases that have been held.
+    with contextlib.suppress(LeaderLeaseError, TimeoutError):
+        async with asyncio.timeout(NAMES_TIMEOUT_S), connection.connected([endpoint]) as client:
+            for prefix in (name.partition("/")[0] + "/", ""):
+                names.update(info.name for info in await client.list(prefix))
+                names.update(await client.declared(prefix))
+                if similar_leases(name, names):
+                    break
+    return frozenset(names)

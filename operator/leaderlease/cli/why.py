@@ -1,0 +1,145 @@
+"""``leaderlease why``: shows who holds a lease, or why nobody does."""
+
+import asyncio
+import shutil
+import sys
+import textwrap
+from typing import Final
+
+import click
+import msgspec
+
+from leaderlease.cli.connection import Connection, connection_options, lease_argument
+from leaderlease.cli.inquiry import ask_nodes
+from leaderlease.cli.output import NOTHING, Table, age, output_option, show, show_table
+from leaderlease.diagnosis import causes
+from leaderlease.diagnosis.explain import explain
+from leaderlease.diagnosis.explanation import Explanation, Term
+from leaderlease.errors import ConnectionFailed, LeaderLeaseError, NotHolder, QuorumUnavailable
+from leaderlease.parsing.times import format_rounded
+from leaderlease.parsing.values import printable_line
+
+CANDIDATES_MAX: Final = 8
+TERMS_MAX: Final = 5
+"""How many candidates and terms fit on one screen. JSON and YAML have all."""
+EXIT_CODES: Final = {
+    causes.HELD: 0,
+    causes.UNKNOWN: LeaderLeaseError.exit_code,
+    causes.UNREACHABLE: ConnectionFailed.exit_code,
+    causes.QUORUM_NOT_FOUND: ConnectionFailed.exit_code,
+    causes.WAITING_FOR_ERA: QuorumUnavailable.exit_code,
+    causes.NO_MAJORITY: QuorumUnavailable.exit_code,
+    causes.DISKS_LOST: QuorumUnavailable.exit_code,
+}
+"""The exit code for each reason, except those which mean that the lease is vacant."""
+CONNECTION_FLAGS: Final = ("endpoints", "tls_ca", "tls_cert", "tls_key", "token_file")
+
+
+@click.command(short_help="Show who holds a lease, or why nobody does.")
+@lease_argument
+@connection_options
+@output_option
+def why(name: str, connection: Connection, output: str) -> None:
+    """Show who holds the lease NAME, or why nobody does.
+
+    The output also has each candidate and what it lacks, the recent terms, and the next command to run. In Kubernetes,
+    use `kubectl leaderlease why`, which looks at the pods, too. `leaderlease help why` lists all reasons.
+
+    The exit code is 0 if somebody leads, 77 if nobody does, 75 without a majority, and 69 if no node answers.
+
+    \b
+    leaderlease why shop/billing
+    """
+    report(asyncio.run(explain_lease(connection, name)), output)
+
+
+async def explain_lease(connection: Connection, name: str) -> Explanation:
+    """Ask the nodes about a lease, and explain their answers.
+
+    Raises:
+        LeaseRefused: This client may not read the lease.
+        ConfigError: A setting of the connection is invalid.
+    """
+    return explain(msgspec.structs.replace(await ask_nodes(connection, name), flags=_given_flags()))
+
+
+def report(explanation: Explanation, output: str) -> None:
+    """Print an explanation, and end the command with the exit code of its reason."""
+    if output == "table":
+        _print_screen(explanation)
+    else:
+        show(output, explanation, "", [explanation.holder.name] if explanation.holder is not None else [])
+    if code := EXIT_CODES.get(explanation.reason, NotHolder.exit_code):
+        sys.stdout.flush()
+        raise click.exceptions.Exit(code)
+
+
+def _given_flags() -> tuple[str, ...]:
+    """Return the connection options on this command line. The next command inherits the variables by itself."""
+    ctx = click.get_current_context(silent=True)
+    return tuple(
+        f"--{name.replace('_', '-')}={ctx.params[name]}"
+        for name in CONNECTION_FLAGS
+        if ctx is not None and ctx.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE
+    )
+
+
+def _print_screen(explanation: Explanation) -> None:
+    colour = "green" if explanation.holder is not None else "yellow"
+    click.echo(f"{explanation.name}: {click.style(explanation.reason, fg=colour, bold=True)}")
+    _print_text(explanation.message, indent="  ")
+    if explanation.candidates:
+        click.echo()
+        _print_candidates(explanation)
+    if explanation.transitions:
+        click.echo()
+        columns = ("TERM", "HOLDER", "ACQUIRED", "ENDED", "NO LEADER BEFORE")
+        show_table(Table(columns, [_term_row(term) for term in explanation.transitions[:TERMS_MAX]]))
+    if explanation.notes or explanation.advice:
+        click.echo()
+    for note in explanation.notes:
+        _print_text(f"Note: {note}")
+    if explanation.advice:
+        _print_text(f"Next: {explanation.advice.removesuffix(explanation.command)}")
+    if explanation.command:
+        # A command stays on one line, so that it can be copied.
+        click.echo(f"  {printable_line(explanation.command)}")
+
+
+def _print_candidates(explanation: Explanation) -> None:
+    """Print the holder, then the candidates that lack something, then those that only wait."""
+    ranked = sorted(explanation.candidates, key=lambda one: (one.reason != causes.HELD, one.reason == causes.WAITING))
+    rows = [(one.name, one.reason, one.message) for one in ranked[:CANDIDATES_MAX]]
+    show_table(Table(("CANDIDATE", "REASON", "MESSAGE"), rows, together=2))
+    if len(ranked) > CANDIDATES_MAX:
+        click.echo(f"and {len(ranked) - CANDIDATES_MAX} more, which -o yaml lists")
+
+
+def _print_text(text: str, indent: str = "") -> None:
+    """Print a paragraph. In a terminal, it is wrapped between words."""
+    width = shutil.get_terminal_size().columns if sys.stdout.isatty() else sys.maxsize
+    lines = textwrap.wrap(
+        printable_line(text),
+        width,
+        initial_indent=indent,
+        subsequent_indent="  ",
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    click.echo("\n".join(lines))
+
+
+def _term_row(term: Term) -> tuple[str, ...]:
+    ended = " ".join(filter(None, (term.ended_by, _ago(term.ended_at_ms))))
+    gap_ms = term.leaderless_ms
+    if gap_ms is None:
+        gap = NOTHING
+    else:
+        gap = (
+            f"{gap_ms}ms" if gap_ms < 1_000 else f"{gap_ms / 1_000:.1f}s" if gap_ms < 60_000 else format_rounded(gap_ms)
+        )
+    return (str(term.term), term.holder or NOTHING, _ago(term.acquired_at_ms) or NOTHING, ended or NOTHING, gap)
+
+
+def _ago(at_ms: int | None) -> str:
+    return f"{age(at_ms)} ago" if at_ms else ""

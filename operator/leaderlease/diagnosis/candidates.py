@@ -1,0 +1,191 @@
+"""Finds the clients and pods that compete for a lease or are meant to, and what each of them lacks."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.diagnosis import causes, commands
+from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.facts import Facts, PodFacts
+from leaderlease.diagnosis.sidecars import sidecar_cause
+from leaderlease.diagnosis.similar import similar_leases, similar_words
+from leaderlease.wire.session import Applicant, Spec
+
+LABEL: Final = "leaderlease.dev/inject"
+OTHER_LABELS: Final = ("leaderlease.dev/role", "leaderlease.dev/lease")
+"""The labels of the operator, which resemble ``LABEL`` without being a mistake."""
+SIDECARS: Final = ("injected", "own")
+"""The values of ``PodFacts.sidecar`` for a pod that has a sidecar."""
+
+
+def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
+    """Return the name of each candidate with its state: the holder first, then other clients and pods by name."""
+    lease = facts.lease
+    found: list[tuple[str, Cause]] = []
+    seen = set()
+    if lease is not None and lease.holder is not None and not (lease.is_changing or lease.is_in_lock_delay):
+        found.append((lease.holder.name, Cause(causes.HELD, f"leads, term {lease.term}")))
+        seen.add(lease.holder.pod_uid)
+    others: list[tuple[str, Cause]] = []
+    # A client that has moved to another node can have an old refusal at the first one.
+    for who in sorted(facts.applicants or (), key=lambda who: bool(who.refusal)):
+        is_known = who.pod_uid in seen if who.pod_uid else any(name == who.identity for name, _ in (*found, *others))
+        if is_known and (who.refusal or who.pod_uid):
+            continue
+        if (cause := _applicant_cause(facts, who)) is not None:
+            others.append((who.identity, cause))
+            seen.add(who.pod_uid)
+    names = {name for name, _ in (*found, *others)}
+    for pod in facts.pods or ():
+        if pod.uid not in seen and pod.name not in names and (cause := _pod_cause(facts, pod)) is not None:
+            others.append((pod.name, cause))
+    return found + sorted(others, key=lambda one: one[0])
+
+
+def needs_report(facts: Facts, pod: PodFacts) -> bool:
+    """Return whether only the pod's sidecar can say what it lacks."""
+    if not _has_sidecar(facts, pod):
+        return False
+    lease = facts.lease
+    if lease is not None and lease.holder is not None and lease.holder.pod_uid == pod.uid:
+        return lease.is_copy or lease.is_in_lock_delay
+    is_queued = any(who.pod_uid == pod.uid and not who.refusal for who in facts.applicants or ())
+    return not is_queued and _exclusion(facts, pod) is None
+
+
+def is_managed(facts: Facts) -> bool:
+    """Return whether the declaration comes from a LeaderLease, so that the operator would undo ``declare``."""
+    spec = _spec(facts)
+    return bool(facts.has_resource) or (spec is not None and spec.source == "kubernetes")
+
+
+def _has_sidecar(facts: Facts, pod: PodFacts) -> bool:
+    """Return whether a pod has a sidecar for this lease."""
+    return pod.sidecar in SIDECARS and facts.short_name in (pod.sidecar_leases or pod.leases)
+
+
+def _spec(facts: Facts) -> Spec | None:
+    return facts.lease.spec if facts.lease is not None else None
+
+
+def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
+    """Return the state of a client that has asked a node, or None if its refusal no longer applies."""
+    if not who.refusal:
+        ranks = "; it is not ready, so others come first" if who.is_unready else ""
+        return Cause(causes.WAITING, f"waits for the lease{ranks}")
+    spec = _spec(facts)
+    pod = next((pod for pod in facts.pods or () if pod.uid == who.pod_uid), None)
+    if pod is None and who.pod_uid and facts.pods is not None:
+        return None  # The pod is gone.
+    if pod is not None and (excluded := _exclusion(facts, pod)) is not None:
+        return excluded
+    if spec is None:
+        is_automatic = facts.lease is not None and facts.lease.is_automatic
+        return None if is_automatic else Cause(causes.NOT_DECLARED, "was refused, because the lease is not declared")
+    if spec.identities and who.identity not in spec.identities:
+        message = f"was refused, because the declaration admits only {', '.join(spec.identities)}"
+        command = commands.declare(facts, replace(spec, identities=(*spec.identities, who.identity)))
+        return Cause(causes.NOT_ADMITTED, message, "Correct its identity, or admit it", command)
+    if spec.mode != "Active":
+        return Cause(spec.mode, f"was refused, because the mode is {spec.mode}")
+    is_unlisted = spec.service_accounts and "admits only the service accounts" in who.refusal
+    if is_unlisted or (spec.pods is not None and who.pod_uid not in spec.pods):
+        edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if is_managed(facts) else ""
+        return Cause(causes.NOT_ADMITTED, f"was refused: {who.refusal}", "Correct the candidates of the lease", edit)
+    return None
+
+
+def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
+    """Return the state of a pod that waits at no node, or None if the pod has nothing to do with this lease."""
+    if facts.short_name not in pod.leases | pod.sidecar_leases:
+        return next(_labelling_mistakes(facts, pod), None)
+    if (excluded := _exclusion(facts, pod)) is not None:
+        return excluded
+    if not _has_sidecar(facts, pod):
+        return _missing_sidecar(facts, pod)
+    if pod.not_running:
+        describe = commands.kubectl(facts, "describe", "pod", pod.name)
+        message = f"has a sidecar that is not running: {pod.not_running}"
+        return Cause(causes.SIDECAR_NOT_RUNNING, message, "Read the pod's Events", describe)
+    if pod.report is not None and (obstacle := sidecar_cause(facts, pod, pod.report)) is not None:
+        return obstacle
+    spec = _spec(facts)
+    if facts.lease is not None and spec is None and not facts.lease.is_automatic:
+        return Cause(causes.NOT_DECLARED, "waits until the lease is declared")
+    if spec is not None and spec.mode != "Active":
+        return Cause(spec.mode, "waits until the mode is Active")
+    log = commands.sidecar_log(facts, pod.name)
+    if pod.report is None:
+        return Cause(causes.UNKNOWN, "has a sidecar whose state is unknown", "Read the sidecar's log", log)
+    if pod.report.is_leader:
+        return Cause(causes.UNKNOWN, f"reports that it leads, term {pod.report.term}", "Read the sidecar's log", log)
+    if pod.report.state in ("", "waiting") and not pod.report.reason:
+        return Cause(causes.WAITING, "waits for the lease")
+    state = ": ".join(filter(None, (pod.report.state, pod.report.reason)))
+    return Cause(causes.UNKNOWN, f"has a sidecar that reports {state}", "Read the sidecar's log", log)
+
+
+def _exclusion(facts: Facts, pod: PodFacts) -> Cause | None:
+    """Return the field of the LeaderLease that excludes a pod, or None if the pod is admitted."""
+    spec = _spec(facts)
+    edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name)
+    if pod.is_selected is False:
+        message = "has labels that candidates.podSelector does not match"
+        return Cause(causes.NOT_ADMITTED, message, "Correct the labels of the pod template, or the selector", edit)
+    if spec is not None and spec.service_accounts and pod.account not in spec.service_accounts:
+        message = f"runs as ServiceAccount {pod.account}, which candidates.serviceAccountNames does not list"
+        advice = f"Set serviceAccountName to {' or '.join(spec.service_accounts)} in the pod template, or list this one"
+        return Cause(causes.NOT_ADMITTED, message, advice, edit)
+    return None
+
+
+def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
+    if pod.sidecar == "windows":
+        return Cause(causes.INJECTION_MISSED, "has no sidecar, because it runs on Windows", "Use the SDK in this pod")
+    if pod.sidecar == "host network":
+        advice = "Set the annotation leaderlease.dev/host-network: 'true' in the pod template"
+        return Cause(causes.INJECTION_MISSED, "has no sidecar, because it uses the host network", advice)
+    if pod.sidecar == "off":
+        message = f"names the lease in an annotation, but has no sidecar without the label {LABEL}"
+        return Cause(causes.INJECTION_MISSED, message, _label_advice(facts), _show_labels(facts, pod))
+    delete = commands.kubectl(facts, "delete", "pod", pod.name)
+    if pod.sidecar in SIDECARS:
+        message = f"has the label, but its sidecar was created for {', '.join(sorted(pod.sidecar_leases))}"
+        return Cause(causes.INJECTION_MISSED, message, f"{_label_advice(facts)}, and replace the pod", delete)
+    message = "has the label but no sidecar, because the webhook did not inject it when the pod was created"
+    advice = "Make sure that the operator is running and serves this namespace, then replace the pod"
+    return Cause(causes.INJECTION_MISSED, message, advice, delete)
+
+
+def _labelling_mistakes(facts: Facts, pod: PodFacts) -> Iterator[Cause]:
+    """Yield the signs that a pod which does not ask for the lease was meant to, the strongest first."""
+    short = facts.short_name
+    advice, command = _label_advice(facts), _show_labels(facts, pod)
+    if short in pod.annotated.split(".") or (pod.annotated and pod.is_selected and not pod.leases):
+        message = f"has {LABEL} as an annotation, where it has no effect"
+        yield Cause(causes.INJECT_AS_ANNOTATION, message, advice, command)
+    for missing in sorted(other for other in pod.leases if f"{facts.namespace}/{other}" not in facts.names):
+        if pod.is_selected or _is_closest(facts, missing):
+            message = f"asks for the lease {missing}, which does not exist"
+            yield Cause(causes.LABEL_TYPO, message, advice, command)
+    for key, value in sorted(pod.labels.items()):
+        if short in value.split(".") and key not in (LABEL, *OTHER_LABELS) and similar_words(key.lower(), [LABEL]):
+            yield Cause(causes.LABEL_TYPO, f"has the label {key} instead of {LABEL}", advice, command)
+    if pod.is_selected and not pod.leases:
+        yield Cause(causes.NOT_COMPETING, f"matches candidates.podSelector, but lacks the label {LABEL}")
+
+
+def _is_closest(facts: Facts, missing: str) -> bool:
+    """Return whether this lease is the one that a name without a lease resembles most."""
+    if _spec(facts) is None or not similar_words(missing, [facts.short_name]):
+        return False
+    return similar_leases(f"{facts.namespace}/{missing}", (facts.name, *facts.names))[0] == facts.name
+
+
+def _label_advice(facts: Facts) -> str:
+    return f"Set the label {LABEL}: {facts.short_name} in the pod template"
+
+
+def _show_labels(facts: Facts, pod: PodFacts) -> str:
+    return commands.kubectl(facts, "get", "pod", pod.name, "--show-labels")

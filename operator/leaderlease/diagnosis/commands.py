@@ -1,0 +1,52 @@
+"""Builds the next command for the reader. Every word is quoted, because clients choose their own identities."""
+
+import json
+import shlex
+
+from leaderlease.diagnosis.facts import Facts
+from leaderlease.parsing.times import format_duration
+from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, Spec
+
+
+def own(facts: Facts, *words: str) -> str:
+    """Return a command of the program that the reader uses: ``leaderlease``, or ``kubectl leaderlease``."""
+    program = ("kubectl", "leaderlease") if facts.is_kubectl else ("leaderlease",)
+    return shlex.join((*program, *words, *facts.flags))
+
+
+def run(facts: Facts) -> str:
+    """Return a command that holds the lease for a moment."""
+    return f"{own(facts, 'run', '--lease', facts.name)} -- true"
+
+
+def kubectl(facts: Facts, *words: str) -> str:
+    """Return a kubectl command in the namespace of the lease."""
+    return shlex.join(("kubectl", *(facts.flags if facts.is_kubectl else ()), "-n", facts.namespace, *words))
+
+
+def sidecar_log(facts: Facts, pod: str) -> str:
+    """Return the command that shows the end of a sidecar's log."""
+    return kubectl(facts, "logs", pod, "-c", "leaderlease", "--tail=20")
+
+
+def patch(facts: Facts, **spec: object) -> str:
+    """Return the command that changes fields of the LeaderLease's spec."""
+    change = json.dumps({"spec": spec}, separators=(",", ":"))
+    return kubectl(facts, "patch", "leaderlease", facts.short_name, "--type=merge", "-p", change)
+
+
+def declare(facts: Facts, spec: Spec) -> str:
+    """Return the command that declares ``spec``, or an empty string if no flags can express it.
+
+    ``declare`` resets each omitted setting, so the command repeats them all.
+    """
+    if facts.is_kubectl or spec.service_accounts or spec.pods is not None or spec.source:
+        return ""
+    words = ["declare", facts.name, "--duration", format_duration(spec.duration_ms)]
+    for field in (LOCK_DELAY, MODE, *EXTRA_FIELDS):
+        if (value := field.format(getattr(spec, field.attribute))) != field.default:
+            words += ["--" + field.name.replace("_", "-"), value]
+    if spec.identities:
+        # Only a JSON list keeps commas and semicolons within an identity.
+        words += ["--identity", json.dumps(spec.identities, ensure_ascii=False)]
+    return own(facts, *words)

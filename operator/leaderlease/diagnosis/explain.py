@@ -1,0 +1,220 @@
+"""Turns the facts about a lease into the reason why it has, or lacks, a leader. Performs no I/O.
+
+Rule 1: of several causes, the one that must be removed first is reported: that of the quorum, then that of the lease,
+        then that which affects the most candidates.
+Rule 2: a holder whose time has run out does not lead, although the nodes store it until its lock delay has passed.
+Rule 3: a fact that could not be read is never guessed. The reason is then ``Unknown``.
+"""
+
+from collections import Counter
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.diagnosis import causes, commands
+from leaderlease.diagnosis.candidates import LABEL, candidate_causes, is_managed
+from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
+from leaderlease.diagnosis.facts import Facts, LeaseFacts
+from leaderlease.diagnosis.quorum import quorum_cause
+from leaderlease.diagnosis.similar import similar_leases
+from leaderlease.diagnosis.terms import combined
+from leaderlease.parsing.times import format_rounded
+from leaderlease.paxos.lease import DURATION_DEFAULT_MS
+from leaderlease.wire.session import Spec
+
+NAMED_MAX: Final = 3
+"""Maximum number of candidates that one message names."""
+
+Named = list[tuple[str, Cause]]
+
+
+def explain(facts: Facts) -> Explanation:
+    """Return who holds the lease or why nobody does, with the state of each candidate and the next step."""
+    facts = _with_fresher_holder(facts)
+    lease = facts.lease
+    candidates = candidate_causes(facts)
+    cause = _unread_cause(facts) if lease is None else _lease_cause(facts, lease, candidates)
+    holder = lease.holder if lease is not None and cause.reason == causes.HELD else None
+    term = lease.term if lease is not None else 0
+    if holder is None:
+        candidates = [(name, one) for name, one in candidates if one.reason != causes.HELD]
+    return Explanation(
+        name=facts.name,
+        reason=cause.reason,
+        message=cause.message,
+        advice=f"{cause.advice}: {cause.command}" if cause.command else cause.advice,
+        command=cause.command,
+        holder=holder,
+        term=term,
+        candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
+        transitions=combined(facts.terms, term if holder is not None else None) if lease is not None else (),
+        notes=facts.notes,
+    )
+
+
+def _with_fresher_holder(facts: Facts) -> Facts:
+    """Correct a holder that was copied from the status of a LeaderLease, if the sidecars contradict it."""
+    lease = facts.lease
+    if lease is None or not lease.is_copy or facts.pods is None:
+        return facts
+    if facts.reported is not None and facts.reported.reason == causes.OTHER_CLUSTER:
+        return facts  # A sidecar may lead a lease of the same name in that other cluster.
+    note = "the status of the LeaderLease is out of date; check that the operator is running"
+    for pod in facts.pods:
+        report = pod.report
+        if report is None or not report.state:
+            continue
+        is_named = lease.holder is not None and lease.holder.pod_uid == pod.uid
+        if report.is_leader and report.term > lease.term:
+            fresh = replace(lease, holder=Leader(pod.name, pod.uid), term=report.term, is_in_lock_delay=False)
+            terms = (*facts.terms, Term(report.term, pod.name))
+            return replace(facts, lease=fresh, terms=terms, notes=(*facts.notes, note))
+        if is_named and report.state not in ("leading", "stepping_down") and not lease.is_in_lock_delay:
+            lease = replace(lease, holder=None)
+            facts = replace(facts, lease=lease, notes=(*facts.notes, note))
+    return facts
+
+
+def _unread_cause(facts: Facts) -> Cause:
+    """Return the reason why the state of the lease is unknown."""
+    if facts.reported is not None and not any(node.status or node.standing for node in facts.nodes):
+        command = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
+        return replace(
+            facts.reported, advice="Read the conditions, and tell the quorum's administrator", command=command
+        )
+    if facts.nodes:
+        return quorum_cause(facts)
+    return Cause(
+        causes.UNKNOWN,
+        "the leader is unknown, because the LeaderLease has no status yet",
+        "Check that the operator is running, and that it serves this namespace",
+        commands.kubectl(facts, "describe", "leaderlease", facts.short_name),
+    )
+
+
+def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
+    era = max((node.status.era for node in facts.nodes if node.status and node.status.locks_wait), default=None)
+    if era is not None and lease.holder is not None and lease.is_permanent:
+        # No permanent lock is granted before the confirmation, so this one is from an earlier era.
+        return _locks_waiting(facts, era)
+    if lease.holder is not None and not (lease.is_changing or lease.is_in_lock_delay):
+        return _held(facts, lease, lease.holder, candidates)
+    spec = lease.spec
+    if spec is None and not lease.is_automatic:
+        return _not_declared(facts)
+    if spec is not None and spec.mode != "Active":
+        return _not_active(facts, spec)
+    if lease.is_in_lock_delay:
+        return _lock_delay(facts, lease)
+    waiting = [name for name, cause in candidates if cause.reason == causes.WAITING]
+    if era is not None and (spec.duration_ms is None if spec is not None else waiting):
+        return _locks_waiting(facts, era)
+    if waiting or lease.is_changing:
+        return _electing(facts, waiting)
+    return _candidates_cause(facts, lease, candidates)
+
+
+def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) -> Cause:
+    message = f"{holder.name} leads, term {lease.term}"
+    is_gone = holder.pod_uid and facts.pods is not None and all(pod.uid != holder.pod_uid for pod in facts.pods)
+    if lease.is_permanent and is_gone:
+        advice = "A permanent lock never expires. If the holder has stopped, revoke it; see `leaderlease help cli`"
+        return Cause(causes.HELD, f"{message}, but its pod is gone or being deleted", advice)
+    if (obstacle := _commonest_obstacle(candidates)) is not None:
+        return replace(obstacle, reason=causes.HELD, message=f"{message}, but {obstacle.message}")
+    if lease.spec is not None and lease.spec.mode != "Active":
+        return Cause(causes.HELD, f"{message}, but the mode is {lease.spec.mode}, so nobody can follow")
+    return Cause(causes.HELD, message)
+
+
+def _not_declared(facts: Facts) -> Cause:
+    if facts.has_resource:
+        return Cause(
+            causes.NOT_DECLARED,
+            "the LeaderLease exists, but the operator has not declared it at the nodes",
+            "Check that the operator is running, and read the conditions",
+            commands.kubectl(facts, "describe", "leaderlease", facts.short_name),
+        )
+    message = "there is no such LeaderLease" if facts.has_resource is False else "the lease is not declared"
+    if similar := similar_leases(facts.name, facts.names):
+        advice = "Correct the name where it is used, or look at the similar lease"
+        command = commands.own(facts, "why", similar[0])
+        return Cause(causes.NOT_DECLARED, f"{message}; similar names: {', '.join(similar)}", advice, command)
+    if facts.is_kubectl:
+        advice = "Create a LeaderLease with this name, or choose one of those that exist"
+        return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
+    return Cause(causes.NOT_DECLARED, message, "Declare it", commands.declare(facts, Spec(DURATION_DEFAULT_MS)))
+
+
+def _not_active(facts: Facts, spec: Spec) -> Cause:
+    active = replace(spec, mode="Active")
+    command = commands.patch(facts, mode=active.mode) if is_managed(facts) else commands.declare(facts, active)
+    message = f"the mode is {spec.mode}, which admits no new holder"
+    return Cause(spec.mode, message, "Find out who set the mode, then set it to Active", command)
+
+
+def _lock_delay(facts: Facts, lease: LeaseFacts) -> Cause:
+    who = lease.holder.name if lease.holder is not None else "the holder"
+    message = f"{who} stopped renewing term {lease.term}, and the lock delay has not passed"
+    advice = f"Wait {format_rounded(lease.remaining_ms + 999)}" if lease.remaining_ms else "Wait"
+    return Cause(causes.LOCK_DELAY, message, f"{advice}, then check again", commands.own(facts, "why", facts.name))
+
+
+def _locks_waiting(facts: Facts, era: int) -> Cause:
+    return Cause(
+        causes.LOCKS_WAITING,
+        f"permanent locks wait for the confirmation of era {era}, because an earlier holder may still be working",
+        "Stop every holder of a permanent lock from before the recovery, then confirm the era",
+        commands.own(facts, "quorum", "confirm-locks", str(era)),
+    )
+
+
+def _electing(facts: Facts, waiting: list[str]) -> Cause:
+    message = f"the lease is being granted; waiting: {_listed(waiting)}" if waiting else "the lease is changing hands"
+    stalled = [node.status.name for node in facts.nodes if node.status is not None and node.status.is_disk_stalled]
+    if stalled:
+        message += f". Writes wait for the stalled disk of {_listed(stalled)}"
+    return Cause(causes.ELECTING, message, "If this lasts, check the nodes", commands.own(facts, "status"))
+
+
+def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
+    if (obstacle := _commonest_obstacle(candidates)) is not None:
+        return obstacle
+    unknown = [(name, cause) for name, cause in candidates if cause.reason == causes.UNKNOWN]
+    if (unknown or facts.pods is None) and facts.reported is not None and facts.reported.reason in causes.OBSTACLES:
+        return facts.reported
+    if unknown:
+        return _about(unknown)
+    message = "no candidate has requested this lease yet"
+    if lease.term:
+        ended_by = next((one.ended_by for one in facts.terms if one.term == lease.term and one.ended_by), "")
+        how = {"released": "was released", "expired": "expired", "revoked": "was revoked"}.get(ended_by, "ended")
+        message = f"term {lease.term} {how}, and no candidate has acquired the lease since"
+    if lease.spec is None and not lease.term and (similar := similar_leases(facts.name, facts.names)):
+        advice = "Correct the name where it is used, or look at the similar lease"
+        command = commands.own(facts, "why", similar[0])
+        return Cause(causes.NO_CANDIDATE, f"{message}; similar names: {', '.join(similar)}", advice, command)
+    if facts.is_kubectl or is_managed(facts):
+        advice = f"Check that the workload has pods, and that their template has the label {LABEL}: {facts.short_name}"
+        return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))
+    advice = "Start a candidate, or read the log of one that should be running. To try the lease"
+    return Cause(causes.NO_CANDIDATE, message, advice, commands.run(facts))
+
+
+def _commonest_obstacle(candidates: Named) -> Cause | None:
+    counts = Counter(cause.reason for _, cause in candidates)
+    reason = max(causes.OBSTACLES, key=counts.__getitem__)
+    return _about([one for one in candidates if one[1].reason == reason]) if counts[reason] else None
+
+
+def _about(candidates: Named) -> Cause:
+    """Return the cause of the first candidate as a sentence, with the names of others that have the same reason."""
+    (name, cause), *others = candidates
+    also = f" (also {_listed([other for other, _ in others])})" if others else ""
+    return replace(cause, message=f"{name} {cause.message}{also}")
+
+
+def _listed(names: list[str]) -> str:
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return ", ".join(names[:NAMED_MAX]) + more

@@ -1,0 +1,132 @@
+"""What is known about a lease. The command line, the kubectl plugin and the operator each know a part of it."""
+
+import msgspec
+
+from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.explanation import Leader, Term
+from leaderlease.wire.session import Applicant, NodeStatus, Spec
+from leaderlease.wire.standing import Standing
+
+
+class NodeFacts(msgspec.Struct, frozen=True):
+    """The answers of one node.
+
+    Attributes:
+        status: None unless the node serves clients.
+        standing: None unless the node answers. It is needed only if no node has read the lease.
+        failure: Why the node could not read the lease.
+    """
+
+    endpoint: str
+    status: NodeStatus | None = None
+    standing: Standing | None = None
+    failure: str = ""
+
+
+class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a lease, and its declaration.
+
+    Attributes:
+        spec: The declaration, or None if the lease is not declared.
+        is_automatic: Whether the nodes grant leases that are not declared.
+        holder: The holder that the nodes store, also during its lock delay.
+        is_permanent: Whether the latest term is a permanent lock.
+        is_changing: Whether a grant has begun that no majority has confirmed yet.
+        is_in_lock_delay: Whether the holder's time has run out, and the lock delay has not.
+        remaining_ms: The time until the nodes grant the lease again, if that is known and limited.
+        is_copy: Whether these facts come from the status of the LeaderLease, which may be out of date.
+    """
+
+    spec: Spec | None
+    is_automatic: bool = False
+    holder: Leader | None = None
+    term: int = 0
+    is_permanent: bool = False
+    is_changing: bool = False
+    is_in_lock_delay: bool = False
+    remaining_ms: int | None = None
+    is_copy: bool = False
+
+
+class SidecarReport(msgspec.Struct, frozen=True):
+    """What a sidecar says about a lease. The attributes are those of its ``GET /v1/leases/NAME``.
+
+    ``state`` is empty if the report was taken from a log, which does not show whether the sidecar leads.
+    """
+
+    state: str = ""
+    reason: str = ""
+    is_leader: bool = False
+    term: int = 0
+
+
+class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """A pod in the namespace of the lease.
+
+    Attributes:
+        leases: The leases that its injection label and lease annotation name.
+        annotated: The value of ``leaderlease.dev/inject`` among its annotations, where it has no effect.
+        sidecar: ``injected``, ``own``, ``off``, ``wanted``, ``host network`` or ``windows``.
+        sidecar_leases: The leases in the arguments of its sidecar, which a later change of the label does not reach.
+        is_selected: Whether ``candidates.podSelector`` matches it. None if the lease has no selector.
+        not_running: Why its sidecar does not run, or an empty string.
+        endpoints: The nodes that its sidecar connects to, if they are known.
+        report: What its sidecar says, or None if that is unknown.
+    """
+
+    name: str
+    uid: str = ""
+    account: str = ""
+    labels: dict[str, str] = {}
+    leases: frozenset[str] = frozenset()
+    annotated: str = ""
+    sidecar: str = "off"
+    sidecar_leases: frozenset[str] = frozenset()
+    is_selected: bool | None = None
+    not_running: str = ""
+    endpoints: tuple[str, ...] = ()
+    report: SidecarReport | None = None
+
+
+class Facts(msgspec.Struct, frozen=True, kw_only=True):
+    """The input of ``explain``.
+
+    Attributes:
+        name: The lease, as ``namespace/name``.
+        lease: None if the lease could not be read.
+        nodes: The nodes that were asked.
+        endpoints: The nodes of the lease's quorum, as its sidecars should name them. Empty if unknown.
+        applicants: The clients that wait at the nodes, or were refused there. None if the nodes were not asked.
+        pods: The pods of the namespace that have neither ended nor been deleted. None if they are unknown.
+        names: The names of other leases.
+        terms: The recent terms. Each source may know other parts of the same term.
+        reported: The cause that the operator has written to the LeaderLease.
+        has_resource: Whether the lease has a LeaderLease. None if that is unknown.
+        is_kubectl: Whether the reader uses the kubectl plugin, rather than the ``leaderlease`` command.
+        flags: The flags that the reader's next command needs to reach the same quorum or Kubernetes cluster.
+        notes: Facts that could not be read, and why.
+    """
+
+    name: str
+    lease: LeaseFacts | None = None
+    nodes: tuple[NodeFacts, ...] = ()
+    endpoints: tuple[str, ...] = ()
+    applicants: tuple[Applicant, ...] | None = None
+    pods: tuple[PodFacts, ...] | None = None
+    names: frozenset[str] = frozenset()
+    terms: tuple[Term, ...] = ()
+    reported: Cause | None = None
+    has_resource: bool | None = None
+    is_kubectl: bool = False
+    flags: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+    @property
+    def namespace(self) -> str:
+        """The first part of the lease's name."""
+        return self.name.partition("/")[0]
+
+    @property
+    def short_name(self) -> str:
+        """The name of the lease within its namespace."""
+        return self.name.partition("/")[2]

@@ -1,0 +1,147 @@
+"""Turns the report or the log of a sidecar into a cause.
+
+A sidecar gives its reason as text. Matching that text also works for the sidecars of earlier releases, which stay in
+their pods after an upgrade, and it costs a sidecar no memory.
+"""
+
+import re
+from typing import Final
+
+import msgspec
+
+from leaderlease.diagnosis import causes, commands
+from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.facts import Facts, PodFacts, SidecarReport
+from leaderlease.parsing.values import printable_line
+from leaderlease.wire.reasons import NOT_DECLARED
+
+REASON_CHARS_MAX: Final = 512
+"""The limit of a sidecar's reason. Whatever else listens on its port could send more."""
+REPORT_BYTES_MAX: Final = 16 << 10
+UNHEALTHY: Final = "unhealthy"
+
+_CONNECTION: Final = re.compile(
+    r"(?:could not connect to|this client was rejected by) .*?:\d+: (.*?)(?:; check the a|$)"
+)
+_FAILURES: Final = {
+    causes.OTHER_CLUSTER: re.compile(r"it belongs to cluster [-\w]+, but this client is connected to cluster [-\w]+"),
+    causes.TOKEN_REFUSED: re.compile(
+        r"(?<=refuses this client: )(?:token: |this quorum requires a |this node has not received the keys)[^;]*"
+    ),
+    causes.UNTRUSTED_CA: re.compile(r"its certificate is not trusted \([^;]*\)"),
+}
+"""Errors that prove a cause even if only one node is concerned, because that node has answered."""
+_UNKNOWN_HOST: Final = re.compile(r"unknown host.*")
+_LOG_LINE: Final = re.compile(r"\S+ \S+ [A-Z] (?P<logger>leaderlease[.\w]*): (?P<msg>.*)")
+_NODE_FAILURE: Final = re.compile(r"(\S+:\d+): (.*)")
+
+
+class _Record(msgspec.Struct):
+    logger: str = ""
+    msg: str = ""
+
+
+def parse_report(body: bytes) -> SidecarReport | None:
+    """Return the report in a response to ``GET /v1/leases/NAME``, or None if it is not a sidecar's."""
+    try:
+        report = msgspec.json.decode(body[:REPORT_BYTES_MAX], type=SidecarReport)
+    except (ValueError, RecursionError):
+        return None
+    state, reason = (printable_line(text[:REASON_CHARS_MAX]) for text in (report.state, report.reason))
+    return msgspec.structs.replace(report, state=state, reason=reason) if state else None
+
+
+def report_in_log(log: str) -> SidecarReport:
+    """Return the state that the end of a sidecar's log shows. The log may be text or JSON."""
+    unhealthy = refused = ""
+    is_cut_off = False
+    failures: dict[str, str] = {}
+    for record in map(_parse_line, log.splitlines()):
+        text = printable_line(record.msg[:REASON_CHARS_MAX])
+        if record.logger == "leaderlease.sidecar.health" and text.startswith("the application is "):
+            unhealthy = text.partition("unhealthy: ")[2]
+        elif record.logger == "leaderlease.sidecar.candidate":
+            refused = text if NOT_DECLARED in text else ""
+        elif record.logger == "leaderlease.session" and text.startswith("connected to "):
+            is_cut_off = False
+            failures.clear()
+        elif record.logger == "leaderlease.session" and (found := _NODE_FAILURE.fullmatch(text)):
+            # This alone proves nothing: a connected sidecar also dials a second node, to keep it in reserve.
+            failures[found[1]] = found[2]
+        elif "could not connect to " in text or "this client was rejected by " in text:
+            is_cut_off = True
+    if unhealthy:
+        return SidecarReport(UNHEALTHY, unhealthy)
+    if is_cut_off and failures:
+        reasons = "; ".join(dict.fromkeys(failures.values()))
+        return SidecarReport(reason=f"could not connect to {next(iter(failures))}: {reasons}")
+    return SidecarReport(reason=refused)
+
+
+def _parse_line(line: str) -> _Record:
+    if found := _LOG_LINE.fullmatch(line):
+        return _Record(found["logger"], found["msg"])
+    try:
+        return msgspec.json.decode(line, type=_Record)
+    except (ValueError, RecursionError):
+        return _Record()
+
+
+def obstacle_in(report: SidecarReport) -> tuple[str, str]:
+    """Return the reason that a report shows, and the sidecar's own words for it. Both are empty if there is none."""
+    if report.state == UNHEALTHY:
+        return causes.HEALTH_CHECK_FAILING, report.reason
+    for reason, pattern in _FAILURES.items():
+        if found := pattern.search(report.reason):
+            return reason, found[0]
+    if not (found := _CONNECTION.search(report.reason)):
+        return "", ""
+    # One name that does not resolve is only a node without a pod.
+    unresolved = [_UNKNOWN_HOST.search(one) for one in found[1].split("; ") if not one.startswith("the member at ")]
+    if all(unresolved) and (first := next(iter(unresolved), None)):
+        return causes.DNS_FAILURE, first[0]
+    return causes.CANNOT_CONNECT, found[1]
+
+
+def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause | None:
+    """Return what keeps a sidecar from competing, or None if its report shows no obstacle."""
+    reason, words = obstacle_in(report)
+    log = commands.sidecar_log(facts, pod.name)
+    describe = commands.kubectl(facts, "describe", "pod", pod.name)
+    match reason:
+        case causes.HEALTH_CHECK_FAILING:
+            advice = "Repair the application, or correct the annotation leaderlease.dev/health-* of the pod template"
+            return Cause(reason, f"fails its health check: {words}", advice, describe)
+        case causes.OTHER_CLUSTER:
+            advice = "If the nodes were installed again on purpose, replace the pod"
+            delete = commands.kubectl(facts, "delete", "pod", pod.name)
+            return Cause(reason, f"refuses the node that answers: {words}", advice, delete)
+        case causes.TOKEN_REFUSED:
+            advice = (
+                "Give the sidecar a projected token for the nodes' audience, and check that the operator is running"
+            )
+            return Cause(reason, f"is refused by the nodes: {words}", advice, log)
+        case causes.UNTRUSTED_CA:
+            advice = "Give the sidecar the nodes' current CA, as `leaderlease help certificates` describes"
+            return Cause(reason, f"cannot verify the node that answers: {words}", advice, log)
+        case causes.DNS_FAILURE:
+            advice = "Check the pod's dnsPolicy and dnsConfig, and that its NetworkPolicies allow DNS"
+            show = commands.kubectl(facts, "get", "pod", pod.name, "-o", "yaml")
+            return Cause(reason, f"cannot resolve the names of the nodes: {words}", advice, show)
+        case causes.CANNOT_CONNECT:
+            advice = "Check the sidecar's endpoints, and that NetworkPolicies and the service mesh let it reach them"
+            return Cause(reason, f"cannot connect to the nodes: {words}", advice, log)
+    if (report.is_leader or NOT_DECLARED in report.reason) and _names_other_nodes(facts, pod):
+        message = f"connects to the nodes of another quorum: {printable_line(pod.endpoints[0])}"
+        advice = "Correct the annotation leaderlease.dev/quorum or the sidecar's --endpoints, and replace the pod"
+        return Cause(causes.OTHER_CLUSTER, message, advice, describe)
+    return None
+
+
+def _names_other_nodes(facts: Facts, pod: PodFacts) -> bool:
+    """Return whether a sidecar names none of the quorum's nodes.
+
+    That alone is no mistake, because a Service leads to the same nodes under another name.
+    """
+    is_declared = facts.lease is not None and facts.lease.spec is not None
+    return is_declared and bool(facts.endpoints and pod.endpoints) and set(facts.endpoints).isdisjoint(pod.endpoints)

@@ -1,0 +1,27 @@
+"""Finds the names that a misspelt name may stand for."""
+
+import difflib
+from collections.abc import Iterable
+from typing import Final
+
+SIMILARITY_MIN: Final = 0.7
+"""The least difflib ratio of two names that count as similar. Two swapped letters out of four give 0.75."""
+SIMILAR_MAX: Final = 3
+
+
+def similar_words(word: str, words: Iterable[str]) -> list[str]:
+    """Return the words that resemble ``word``, the closest first."""
+    return difflib.get_close_matches(word, set(words), SIMILAR_MAX, SIMILARITY_MIN)
+
+
+def similar_leases(name: str, names: Iterable[str]) -> list[str]:
+    """Return similar names in the same namespace, then the same name in other namespaces.
+
+    The parts are compared separately. Otherwise all leases of a namespace with a long name would be similar.
+    """
+    namespace, _, short = name.partition("/")
+    others = [other.partition("/")[::2] for other in set(names) if other != name]
+    here = similar_words(short, (other for space, other in others if space == namespace))
+    spaces = sorted(space for space, other in others if other == short)
+    spaces = list(dict.fromkeys((*similar_words(namespace, spaces), *spaces)))
+    return [*(f"{namespace}/{other}" for other in here), *(f"{space}/{short}" for space in spaces)][:SIMILAR_MAX]

@@ -1,0 +1,59 @@
+"""Builds the recent terms of a lease from the transitions that nodes remember."""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.diagnosis.explanation import Term
+from leaderlease.wire.session import Transition
+
+TERMS_MAX: Final = 10
+UNKNOWN_END: Final = "unknown"
+_STARTS: Final = ("acquired", "transferred")
+_ENDS: Final = ("released", "expired", "revoked")
+
+
+def terms_in(transitions: Iterable[Transition]) -> Iterator[Term]:
+    """Yield what each transition says about a term. ``combined`` joins these parts."""
+    for one in transitions:
+        holder = one.holder.name if one.holder is not None else ""
+        if one.kind in _STARTS:
+            yield Term(one.term, holder, acquired_at_ms=one.at_ms, leaderless_ms=one.leaderless_ms)
+        elif one.kind in _ENDS:
+            yield Term(one.term, holder, ended_at_ms=one.at_ms, ended_by=one.kind)
+        else:
+            yield Term(one.term, holder)
+        if one.kind == "transferred":
+            yield Term(one.term - 1, "", ended_at_ms=one.at_ms, ended_by=one.kind)
+
+
+def combined(parts: Iterable[Term], current: int | None) -> tuple[Term, ...]:
+    """Join the parts of each term, and return the latest terms, newest first.
+
+    Args:
+        parts: If two parts disagree, the earlier one counts.
+        current: The term that has a leader now, if any. All other terms have ended.
+    """
+    terms: dict[int, Term] = {}
+    for part in parts:
+        terms[part.term] = _joined(terms.get(part.term, part), part)
+    return tuple(
+        # One node may have seen the current term expire, although a majority still renews it.
+        replace(term, ended_at_ms=None, ended_by="")
+        if number == current
+        else replace(term, ended_by=term.ended_by or UNKNOWN_END)
+        for number, term in sorted(terms.items(), reverse=True)[:TERMS_MAX]
+    )
+
+
+def _joined(known: Term, other: Term) -> Term:
+    end = known if known.ended_by else other
+    return Term(
+        term=known.term,
+        holder=known.holder or other.holder,
+        acquired_at_ms=known.acquired_at_ms or other.acquired_at_ms,
+        ended_at_ms=end.ended_at_ms,
+        ended_by=end.ended_by,
+        leaderless_ms=other.leaderless_ms if known.leaderless_ms is None else known.leaderless_ms,
+    )
