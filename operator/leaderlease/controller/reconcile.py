@@ -28,12 +28,15 @@ from leaderlease.controller.leases.observe import FETCHED_S, Observer
 from leaderlease.controller.leases.observed import Foreign, Observed
 from leaderlease.controller.leases.plan import is_traffic, plan_gone, plan_writes
 from leaderlease.controller.leases.status import plan_status
+from leaderlease.controller.leases.survey import SidecarSurvey
+from leaderlease.controller.leases.vacancy import facts_of
 from leaderlease.controller.link.leadership import Leadership
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.quorums.installation import Installation
 from leaderlease.controller.quorums.own_quorum import is_of_another, own_quorum_actions
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.writer import Writer
+from leaderlease.diagnosis.candidates import needs_report
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
 
@@ -103,6 +106,7 @@ class Reconciler:
         self.problems: list[Callable[[str], Condition | None]] = [self._failed_condition]
         self._observer = Observer(api, cache, links.get)
         self._handover = Handover(cache.pods, self._request_step_down)
+        self._survey = SidecarSurvey(lambda key: queue.add(("lease", *key)))
         writer.on_change = self._on_failures
 
     # --- quorums ---------------------------------------------------------------------------------------------
@@ -204,10 +208,26 @@ class Reconciler:
         if unread or isinstance(seen.service, Foreign) or isinstance(seen.endpoints, Foreign):
             self._queue.add_later(subject, RETRY_S if unread else TAKEN_RETRY_S, is_routine=not unread)
         await self._writer.repeat_events(subject)
+        seen = self._look_into_vacancy(subject, seen)
         reports = plan_status(replace(seen, failures=(*unread, *self._failures_shown_on(subject))))
         self._writer.keep(subject, map(target_of, (*writes, *reports)))
         if await self._report(subject, reports):
             await self._warn_of_status(subject, seen.body)
+
+    def _look_into_vacancy(self, subject: QueueKey, seen: Observed) -> Observed:
+        """If nobody leads, add the facts that explain it, and come back while there are sidecars to ask."""
+        key = subject[1:]
+        silent: set[str] = set()
+        if seen.is_leaderless and seen.spec.mode == "Active":
+            seen = self._observer.observe_vacancy(key, seen)
+            facts = facts_of(seen)
+            silent = {pod.uid for pod in facts.pods or () if needs_report(facts, pod)}
+        if not silent:
+            self._survey.forget(key)
+            return seen
+        reports, pause_s = self._survey.check(key, [pod for pod in seen.related_pods if pod.uid in silent])
+        self._queue.add_later(subject, pause_s, is_routine=True)
+        return replace(seen, reports=reports)
 
     async def _warn_of_status(self, subject: QueueKey, body: Json) -> None:
         for failure in self._writer.failures(subject):
@@ -217,6 +237,7 @@ class Reconciler:
     async def _reconcile_gone(self, key: Key) -> None:
         namespace, name = key
         subject: QueueKey = ("lease", *key)
+        self._survey.forget(key)
         pods = tuple(pod for pod in self._cache.pods(namespace) if name in pod.injected)
         for pod in pods:
             self._on_pod(namespace, pod.name)

@@ -10,7 +10,7 @@ Rule 5: a pod is an orphan if it has a role label that no LeaderLease manages. A
         orphan, because a watch also reports a deletion when a pod stops matching its selector.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Set
 from typing import Final
 
 import msgspec
@@ -30,6 +30,7 @@ from leaderlease.controller.kube.resource import (
     lease_spec,
     pod_of,
 )
+from leaderlease.diagnosis.similar import similar_words
 
 WATCHED: Final = (LEADER_LEASE, LEADER_QUORUM, POD, *CHILDREN)
 DELETED_MAX: Final = 4_096
@@ -98,6 +99,10 @@ class Cache:
     def keys(self, kind: Kind) -> list[Key]:
         """Return the keys of all cached objects of the given kind."""
         return list(self._objects[kind.name])
+
+    def lease_names(self, namespace: str) -> Set[str]:
+        """Return the names of the cached LeaderLeases in a namespace."""
+        return self._names.get(namespace, frozenset())
 
     def pods(self, namespace: str) -> list[Pod]:
         """Return the cached pods in a namespace."""
@@ -302,6 +307,11 @@ class Cache:
                 names |= {name}
         for name in names:
             self._on_lease((pod.namespace, name), True)
+        # The condition of a LeaderLease names the pods that have misspelt it.
+        existing = self.lease_names(pod.namespace)
+        for missing in pod.injected - existing:
+            for name in set(similar_words(missing, existing)) - names:
+                self._on_lease((pod.namespace, name), False)
 
 
 def _generation(entry: Entry) -> int:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
 from leaderlease.parsing.times import parse_duration
 from leaderlease.parsing.values import SWITCHES, split_list
 from leaderlease.paxos.lease import DURATION_MAX_MS
@@ -125,6 +126,8 @@ class Pod(msgspec.Struct, frozen=True):
         has_exited: Whether the application container has exited and has not restarted yet.
         restarts: The application container's restart count.
         probe_period_s: How long the pod's probes may take to detect that it has started.
+        annotated: The value of the injection label's key among the annotations, where it has no effect.
+        container: The sidecar's container, if the pod has one.
     """
 
     namespace: str
@@ -148,6 +151,8 @@ class Pod(msgspec.Struct, frozen=True):
     has_exited: bool = False
     restarts: int = 0
     probe_period_s: int = 0
+    annotated: str = ""
+    container: SidecarContainer = SidecarContainer()
 
     def address(self, family: str) -> str:
         """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
@@ -228,6 +233,7 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
     spec = body.get("spec") or {}
     name = application_container(dict(body))
     containers = containers_of(spec)
+    sidecars = (read_sidecar(one, status) for one in containers if one.get("name") == SIDECAR)
     application: Json = next((one for one in status.get("containerStatuses") or () if one.get("name") == name), {})
     return Pod(
         namespace=metadata["namespace"],
@@ -251,6 +257,8 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         has_exited=_has_exited(application),
         restarts=application.get("restartCount", 0),
         probe_period_s=max(map(_probe_period_s, containers), default=0),
+        annotated=(metadata.get("annotations") or {}).get(LABEL_INJECT, ""),
+        container=next(sidecars, SidecarContainer()),
     )
 
 

@@ -79,6 +79,7 @@ class Observer:
             is_history_known=link is not None and link.is_history_known,
             quorum=link.settled_view if link is not None else None,
             now=now_text(),
+            is_in_lock_delay=link is not None and link.is_in_lock_delay(f"{namespace}/{name}"),
         )
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
@@ -94,6 +95,28 @@ class Observer:
             endpoints=_child_of_kind(wanted, ENDPOINT_SLICE),
             strays=strays,
             failures=tuple(failures),
+        )
+
+    def observe_vacancy(self, key: Key, seen: Observed) -> Observed:
+        """Add the pods and names that can explain why a lease has no leader."""
+        namespace, name = key
+        existing = self._cache.lease_names(namespace)
+        selector = seen.spec.candidates.pod_selector
+        related = tuple(
+            pod
+            for pod in self._cache.pods(namespace)
+            if name in pod.injected
+            or name in pod.container.leases
+            or pod.annotated
+            or not pod.injected <= existing
+            or (selector is not None and selector.matches(pod.labels))
+        )
+        link = self._link(seen.spec.quorum)
+        return msgspec.structs.replace(
+            seen,
+            related_pods=related,
+            lease_names=frozenset(f"{namespace}/{other}" for other in existing) if related else frozenset(),
+            node_endpoints=tuple(link.endpoints) if link is not None else (),
         )
 
     async def _read_children(

@@ -6,6 +6,7 @@ from leaderlease.controller.attempts import Failure
 from leaderlease.controller.kube.resource import Json, Kind, LeaderService, LeaseSpec, Pod
 from leaderlease.controller.leases.history import merged
 from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView
+from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.paxos.membership import ERA_BITS
 from leaderlease.wire.session import Spec
 
@@ -47,6 +48,11 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         strays: Child objects that are no longer needed.
         failures: The failed writes.
         now: The current timestamp, with millisecond precision.
+        is_in_lock_delay: Whether the holder's time has run out, although the nodes do not grant the lease yet.
+        related_pods: The pods that may explain why nobody leads. This and the following are set only in that case.
+        lease_names: The LeaderLeases that these pods could have meant, as ``namespace/name``.
+        node_endpoints: The endpoints of the quorum.
+        reports: What the sidecars say, by the UID of the pod. None until they have been asked.
     """
 
     body: Json
@@ -66,6 +72,11 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     strays: tuple[tuple[Kind, Json], ...] = ()
     failures: tuple[Failure, ...] = ()
     now: str = ""
+    is_in_lock_delay: bool = False
+    related_pods: tuple[Pod, ...] = ()
+    lease_names: frozenset[str] = frozenset()
+    node_endpoints: tuple[str, ...] = ()
+    reports: dict[str, SidecarReport] | None = None
 
     @property
     def name(self) -> str:
@@ -90,6 +101,11 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     def is_quorum_available(self) -> bool:
         """Whether a majority of the nodes is reachable and the operator has loaded the lease histories."""
         return self.quorum is not None and self.quorum.is_available and self.is_history_known
+
+    @property
+    def is_leaderless(self) -> bool:
+        """Whether it is known that nobody leads."""
+        return self.is_quorum_available and (self.history.holder is None or self.is_in_lock_delay)
 
     @property
     def floor(self) -> int:

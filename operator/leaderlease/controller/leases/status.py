@@ -24,12 +24,12 @@ from leaderlease.controller.kube.conditions import (
     is_same_status,
     merge,
 )
-from leaderlease.controller.kube.resource import LEADER_LEASE, Json, is_admitted
+from leaderlease.controller.kube.resource import LEADER_LEASE, Json
 from leaderlease.controller.leases.failures import failed_condition, failed_event, stops_traffic
 from leaderlease.controller.leases.history import events, holder_of, latest_term, transitions
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
+from leaderlease.controller.leases.vacancy import vacant_condition
 from leaderlease.controller.link.quorum_view import QuorumView
-from leaderlease.parsing.times import format_duration
 
 
 def plan_status(seen: Observed) -> list[Action]:
@@ -115,7 +115,7 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
     if (failed := failed_condition(seen.failures)) is not None:
         found.append(failed)
     pod = seen.holder_pod
-    if seen.is_quorum_available and pod is not None and not pod.is_ready and not pod.is_terminating:
+    if elected.status == TRUE and pod is not None and not pod.is_ready and not pod.is_terminating:
         found.append(Condition(LEADER_NOT_READY, TRUE, "PodNotReady", f"{pod.name} leads, but its pod is not ready"))
     return found
 
@@ -146,38 +146,9 @@ def _elected_condition(seen: Observed) -> Condition:
         message = "the quorum does not answer, so the leader is unknown"
         return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message)
     history = seen.history
-    if history.holder is not None:
-        return Condition(LEADER_ELECTED, TRUE, "LeaderElected", f"{history.holder.name} leads, term {history.term}")
-    if seen.spec.mode != "Active":
-        return Condition(
-            LEADER_ELECTED, FALSE, seen.spec.mode, f"no leader: mode {seen.spec.mode} admits no new holder"
-        )
-    if refused := _explain_refusal(seen):
-        return Condition(LEADER_ELECTED, FALSE, "NotAdmitted", refused)
-    if not history.terms:
-        return Condition(LEADER_ELECTED, FALSE, "NoCandidate", "no candidate has requested this lease yet")
-    reason = seen.latest.get("reason", "")
-    how = {"Released": "was released", "Expired": "expired", "Revoked": "was revoked"}.get(reason, "ended")
-    message = f"term {history.term} {how}, and no candidate has acquired the lease since"
-    if reason == "Expired" and seen.wanted.lock_delay_ms:
-        message += f"; lockDelay {format_duration(seen.wanted.lock_delay_ms)} may not have passed yet"
-    return Condition(LEADER_ELECTED, FALSE, "NoLeader", message)
-
-
-def _explain_refusal(seen: Observed) -> str:
-    """Return a message that explains why none of the candidate pods is eligible for the lease.
-
-    Return an empty string if at least one candidate is eligible, or if there are no candidates.
-    """
-    asking = [pod for pod in seen.pods if seen.body["metadata"]["name"] in pod.injected and not pod.is_over]
-    if any(is_admitted(seen.wanted, pod) for pod in asking):
-        return ""
-    selected = [pod for pod in asking if seen.wanted.pods is None or pod.uid in seen.wanted.pods]
-    if selected:
-        names = ", ".join(sorted({pod.account for pod in selected}))
-        return f"the candidates run as ServiceAccount {names}, which candidates.serviceAccountNames does not list"
-    name = min((pod.name for pod in asking), default="")
-    return f"{name} is a candidate, but candidates.podSelector does not match its labels" if name else ""
+    if history.holder is None or seen.is_in_lock_delay:
+        return vacant_condition(seen)
+    return Condition(LEADER_ELECTED, TRUE, "LeaderElected", f"{history.holder.name} leads, term {history.term}")
 
 
 def _stalled_condition(seen: Observed) -> Condition | None:

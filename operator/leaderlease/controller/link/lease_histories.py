@@ -8,6 +8,7 @@ Rule 3: a watch can silently miss changes, so the connected node's lease list is
         histories.
 Rule 4: at startup and after an outage, the histories are not trusted until a majority has confirmed every declared or
         held lease.
+Rule 5: no transition marks the start of a lock delay. The periodic comparison notices it, and a majority confirms it.
 """
 
 import asyncio
@@ -58,6 +59,8 @@ class LeaseHistories:
         self._doubts: dict[str, Doubt] = {}
         self._reads: dict[str, asyncio.Task[None]] = {}
         """The read task for each lease in ``_doubts``."""
+        self._delayed: dict[str, int] = {}
+        """The term of each lease that was in its lock delay at the last comparison."""
         self._reading = asyncio.Semaphore(READS_MAX)
 
     @property
@@ -69,9 +72,15 @@ class LeaseHistories:
         """Return the recorded history of a lease."""
         return self._histories.get(name, EMPTY)
 
+    def is_in_lock_delay(self, name: str) -> bool:
+        """Return whether the holder of a lease has stopped renewing, and its time has run out (rule 5)."""
+        history = self.get(name)
+        return history.holder is not None and self._delayed.get(name) == history.term
+
     def clear(self) -> None:
         """Discard all lease histories and cancel pending reads. Called when the quorum has been recreated."""
         self._histories.clear()
+        self._delayed.clear()
         for name in list(self._doubts):
             self._clear_doubt(name)
 
@@ -125,6 +134,19 @@ class LeaseHistories:
                 self._store_listed(name, info)
             elif history.holder is not None if info is None else not _matches_history(history, info.term, info.holder):
                 self._start_doubt(client, name, None)
+        await self._find_lock_delays(client, [info for info in listed.values() if info.is_in_lock_delay])
+
+    async def _find_lock_delays(self, client: Client, suspects: list[LeaseInfo]) -> None:
+        """Record which leases are in their lock delay. One node may only have missed the renewals."""
+        delayed = {}
+        for listed in suspects:
+            info = listed if self._delayed.get(listed.name) == listed.term else await _read_lease(client, listed.name)
+            if info is not None and info.is_in_lock_delay:
+                delayed[info.name] = info.term
+        changed = {name for name, _ in delayed.items() ^ self._delayed.items()}
+        self._delayed = delayed
+        for name in changed:
+            self._on_lease(name)
 
     async def confirm(self, client: Client, declared: list[str]) -> None:
         """Refresh the history of every declared or held lease with a majority read (rule 4).

@@ -134,6 +134,10 @@ class QuorumLink:
         """Return the recorded history of a lease."""
         return self._histories.get(name)
 
+    def is_in_lock_delay(self, name: str) -> bool:
+        """Return whether the time of a lease's holder has run out, although the nodes do not grant the lease yet."""
+        return self._histories.is_in_lock_delay(name)
+
     def readiness_changed(self) -> None:
         """Schedule sending the updated list of unready pods to the quorum's nodes."""
         self._readiness_changed.set()

@@ -1,0 +1,62 @@
+"""Reads from a pod how its sidecar is set up, and whether it is running."""
+
+import sys
+from collections.abc import Mapping
+from itertools import pairwise
+from typing import Any, Final
+
+import msgspec
+
+from leaderlease.parsing.values import split_list
+
+PORT_MAX: Final = 65_535
+
+
+class SidecarContainer(msgspec.Struct, frozen=True):
+    """The sidecar of a pod. An attribute is empty if the pod does not show it, for example behind a shell.
+
+    Attributes:
+        leases: The names of its leases, without a namespace.
+        endpoints: The nodes that it connects to, as written.
+        port: The port of its read-only API.
+        not_running: Why it is not running.
+    """
+
+    leases: frozenset[str] = frozenset()
+    endpoints: str = ""
+    port: int = 0
+    not_running: str = ""
+
+
+def read_sidecar(container: Mapping[str, Any], status: Mapping[str, Any]) -> SidecarContainer:
+    """Return the facts about a sidecar, given its container and the status of its pod."""
+    port = "".join(_values(container, "listen-pod")[-1:]).rpartition(":")[2]
+    leases = [name.rpartition("/")[2] for value in _values(container, "lease") for name in split_list(value)]
+    return SidecarContainer(
+        leases=frozenset() if any("$" in name for name in leases) else frozenset(leases),
+        # All sidecars of an installation share this string.
+        endpoints=sys.intern("".join(_values(container, "endpoints")[-1:])),
+        port=int(port) if port.isdecimal() and len(port) <= 5 and int(port) <= PORT_MAX else 0,
+        not_running=_why_not_running(container.get("name", ""), status),
+    )
+
+
+def _values(container: Mapping[str, Any], option: str) -> list[str]:
+    """Return the values of an option of ``leaderlease sidecar``: from its flags, or else from its variable."""
+    words: list[str] = [*(container.get("command") or ()), *(container.get("args") or ())]
+    found = [value for flag, value in pairwise(words) if flag == f"--{option}"]
+    found += [word.partition("=")[2] for word in words if word.startswith(f"--{option}=")]
+    variable = "LEADERLEASE_" + option.upper().replace("-", "_")
+    return found or [one.get("value") or "" for one in container.get("env") or () if one.get("name") == variable]
+
+
+def _why_not_running(name: str, status: Mapping[str, Any]) -> str:
+    statuses = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    state = next((one.get("state") or {} for one in statuses if one.get("name") == name), None)
+    if state is None:
+        conditions = status.get("conditions") or ()
+        scheduled: Mapping[str, Any] = next((one for one in conditions if one["type"] == "PodScheduled"), {})
+        return str(scheduled.get("reason") or "the pod has not started")
+    if "running" in state:
+        return ""
+    return str((state.get("waiting") or state.get("terminated") or {}).get("reason") or "the pod has not started")

@@ -1,0 +1,91 @@
+"""Converts Kubernetes objects to the facts of ``why``, and its answer to the message of a condition and back.
+
+The operator and the kubectl plugin both use this module.
+"""
+
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import Final
+
+from leaderlease.controller.kube.resource import Json, LeaseSpec, Pod
+from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.explanation import Explanation, Term
+from leaderlease.diagnosis.facts import PodFacts, SidecarReport
+from leaderlease.parsing.values import split_list
+
+NEXT: Final = ". Next: "
+"""Separates the cause from the advice in the message of a condition."""
+
+
+def pod_facts(
+    pods: Iterable[Pod], spec: LeaseSpec | None, reports: Mapping[str, SidecarReport]
+) -> tuple[PodFacts, ...]:
+    """Return the facts about the pods that can still become candidates.
+
+    Args:
+        spec: The spec of the LeaderLease, if it exists and can be read.
+        reports: What the sidecars say, by the UID of the pod.
+    """
+    selector = spec.candidates.pod_selector if spec is not None else None
+    return tuple(
+        PodFacts(
+            name=pod.name,
+            uid=pod.uid,
+            account=pod.account,
+            labels=pod.labels,
+            leases=pod.injected,
+            annotated=pod.annotated,
+            sidecar=pod.sidecar,
+            sidecar_leases=pod.container.leases,
+            is_selected=selector.matches(pod.labels) if selector is not None else None,
+            not_running=pod.container.not_running,
+            endpoints=tuple(split_list(pod.container.endpoints)),
+            report=reports.get(pod.uid),
+        )
+        for pod in pods
+        if not (pod.is_over or pod.is_terminating)
+    )
+
+
+def terms_of(history: Iterable[Json]) -> tuple[Term, ...]:
+    """Return the terms in ``status.history``.
+
+    The time without a leader is known only after a release. An expired holder has stopped at some earlier moment.
+    """
+    entries = {entry["term"]: entry for entry in history}
+    terms = []
+    for number, entry in entries.items():
+        before = entries.get(number - 1, {})
+        acquired_ms = _milliseconds(entry.get("acquireTime"))
+        released_ms = (
+            _milliseconds(before.get("endTime")) if before.get("reason") in ("Released", "Transferred") else None
+        )
+        term = Term(
+            term=number,
+            holder=entry.get("holder", ""),
+            acquired_at_ms=acquired_ms,
+            ended_at_ms=_milliseconds(entry.get("endTime")),
+            ended_by=entry.get("reason", "").lower().removeprefix("unknown"),
+            leaderless_ms=max(0, acquired_ms - released_ms) if acquired_ms and released_ms else None,
+        )
+        terms.append(term)
+    return tuple(terms)
+
+
+def _milliseconds(timestamp: str | None) -> int | None:
+    try:
+        return round(datetime.fromisoformat(timestamp or "").timestamp() * 1_000)
+    except ValueError:
+        return None
+
+
+def condition_message(explanation: Explanation) -> str:
+    """Return the message of the condition ``LeaderElected`` for a lease without a leader."""
+    return f"{explanation.reason}: {explanation.message}{NEXT}{explanation.advice}"
+
+
+def cause_in(message: str) -> Cause | None:
+    """Return the cause in a message of :func:`condition_message`, or None for the message of an earlier release."""
+    finding, _, advice = message.rpartition(NEXT)
+    reason, _, text = finding.partition(": ")
+    return Cause(reason, text, advice) if reason.isalpha() and text else None

@@ -1,0 +1,105 @@
+"""Asks the sidecars of a lease without a leader what they lack, for the message of its condition.
+
+Rule 1: a sidecar is asked only after the lease has had no leader for ``FIRST_S``, so a failover causes no request.
+Rule 2: requests run in the background. A NetworkPolicy may drop them, and no reconcile waits for that.
+Rule 3: a report that shows the same cause replaces the previous one only every ``REWORD_S``. Its text can contain
+        counters, and each new text is a write to the API server.
+Rule 4: the request is a GET of a fixed path at the pod's own address. Redirects are not followed.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import aiohttp
+
+from leaderlease.controller.kube.cache import Key
+from leaderlease.controller.kube.resource import Pod
+from leaderlease.diagnosis.facts import SidecarReport
+from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, obstacle_in, parse_report
+
+FIRST_S: Final = 5.0
+"""A new sidecar needs a few seconds to give up on a connection, or on the application's health."""
+PERIOD_S: Final = 10.0
+REWORD_S: Final = 60.0
+TIMEOUT_S: Final = 2.0
+PODS_MAX: Final = 3
+"""Maximum number of sidecars that are asked for one lease. Replicas usually share their mistake."""
+LEASES_MAX: Final = 8
+"""Maximum number of leases whose sidecars are asked at the same time."""
+
+
+@dataclass(slots=True)
+class _Vacancy:
+    due_s: float
+    reworded_s: float
+    reports: dict[str, SidecarReport] | None = None
+    task: asyncio.Task[None] | None = None
+
+
+class SidecarSurvey:
+    """Keeps the latest reports of the sidecars for each lease without a leader.
+
+    Args:
+        on_reports: Called with the key of a lease whose sidecars have been asked.
+    """
+
+    def __init__(self, on_reports: Callable[[Key], None]) -> None:
+        self._on_reports = on_reports
+        self._vacancies: dict[Key, _Vacancy] = {}
+        self._slots = asyncio.Semaphore(LEASES_MAX)
+
+    def check(self, key: Key, pods: Sequence[Pod]) -> tuple[dict[str, SidecarReport] | None, float]:
+        """Start asking the sidecars of ``pods``, if that is due.
+
+        Returns:
+            The reports by the UID of the pod, or None before the first round; and the seconds until the next check.
+        """
+        now_s = time.monotonic()
+        vacancy = self._vacancies.setdefault(key, _Vacancy(due_s=now_s + FIRST_S, reworded_s=now_s))
+        if now_s >= vacancy.due_s:
+            vacancy.due_s = now_s + PERIOD_S
+            if vacancy.task is None or vacancy.task.done():
+                vacancy.task = asyncio.create_task(self._ask_all(key, vacancy, pods))
+        return vacancy.reports, vacancy.due_s - now_s
+
+    def forget(self, key: Key) -> None:
+        """Drop the reports of a lease that has a leader, has no sidecar to ask, or is deleted."""
+        vacancy = self._vacancies.pop(key, None)
+        if vacancy is not None and vacancy.task is not None:
+            vacancy.task.cancel()
+
+    async def _ask_all(self, key: Key, vacancy: _Vacancy, pods: Sequence[Pod]) -> None:
+        reachable = (pod for pod in pods if pod.ip and pod.container.port and not pod.container.not_running)
+        asked = sorted(reachable, key=lambda pod: pod.name)[:PODS_MAX]
+        async with (
+            self._slots,
+            aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(TIMEOUT_S), auto_decompress=False) as session,
+        ):
+            answers = await asyncio.gather(*(_ask(session, pod, key[1]) for pod in asked))
+        reports = {pod.uid: report for pod, report in zip(asked, answers, strict=True) if report is not None}
+        if (
+            vacancy.reports is None
+            or _causes(reports) != _causes(vacancy.reports)
+            or time.monotonic() >= vacancy.reworded_s + REWORD_S
+        ):
+            vacancy.reports = reports
+            vacancy.reworded_s = time.monotonic()
+            self._on_reports(key)
+
+
+def _causes(reports: dict[str, SidecarReport]) -> dict[str, tuple[str, str]]:
+    return {uid: (report.state, obstacle_in(report)[0]) for uid, report in reports.items()}
+
+
+async def _ask(session: aiohttp.ClientSession, pod: Pod, lease: str) -> SidecarReport | None:
+    host = f"[{pod.ip}]" if ":" in pod.ip else pod.ip
+    url = f"http://{host}:{pod.container.port}/v1/leases/{lease}"
+    try:
+        async with session.get(url, allow_redirects=False) as response:
+            is_short = 0 < (response.content_length or 0) <= REPORT_BYTES_MAX
+            return parse_report(await response.read()) if response.status == 200 and is_short else None
+    except (aiohttp.ClientError, TimeoutError):
+        return None

@@ -1,0 +1,64 @@
+"""Builds the condition ``LeaderElected`` for a lease without a leader. Performs no I/O.
+
+Rule 1: the message comes from ``diagnosis``, like the answer of ``why``. The reason is coarser, because programs have
+        compared its values since the first release.
+Rule 2: the state of a sidecar counts only after ``SidecarSurvey`` has asked. Otherwise each start of a pod and each
+        failover would be reported as a fault, with a write for each step.
+"""
+
+from msgspec.structs import replace
+
+from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, Condition, find
+from leaderlease.controller.kube.resource import is_admitted
+from leaderlease.controller.leases.facts import cause_in, condition_message, pod_facts, terms_of
+from leaderlease.controller.leases.observed import Observed
+from leaderlease.diagnosis import causes
+from leaderlease.diagnosis.candidates import needs_report
+from leaderlease.diagnosis.explain import explain
+from leaderlease.diagnosis.explanation import Leader
+from leaderlease.diagnosis.facts import Facts, LeaseFacts
+
+
+def facts_of(seen: Observed) -> Facts:
+    """Return what the operator knows about a lease whose quorum is available."""
+    holder = seen.history.holder
+    lease = LeaseFacts(
+        spec=seen.wanted,
+        holder=Leader(holder.name, holder.pod_uid) if holder is not None else None,
+        term=seen.history.term,
+        is_in_lock_delay=seen.is_in_lock_delay,
+    )
+    pods = {pod.uid: pod for pod in (*seen.pods, *seen.related_pods)}
+    return Facts(
+        name=seen.name,
+        lease=lease,
+        endpoints=seen.node_endpoints,
+        pods=pod_facts(pods.values(), seen.spec, seen.reports or {}),
+        names=seen.lease_names,
+        terms=terms_of(seen.terms),
+        has_resource=True,
+        is_kubectl=True,
+    )
+
+
+def vacant_condition(seen: Observed) -> Condition:
+    """Return the condition for a lease that is vacant or in its lock delay."""
+    facts = facts_of(seen)
+    pods = facts.pods or ()
+    unasked = [pod for pod in pods if needs_report(facts, pod)] if seen.reports is None else []
+    explanation = explain(replace(facts, pods=tuple(pod for pod in pods if pod not in unasked)))
+    message = condition_message(explanation)
+    old = find(seen.body.get("status") or {}, LEADER_ELECTED).get("message", "")
+    if unasked and explanation.reason == causes.NO_CANDIDATE and (before := cause_in(old)) is not None:
+        # An operator that has just become active keeps its predecessor's finding until it has its own.
+        message = old if before.reason in causes.OBSTACLES else message
+    return Condition(LEADER_ELECTED, FALSE, _reason(seen), message)
+
+
+def _reason(seen: Observed) -> str:
+    if seen.spec.mode != "Active":
+        return seen.spec.mode
+    asking = [pod for pod in seen.pods if seen.body["metadata"]["name"] in pod.injected and not pod.is_over]
+    if asking and not any(is_admitted(seen.wanted, pod) for pod in asking):
+        return "NotAdmitted"
+    return "NoLeader" if seen.history.terms else "NoCandidate"
