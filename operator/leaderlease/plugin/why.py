@@ -1,0 +1,168 @@
+"""Gathers the facts for ``kubectl leaderlease why``: from the nodes, the namespace's objects, and the sidecars.
+
+Rule 1: each source is optional. A source that the user may not read becomes a note, which names the missing right.
+Rule 2: without the nodes, the status of the LeaderLease stands in for them.
+Rule 3: a sidecar is asked through the API server's proxy. If rights or a NetworkPolicy prevent that, its log is read.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.cli.connection import Connection
+from leaderlease.cli.inquiry import ask_nodes
+from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, TRUE, find
+from leaderlease.controller.kube.resource import POD, SIDECAR, Json, LeaseSpec, Pod, declaration, lease_spec, pod_of
+from leaderlease.controller.leases.facts import cause_in, pod_facts, terms_of
+from leaderlease.diagnosis import causes
+from leaderlease.diagnosis.candidates import needs_report
+from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.explain import explain
+from leaderlease.diagnosis.explanation import Explanation, Leader, Term
+from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts, SidecarReport
+from leaderlease.diagnosis.sidecars import parse_report, report_in_log
+from leaderlease.errors import ConnectionFailed
+from leaderlease.plugin.kubectl import BadSettings, Forbidden, Kubectl, KubectlError
+from leaderlease.plugin.quorums import DEFAULT, LEASES, QUORUMS
+
+SIDECARS_MAX: Final = 8
+"""Maximum number of sidecars that one answer asks."""
+PROXY_TIMEOUT_S: Final = 3
+LOG_TIMEOUT_S: Final = 5
+LOG_LINES: Final = 200
+
+Connect = Callable[[str], AbstractAsyncContextManager[Connection]]
+
+
+async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect) -> Explanation:
+    """Explain a lease with everything that the user may read.
+
+    Args:
+        name: The lease, as ``namespace/name``.
+        connect: Opens a connection to the quorum with the given name.
+
+    Raises:
+        KubectlError: The cluster cannot be used, or the user may read neither the nodes nor the LeaderLease.
+    """
+    namespace, _, short = name.partition("/")
+    resources, pod_list = await asyncio.gather(_list(kubectl, namespace, LEASES), _list(kubectl, namespace, "pods"))
+    by_name = {} if isinstance(resources, Forbidden) else {one["metadata"]["name"]: one for one in resources}
+    body = by_name.get(short)
+    spec = lease_spec(body) if body is not None else None
+    pods = [] if isinstance(pod_list, Forbidden) else [pod_of(one) for one in pod_list]
+    quorum = spec.quorum if spec is not None else DEFAULT
+    try:
+        facts = await _from_nodes(connect, quorum, name)
+    except KubectlError as error:
+        if isinstance(resources, Forbidden):
+            raise Forbidden(f"{resources}; and the nodes cannot be asked: {error}") from None
+        if isinstance(error, BadSettings):
+            raise
+        note = f"this answer relies on the LeaderLease's status, because the nodes were not asked: {error}"
+        facts = Facts(name=name, lease=_copied_lease(body, spec, pods), notes=(note,))
+    unread = (str(one) for one in (resources, pod_list) if isinstance(one, Forbidden))
+    facts = replace(
+        facts,
+        pods=None if isinstance(pod_list, Forbidden) else pod_facts(pods, spec, {}),
+        names=facts.names | {f"{namespace}/{other}" for other in by_name},
+        terms=(*facts.terms, *_copied_terms(body, facts)),
+        reported=_reported_cause(body),
+        has_resource=None if isinstance(resources, Forbidden) else body is not None,
+        is_kubectl=True,
+        flags=tuple(kubectl.flags),
+        notes=(*facts.notes, *unread),
+    )
+    silent = {pod.uid for pod in facts.pods or () if needs_report(facts, pod) and not pod.not_running}
+    if silent:
+        asking = _ask_sidecars(kubectl, short, [pod for pod in pods if pod.uid in silent])
+        (reports, notes), endpoints = await asyncio.gather(asking, _endpoints(kubectl, quorum))
+        facts = replace(facts, pods=pod_facts(pods, spec, reports), endpoints=endpoints, notes=(*facts.notes, *notes))
+    return explain(facts)
+
+
+async def _list(kubectl: Kubectl, namespace: str, resource: str) -> list[Json] | Forbidden:
+    try:
+        items: list[Json] = (await kubectl.json("get", f"--namespace={namespace}", resource))["items"]
+    except Forbidden as error:
+        return error
+    return items
+
+
+async def _from_nodes(connect: Connect, quorum: str, name: str) -> Facts:
+    try:
+        async with connect(quorum) as connection:
+            return await ask_nodes(connection, name)
+    except ConnectionFailed as error:
+        return Facts(name=name, nodes=(NodeFacts(f"quorum {quorum}", failure=str(error)),))
+
+
+def _copied_lease(body: Json | None, spec: LeaseSpec | None, pods: list[Pod]) -> LeaseFacts | None:
+    """Return the lease as the status of its LeaderLease shows it, or None if the operator could not read it."""
+    if body is None or spec is None:
+        return LeaseFacts(spec=None, is_copy=True)
+    status = body.get("status") or {}
+    if find(status, QUORUM_AVAILABLE).get("status") != TRUE:
+        return None
+    holder = status.get("holder")
+    reported = _reported_cause(body)
+    return LeaseFacts(
+        spec=declaration(spec, pods) if status.get("observedGeneration") else None,
+        holder=Leader(holder["identity"], holder.get("podUID", "")) if holder else None,
+        term=status.get("term", 0),
+        is_in_lock_delay=reported is not None and reported.reason == causes.LOCK_DELAY,
+        is_copy=True,
+    )
+
+
+def _copied_terms(body: Json | None, facts: Facts) -> tuple[Term, ...]:
+    """Return the terms in the status, which outlast a restart of the nodes. Higher ones are of an earlier quorum."""
+    history = ((body or {}).get("status") or {}).get("history") or ()
+    latest = facts.lease.term if facts.lease is not None else 0
+    return tuple(term for term in terms_of(history) if term.term <= latest)
+
+
+def _reported_cause(body: Json | None) -> Cause | None:
+    status = (body or {}).get("status") or {}
+    available = find(status, QUORUM_AVAILABLE)
+    if available.get("status") == FALSE:
+        return Cause(available["reason"], available.get("message", ""))
+    return cause_in(find(status, LEADER_ELECTED).get("message", ""))
+
+
+async def _endpoints(kubectl: Kubectl, quorum: str) -> tuple[str, ...]:
+    """Return the endpoints of a quorum. They only refine one cause, so a user who may not read them gets no note."""
+    try:
+        return tuple((await kubectl.json("get", "--", QUORUMS, quorum))["spec"].get("endpoints") or ())
+    except KubectlError:
+        return ()
+
+
+async def _ask_sidecars(kubectl: Kubectl, lease: str, pods: list[Pod]) -> tuple[dict[str, SidecarReport], list[str]]:
+    """Return the reports by the UID of the pod, and notes about the sidecars that gave none."""
+    asked = sorted(pods, key=lambda pod: pod.name)[:SIDECARS_MAX]
+    answers = await asyncio.gather(*(_ask_sidecar(kubectl, lease, pod) for pod in asked))
+    reports = {pod.uid: one for pod, one in zip(asked, answers, strict=True) if isinstance(one, SidecarReport)}
+    notes = [one for one in answers if isinstance(one, str)][:1]
+    if len(pods) > len(asked):
+        notes.append(f"only {len(asked)} of {len(pods)} sidecars were asked")
+    return reports, notes
+
+
+async def _ask_sidecar(kubectl: Kubectl, lease: str, pod: Pod) -> SidecarReport | str:
+    """Return the report of a sidecar, or else the reason why there is none (rule 3)."""
+    if pod.container.port:
+        path = POD.path(pod.namespace, f"{pod.name}:{pod.container.port}", f"proxy/v1/leases/{lease}")
+        with contextlib.suppress(KubectlError):
+            answer = await kubectl.run("get", f"--raw={path}", f"--request-timeout={PROXY_TIMEOUT_S}s")
+            if (report := parse_report(answer)) is not None:
+                return report
+    where = (f"--namespace={pod.namespace}", f"--container={SIDECAR}", f"--request-timeout={LOG_TIMEOUT_S}s")
+    try:
+        log = await kubectl.run("logs", *where, f"--tail={LOG_LINES}", f"pod/{pod.name}")
+    except KubectlError as error:
+        return f"the log of {pod.name} could not be read: {error}"
+    return report_in_log(log.decode(errors="replace"))
