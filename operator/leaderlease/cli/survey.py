@@ -6,7 +6,6 @@ import time
 import msgspec
 
 from leaderlease.cli.connection import Connection
-from leaderlease.client.transport.standing import ask_standing
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import Standing
@@ -44,9 +43,8 @@ async def ask_standings(connection: Connection, timeout_s: float) -> list[Standi
     """Return each node's lifecycle state, such as voting or waiting, with None for nodes that do not respond."""
 
     async def ask(endpoint: str) -> Standing | None:
-        await connection.resolve([endpoint])
         try:
-            return await ask_standing(endpoint, timeout_s=timeout_s, tls=connection.tls, token=connection.token)
+            return await connection.standing(endpoint, timeout_s)
         except LeaderLeaseError:
             return None
 

@@ -9,6 +9,8 @@ import asyncio
 import atexit
 import contextlib
 import functools
+import os
+import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator
@@ -16,15 +18,17 @@ from typing import Final
 
 EXIT_TIMEOUT_S: Final = 1.0
 """How long to wait for the pipes of a killed child. A process that the child started can keep them open."""
-_GUARD: Final = """
+KILL: Final = int(getattr(signal, "SIGKILL", signal.SIGTERM))
+"""Windows has no SIGKILL, and ends a process at once for SIGTERM."""
+_GUARD: Final = f"""
 import os, signal, sys
 signal.signal(signal.SIGINT, signal.SIG_IGN)
 running = set()
 for line in sys.stdin:
-    running ^= {int(line)}
+    running ^= {{int(line)}}
 for pid in running:
     try:
-        os.kill(pid, getattr(signal, "SIGKILL", signal.SIGTERM))
+        os.kill(pid, {KILL})
     except OSError:
         pass
 """
@@ -44,8 +48,10 @@ async def child(*command: str) -> AsyncIterator[asyncio.subprocess.Process]:
     try:
         yield process
     finally:
-        with contextlib.suppress(ProcessLookupError):
-            process.kill()
+        if process.returncode is None:
+            # ``process.kill`` would reap a child that has just ended, and asyncio would warn about that.
+            with contextlib.suppress(OSError):
+                os.kill(process.pid, KILL)
         _tell(guard, process.pid)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(EXIT_TIMEOUT_S):

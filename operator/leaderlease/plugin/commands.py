@@ -1,15 +1,259 @@
-"""The commands of ``kubectl leaderlease``."""
+"""The commands of ``kubectl leaderlease``. Each finds the lease and its quorum, and calls the command of the CLI."""
+
+import asyncio
+import contextlib
+import dataclasses
+import os
+from collections.abc import AsyncIterator, Iterator
+from typing import Any, Final
 
 import click
 
 from leaderlease import cli
+from leaderlease.cli import leases
+from leaderlease.cli import quorum as cli_quorum
+from leaderlease.cli import status as cli_status
+from leaderlease.cli import ui as cli_ui
+from leaderlease.cli import why as cli_why
+from leaderlease.cli.confirm_locks import confirm_locks as cli_confirm_locks
+from leaderlease.cli.connection import Connection
+from leaderlease.diagnosis.explanation import Explanation
+from leaderlease.errors import ConfigError, LeaderLeaseError
+from leaderlease.plugin.access import connect
+from leaderlease.plugin.advice import Adviser
+from leaderlease.plugin.kubectl import NAMESPACE_DEFAULT
+from leaderlease.plugin.quorums import DEFAULT, choose_quorum
+from leaderlease.plugin.settings import Settings, shared_options
+from leaderlease.plugin.why import explain_in_cluster
+from leaderlease.version import __version__
 
-
-@click.group()
-def root() -> None:
-    """Show who leads and why, and operate the quorum, with the rights of your kubeconfig."""
+PROGRAM: Final = "kubectl leaderlease"
+RESIZED: Final = "the operator adds and removes members, and would undo this change; resize the quorum with `{}`"
+LEFT_TO_THE_OPERATOR: Final = {
+    "add": f"{RESIZED} (see `leaderlease help resize`)",
+    "remove": f"{RESIZED} (see `leaderlease help resize`)",
+    "recover": "the operator restarts the nodes for a recovery; `{}` prints the command that starts it "
+    "(see `leaderlease help disks`)",
+}
+"""The subcommands of ``leaderlease quorum`` that would work against the operator, and what to do instead."""
 
 
 def main() -> int:
     """Run one command and return its exit code."""
-    return cli.main(group=root, program="kubectl leaderlease")
+    # These variables configure ``leaderlease``, perhaps for another quorum. The plugin follows only the kubeconfig.
+    for name in [name for name in os.environ if name.startswith("LEADERLEASE_")]:
+        del os.environ[name]
+    return cli.main(group=root, program=PROGRAM)
+
+
+def _parameters(command: click.Command, *names: str) -> list[click.Parameter]:
+    """Return the named parameters of a command of the CLI."""
+    return [parameter for parameter in command.params if parameter.name in names]
+
+
+@contextlib.contextmanager
+def _connection(settings: Settings, about: str = "", *, is_administrator: bool = False) -> Iterator[Connection]:
+    """Yield a connection for a command of the CLI, whose coroutines then share the event loop of the forwards.
+
+    Args:
+        about: The lease as ``namespace/name``, or ``namespace/``, or empty. It chooses the quorum.
+    """
+    namespace, _, lease = about.partition("/")
+    stack = contextlib.AsyncExitStack()
+    with asyncio.Runner() as runner:
+        try:
+            name = settings.quorum or runner.run(choose_quorum(settings.kubectl, namespace=namespace, lease=lease))
+            opening = connect(settings.kubectl, name, is_administrator=is_administrator, timeout_s=settings.timeout_s)
+            connection = runner.run(stack.enter_async_context(opening))
+            try:
+                yield dataclasses.replace(connection, complete=runner.run)
+            except LeaderLeaseError as error:
+                error.args = (connection.advise(str(error)),)
+                raise
+        finally:
+            runner.run(stack.aclose())
+
+
+def _call(command: click.Command, about: str = "", *, is_administrator: bool = False, **given: Any) -> None:
+    """Call a command of the CLI through forwarded ports."""
+    ctx = click.get_current_context()
+    settings = ctx.ensure_object(Settings)
+    with _connection(settings, about, is_administrator=is_administrator) as connection:
+        ctx.invoke(command, connection=connection, output=settings.output, **given)
+
+
+@click.group(cls=cli.Program, context_settings=cli.root.context_settings)
+@shared_options
+@click.version_option(__version__, prog_name="kubectl-leaderlease")
+def root() -> None:
+    """Show who leads and why, and operate the quorum, with the rights of your kubeconfig.
+
+    A lease is NAME or NAMESPACE/NAME. Options can come before or after the command. `leaderlease help kubectl` says how
+    to grant the rights.
+    """
+
+
+@root.command(short_help=leases.get.short_help, params=_parameters(leases.get, "is_watching"))
+@click.argument("name", required=False)
+@shared_options
+@click.pass_obj
+def get(settings: Settings, name: str | None, is_watching: bool) -> None:
+    """Show the lease NAME, or list the leases of the namespace.
+
+    For NAME, a majority of the nodes answers. The list and the changes of --watch come from one node and can be
+    out of date. WAITING has the candidates of all nodes that answer.
+
+    \b
+    kubectl leaderlease get -A
+    kubectl leaderlease get billing -n shop -w
+    """
+    if name is not None:
+        name = asyncio.run(settings.lease(name))
+        _call(leases.get, name, name=name, is_watching=is_watching)
+        return
+    namespace = asyncio.run(settings.chosen_namespace())
+    prefix = namespace and f"{namespace}/"
+    _call(leases.get, prefix, name=None, prefix=prefix, is_watching=is_watching)
+
+
+@root.command(short_help=cli_why.why.short_help)
+@click.argument("name")
+@shared_options
+@click.pass_obj
+def why(settings: Settings, name: str) -> None:
+    """Show who holds the lease NAME, or why nobody does.
+
+    The answer comes from the nodes, the LeaderLease, the pods and their sidecars. With rights in one namespace only, it
+    comes from that namespace's objects. `leaderlease help why` lists all reasons.
+
+    The exit code is 0 if somebody leads, 77 if nobody does, 75 without a majority, and 69 if no node answers.
+
+    \b
+    kubectl leaderlease why billing -n shop
+    """
+    name = asyncio.run(settings.lease(name))
+    namespace, _, lease = name.partition("/")
+
+    @contextlib.asynccontextmanager
+    async def connect_to(named: str) -> AsyncIterator[Connection]:
+        # ``named`` is also the default if there is no LeaderLease. The only quorum may have another name.
+        chosen = settings.quorum or named
+        if not settings.quorum and named == DEFAULT:
+            chosen = await choose_quorum(settings.kubectl, namespace=namespace, lease=lease)
+        async with connect(settings.kubectl, chosen, timeout_s=settings.timeout_s) as connection:
+            yield connection
+
+    cli_why.report(asyncio.run(explain_in_cluster(settings.kubectl, name, connect_to)), settings.output)
+
+
+@root.command(short_help=cli_ui.ui.short_help)
+@cli_ui.listen_option
+@shared_options
+@click.pass_obj
+def ui(settings: Settings, listen: tuple[str, int]) -> None:
+    """Serve a read-only web page about the quorum and its leases on this machine until Ctrl-C.
+
+    The page lists the leases of the namespace that -n or the context names. If the context's namespace is `default`,
+    it lists all leases.
+
+    \b
+    kubectl leaderlease ui
+    kubectl leaderlease ui -n shop --listen 127.0.0.1:0
+    """
+    namespace = asyncio.run(settings.chosen_namespace())
+    prefix = f"{namespace}/" if namespace and (settings.namespace or namespace != NAMESPACE_DEFAULT) else ""
+    with _connection(settings, prefix) as connection:
+
+        async def explain(name: str) -> Explanation:
+            return await explain_in_cluster(settings.kubectl, name, lambda _: contextlib.nullcontext(connection))
+
+        connection.complete(cli_ui.serve_page(connection, listen=listen, explain=explain, prefix=prefix))
+
+
+@root.command(short_help=cli_status.status.short_help)
+@shared_options
+def status() -> None:
+    """Show the state of the node in every pod, and how many more failures the quorum can tolerate.
+
+    ROUND TRIP includes the way through the API server. The exit code is 0 if a majority is available, 75 if there is no
+    majority, and 69 if no node is serving clients.
+    """
+    _call(cli_status.status)
+
+
+@root.command(short_help=leases.transfer.short_help, params=_parameters(leases.transfer, "successor", "wait_s"))
+@click.argument("name")
+@shared_options
+@click.pass_obj
+def transfer(settings: Settings, /, name: str, **given: Any) -> None:
+    """Ask the holder of the lease NAME to step down, and wait until another candidate holds it.
+
+    This needs the administrator's Role. The holder finishes its work first, so it decides how long this takes. The exit
+    codes are those of `leaderlease transfer`.
+
+    \b
+    kubectl leaderlease transfer billing -n shop --to billing-1
+    """
+    name = asyncio.run(settings.lease(name))
+    _call(leases.transfer, name, is_administrator=True, name=name, **given)
+
+
+@root.command(
+    short_help=leases.verify.short_help, params=[click.Argument(["name"]), *_parameters(leases.verify, "term")]
+)
+@shared_options
+@click.pass_obj
+def verify(settings: Settings, name: str, term: int) -> None:
+    """Ask a majority of the nodes whether TERM is the current term of the lease NAME.
+
+    Exit code 0: a holder has the lease under this term. 76: the term has ended. Any other: there was no answer.
+
+    \b
+    kubectl leaderlease verify billing 7 -n shop
+    """
+    name = asyncio.run(settings.lease(name))
+    _call(leases.verify, name, name=name, term=term)
+
+
+@root.group(short_help="Show the members, replace one, or compact the quorum.")
+@shared_options
+def quorum() -> None:
+    """Show the members of the quorum, replace one, or compact it. Changes need the administrator's Role.
+
+    To add or remove members, use `kubectl scale leaderquorum`. After the loss of most disks, follow
+    `kubectl describe leaderquorum`.
+    """
+
+
+def _offer(command: click.Command, *parameters: str, is_administrator: bool = False) -> None:
+    """Add a subcommand of ``leaderlease quorum`` to the plugin, with its help text and the named parameters."""
+
+    @quorum.command(
+        command.name,
+        help=(command.help or "").replace("leaderlease ", f"{PROGRAM} "),
+        short_help=command.short_help,
+        params=_parameters(command, *parameters),
+    )
+    @shared_options
+    def offered(**given: Any) -> None:
+        _call(command, is_administrator=is_administrator, **given)
+
+
+def _decline(name: str, text: str) -> None:
+    """Add a hidden subcommand that only says what to do instead."""
+
+    @quorum.command(name, hidden=True, context_settings={"ignore_unknown_options": True, "allow_extra_args": True})
+    @shared_options
+    @click.pass_obj
+    def declined(settings: Settings) -> None:
+        instead = Adviser(settings.kubectl, settings.quorum or DEFAULT).instead_of(name)
+        raise ConfigError(f"quorum {name}: {text.format(instead)}")
+
+
+_offer(cli_quorum.members)
+_offer(cli_quorum.quorum_status)
+_offer(cli_quorum.replace, "name", "dry_run", is_administrator=True)
+_offer(cli_quorum.compact, "above", "dry_run", is_administrator=True)
+_offer(cli_confirm_locks, "era", is_administrator=True)
+for _name, _text in LEFT_TO_THE_OPERATOR.items():
+    _decline(_name, _text)

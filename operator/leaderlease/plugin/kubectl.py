@@ -26,6 +26,7 @@ PROMPT_AFTER_S: Final = 1.0
 """If kubectl still runs this long after it has printed a message, the message is taken for a prompt and shown."""
 MESSAGE_BYTES_MAX: Final = 16 << 10
 """How much is kept of the end of kubectl's messages."""
+NAMESPACE_DEFAULT: Final = "default"
 POD_NAMESPACE: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 _LOG_LINE: Final = re.compile(r"^(?:[IWEF]\d{4} \d\d:\d\d:\d\d\.\d+ |Warning: ).*\n?", re.MULTILINE)
@@ -52,18 +53,14 @@ class Forbidden(KubectlError):
     """The user lacks a right, which the message names.
 
     Attributes:
-        user: The user's name, as the API server knows it.
-        resource: The resource with its API group, such as ``leaderquorums.leaderlease.dev``.
-        namespace: The namespace in which the right is missing. Empty for the whole cluster.
+        user: The user's name, as the API server knows it. Empty if something other than RBAC has refused.
     """
 
     exit_code = LeaseRefused.exit_code
 
-    def __init__(self, text: str, *, user: str = "", resource: str = "", namespace: str = "") -> None:
+    def __init__(self, text: str, *, user: str = "") -> None:
         super().__init__(text)
         self.user = user
-        self.resource = resource
-        self.namespace = namespace
 
 
 class NotFound(KubectlError):
@@ -147,7 +144,7 @@ class Kubectl:
             found = b""
             with contextlib.suppress(OSError):
                 found = POD_NAMESPACE.read_bytes()
-        return found.decode(errors="replace").strip() or "default"
+        return found.decode(errors="replace").strip() or NAMESPACE_DEFAULT
 
     @contextlib.asynccontextmanager
     async def started(self, *arguments: str) -> AsyncIterator[asyncio.subprocess.Process]:
@@ -221,6 +218,4 @@ def _forbidden(parts: dict[str, str]) -> Forbidden:
     return Forbidden(
         f'the user "{parts["user"]}" lacks the right to {parts["verb"]} {resource}{name} {where}',
         user=parts["user"],
-        resource=resource,
-        namespace=parts["namespace"],
     )

@@ -1,0 +1,138 @@
+"""A ``Connection`` whose endpoints are the names of the nodes' pods, and which reaches them through forwarded ports."""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from leaderlease.cli.connection import Connection
+from leaderlease.client.sdk import Client, NodeClient
+from leaderlease.errors import ConnectionFailed, LeaderLeaseError
+from leaderlease.plugin.forward import NO_ANSWER, Forward
+from leaderlease.wire.standing import Standing
+
+STRAGGLER_S: Final = 0.5
+"""The least time that the other forwards get after the first one has opened."""
+OLD_NODE: Final = "not bound to a pod"
+"""Part of the refusal from a node that knows no viewer or administrator account."""
+_SLOW: Final = " within "
+"""Part of each reason that the SDK gives for a handshake that took too long."""
+
+
+@dataclass(frozen=True, slots=True)
+class ForwardedConnection(Connection):
+    """The settings for connecting to nodes through ``forwards``, which has an entry for each endpoint."""
+
+    forwards: Mapping[str, Forward] = field(default_factory=dict)
+
+    def client(self, endpoints: Sequence[str] | None = None) -> Client:
+        """Return a client that prefers the open forwards, and ignores the endpoints that nodes announce."""
+        forwards = [self.forwards[pod] for pod in endpoints or self.endpoints]
+        forwards.sort(key=lambda forward: (not forward.is_open, forward.error is not None))
+        addresses = [forward.address for forward in forwards]
+        return NodeClient(addresses, tls=self.tls, token=self.token, timeout=self.timeout_s, name="kubectl-leaderlease")
+
+    async def resolve(self, endpoints: Sequence[str]) -> None:
+        """Wait until the forward to one of these pods is open, or all of them have failed."""
+        forwards = [self.forwards[pod] for pod in endpoints]
+        while not any(forward.is_open for forward in forwards):
+            waits = [asyncio.create_task(one.settled.wait()) for one in forwards if not one.settled.is_set()]
+            if not waits:
+                return
+            try:
+                await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                for wait in waits:
+                    wait.cancel()
+
+    @contextlib.asynccontextmanager
+    async def connected(self, endpoints: Sequence[str] | None = None) -> AsyncIterator[Client]:
+        """Yield a connected client, and close it on exit.
+
+        Raises:
+            ConnectionFailed: No pod responded within ``timeout_s``. The message names pods instead of local ports.
+        """
+        pods = endpoints or self.endpoints
+        with self._naming_pods(pods):
+            client = await self._connect(pods)
+            try:
+                yield client
+            finally:
+                await client.close()
+
+    async def standing(self, endpoint: str, timeout_s: float) -> Standing:
+        """Return the lifecycle state of the node in one pod.
+
+        Raises:
+            ConnectionFailed: The node did not respond, or rejected this client.
+        """
+        direct = Connection((self.forwards[endpoint].address,), self.tls, timeout_s, self.token)
+        with self._naming_pods([endpoint]):
+            return await direct.standing(direct.endpoints[0], timeout_s)
+
+    async def stop_waiting_for_dead_pods(self, took_s: float) -> None:
+        """Give up the forwards that are much slower than the first, if their nodes are also unreachable for a peer.
+
+        Args:
+            took_s: How long the first forward took to open.
+        """
+        await asyncio.sleep(max(STRAGGLER_S, took_s))
+        if all(forward.settled.is_set() for forward in self.forwards.values()):
+            return
+        with contextlib.suppress(LeaderLeaseError):
+            async with self.connected() as client:
+                for name, _, is_reachable, _ in (await client.status()).peers:
+                    if not is_reachable and name in self.forwards:
+                        self.forwards[name].give_up(f"{NO_ANSWER}, and neither do the other nodes; check its host")
+
+    def failure(self, pods: Sequence[str], reasons: Mapping[str, str]) -> ConnectionFailed:
+        """Return the error for pods that did not serve a client. ``reasons`` has the SDK's reason for each address."""
+        found = {
+            pod: str(self.forwards[pod].error or reasons.get(self.forwards[pod].address, NO_ANSWER)) for pod in pods
+        }
+        for pod, reason in found.items():
+            if OLD_NODE in reason:
+                found[pod] = (
+                    "the node refuses the token, because it runs a release before 0.8.0 or has not restarted since the "
+                    "upgrade (see `leaderlease help kubectl`)"
+                )
+        groups = {reason: [pod for pod in found if found[pod] == reason] for reason in found.values()}
+        text = "; ".join(f"{', '.join(names)}: {reason}" for reason, names in groups.items())
+        return ConnectionFailed(f"could not connect to {text}", found)
+
+    def name_pods_in_log(self, record: logging.LogRecord) -> bool:
+        """A log filter that rewrites the SDK's warning about a long outage, which names local ports."""
+        if isinstance(record.args, tuple):
+            record.args = tuple(
+                self.failure(self.endpoints, one.reasons) if isinstance(one, ConnectionFailed) else one
+                for one in record.args
+            )
+        return True
+
+    async def _connect(self, pods: Sequence[str]) -> Client:
+        """Connect, and try again while handshakes are merely slow: the SDK's limit for them suits a local network."""
+        reasons: Mapping[str, str] = {}
+        try:
+            async with asyncio.timeout(self.timeout_s):
+                while True:
+                    await self.resolve(pods)
+                    try:
+                        return await self.client(pods).__aenter__()
+                    except ConnectionFailed as error:
+                        reasons = error.reasons
+                        is_starting = not all(self.forwards[pod].settled.is_set() for pod in pods)
+                        if not is_starting and not any(_SLOW in reason for reason in reasons.values()):
+                            raise
+        except TimeoutError:
+            raise self.failure(pods, reasons) from None
+
+    @contextlib.contextmanager
+    def _naming_pods(self, pods: Sequence[str]) -> Iterator[None]:
+        try:
+            yield
+        except ConnectionFailed as error:
+            if not any(self.forwards[pod].address in error.reasons for pod in pods):
+                raise
+            raise self.failure(pods, error.reasons) from None

@@ -1,0 +1,114 @@
+"""The options that every command of the plugin accepts, before or after its name, as kubectl's own do."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from leaderlease.cli import types
+from leaderlease.cli.connection import TIMEOUT_DEFAULT, TIMEOUT_MAX_S, TIMEOUT_MIN_S
+from leaderlease.cli.output import FORMATS
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.names import LABEL_FORM, is_label, parse_lease
+from leaderlease.parsing.values import refuse
+from leaderlease.plugin.access import TIMEOUT_S
+from leaderlease.plugin.kubectl import Kubectl
+
+Command = TypeVar("Command", bound=Callable[..., Any])
+
+
+@dataclass(slots=True)
+class Settings:
+    """The values of the shared options. An empty value means that the option was not given."""
+
+    namespace: str = ""
+    all_namespaces: bool = False
+    context: str = ""
+    kubeconfig: str = ""
+    as_user: str = ""
+    as_groups: tuple[str, ...] = ()
+    quorum: str = ""
+    output: str = "table"
+    timeout_s: float = TIMEOUT_S
+
+    @property
+    def kubectl(self) -> Kubectl:
+        """kubectl with the chosen cluster and identity."""
+        return Kubectl(context=self.context, kubeconfig=self.kubeconfig, as_user=self.as_user, as_groups=self.as_groups)
+
+    async def chosen_namespace(self) -> str:
+        """Return the namespace of ``-n`` or of the context, or an empty string for ``-A``."""
+        return "" if self.all_namespaces else self.namespace or await self.kubectl.namespace()
+
+    async def lease(self, text: str) -> str:
+        """Return ``namespace/name`` for a lease that the user gave as ``NAME`` or ``NAMESPACE/NAME``.
+
+        Raises:
+            ConfigError: The name is invalid, or contradicts ``-n`` or ``-A``.
+        """
+        if "/" in text:
+            name = parse_lease(text)
+            if self.namespace and not name.startswith(f"{self.namespace}/"):
+                raise ConfigError(f"the lease {name} is not in the namespace {self.namespace}; omit -n, or correct one")
+            return name
+        if not is_label(text.strip()):
+            refuse("lease name", text, f"NAME or NAMESPACE/NAME, where each part has {LABEL_FORM}")
+        if self.all_namespaces:
+            raise ConfigError(f"-A cannot be used with the name {text.strip()}; use -n, or NAMESPACE/{text.strip()}")
+        return parse_lease(text, await self.chosen_namespace())
+
+
+def shared_options(command: Command) -> Command:
+    """Add the shared options to a command or group. Their values are collected in the ``Settings`` of the context."""
+    label = types.Parsed("name", _label)
+    for option in (
+        _option("-n", "--namespace", type=label, help="Namespace of the leases.  [default: that of the context]"),
+        _option("-A", "--all-namespaces", is_flag=True, help="Show the leases of all namespaces."),
+        _option(
+            "-o",
+            "--output",
+            type=click.Choice([*FORMATS, "wide"], case_sensitive=False),
+            help="Output format; wide is the same as table.  [default: table]",
+        ),
+        _option("--context", metavar="NAME", help="Context in the kubeconfig."),
+        _option("--kubeconfig", metavar="PATH", help="Path of the kubeconfig."),
+        _option("--as", "as_user", metavar="USER", help="User to impersonate."),
+        _option("--as-group", "as_groups", metavar="GROUP", multiple=True, help="Group to impersonate; repeatable."),
+        _option(
+            "--quorum",
+            type=label,
+            help="LeaderQuorum to ask.  [default: that of the LeaderLease, otherwise default or the only one]",
+        ),
+        _option(
+            "--timeout",
+            "timeout_s",
+            type=types.seconds(TIMEOUT_MIN_S, TIMEOUT_MAX_S),
+            metavar="TIME",
+            help=f"Time to wait for a node's connection, and for its answer.  [default: {TIMEOUT_DEFAULT}]",
+        ),
+    )[::-1]:
+        command = option(command)
+    return command
+
+
+def _option(*names: str, **attributes: Any) -> Callable[[Command], Command]:
+    return click.option(*names, expose_value=False, callback=_remember, **attributes)
+
+
+def _remember(ctx: click.Context, parameter: click.Parameter, value: Any) -> None:
+    """Store an option that was given. A later one replaces an earlier one, except that groups add up."""
+    settings = ctx.ensure_object(Settings)
+    name = parameter.name or ""
+    if ctx.get_parameter_source(name) is not ParameterSource.COMMANDLINE:
+        return
+    if name == "as_groups":
+        value = settings.as_groups + value
+    setattr(settings, name, "table" if (name, value) == ("output", "wide") else value)
+
+
+def _label(value: str, field: str) -> str:
+    if value and not is_label(value):
+        refuse(field, value, f"a name of {LABEL_FORM}")
+    return value
