@@ -41,6 +41,8 @@ def test_current_sdk_and_cli_work_with_older_nodes(release: Release, tmp_path: P
         for line in ("status", "run --lease mixed/run -- true", "get mixed/run"):
             ran = shell.run(*line.split())
             assert ran.code == 0, ran.err
+        ran = shell.run("why", "mixed/run")
+        assert (ran.code, ran.out.splitlines()[0]) == (77, "mixed/run: NoCandidate"), ran.err
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)

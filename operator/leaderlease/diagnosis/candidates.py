@@ -120,8 +120,11 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
         return Cause(causes.UNKNOWN, "has a sidecar whose state is unknown", "Read the sidecar's log", log)
     if pod.report.is_leader:
         return Cause(causes.UNKNOWN, f"reports that it leads, term {pod.report.term}", "Read the sidecar's log", log)
-    if pod.report.state in ("", "waiting") and not pod.report.reason:
+    has_holder = facts.lease is not None and facts.lease.holder is not None
+    if not pod.report.reason and (pod.report.state == "waiting" or (not pod.report.state and has_holder)):
         return Cause(causes.WAITING, "waits for the lease")
+    if not pod.report.state and not pod.report.reason:
+        return Cause(causes.UNKNOWN, "has a sidecar whose log shows no known cause", "Read the sidecar's log", log)
     state = ": ".join(filter(None, (pod.report.state, pod.report.reason)))
     return Cause(causes.UNKNOWN, f"has a sidecar that reports {state}", "Read the sidecar's log", log)
 

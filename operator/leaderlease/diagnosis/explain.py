@@ -60,19 +60,16 @@ def _with_fresher_holder(facts: Facts) -> Facts:
         return facts
     if facts.reported is not None and facts.reported.reason == causes.OTHER_CLUSTER:
         return facts  # A sidecar may lead a lease of the same name in that other cluster.
-    note = "the status of the LeaderLease is out of date; check that the operator is running"
-    for pod in facts.pods:
-        report = pod.report
-        if report is None or not report.state:
-            continue
-        is_named = lease.holder is not None and lease.holder.pod_uid == pod.uid
+    notes = (*facts.notes, "the status of the LeaderLease is out of date; check that the operator is running")
+    answered = [(pod, pod.report) for pod in facts.pods if pod.report is not None and pod.report.state]
+    for pod, report in answered:
         if report.is_leader and report.term > lease.term:
             fresh = replace(lease, holder=Leader(pod.name, pod.uid), term=report.term, is_in_lock_delay=False)
-            terms = (*facts.terms, Term(report.term, pod.name))
-            return replace(facts, lease=fresh, terms=terms, notes=(*facts.notes, note))
-        if is_named and report.state not in ("leading", "stepping_down") and not lease.is_in_lock_delay:
-            lease = replace(lease, holder=None)
-            facts = replace(facts, lease=lease, notes=(*facts.notes, note))
+            return replace(facts, lease=fresh, terms=(*facts.terms, Term(report.term, pod.name)), notes=notes)
+    for pod, report in answered:
+        is_named = lease.holder is not None and lease.holder.pod_uid == pod.uid and not lease.is_in_lock_delay
+        if is_named and report.state not in ("leading", "stepping_down"):
+            return replace(facts, lease=replace(lease, holder=None), notes=notes)
     return facts
 
 
@@ -118,6 +115,10 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
 def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) -> Cause:
     message = f"{holder.name} leads, term {lease.term}"
     is_gone = holder.pod_uid and facts.pods is not None and all(pod.uid != holder.pod_uid for pod in facts.pods)
+    if lease.is_copy and is_gone:
+        message = f"the status names {holder.name} as the leader of term {lease.term}, but that pod is gone or ending"
+        describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
+        return Cause(causes.UNKNOWN, message, "If this lasts, check that the operator is running", describe)
     if lease.is_permanent and is_gone:
         advice = "A permanent lock never expires. If the holder has stopped, revoke it; see `leaderlease help cli`"
         return Cause(causes.HELD, f"{message}, but its pod is gone or being deleted", advice)

@@ -45,11 +45,11 @@ async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumLink, lis
 
 
 @contextlib.asynccontextmanager
-async def doomed(nodes: LocalQuorum, duration: str) -> AsyncIterator[None]:
+async def doomed(nodes: LocalQuorum, duration: str, lock_delay: str = "0s") -> AsyncIterator[None]:
     """Hold the lease, and disconnect without releasing it when the block exits."""
     with Relay(nodes.endpoints) as relay:
         async with leaderlease.connect(relay.endpoints, timeout=1.0) as client:
-            await client.declare(NAME, duration=duration)
+            await client.declare(NAME, duration=duration, lock_delay=lock_delay)
             await client.acquire(NAME, "a", timeout=PATIENCE_S)
             yield
             relay.cut()
@@ -60,6 +60,14 @@ async def until_vacant(nodes: LocalQuorum) -> None:
     async with asyncio.timeout(PATIENCE_S), leaderlease.connect(nodes.endpoints) as client:
         while (info := await client.get(NAME)) is not None and info.state != "vacant":  # noqa: ASYNC110
             await asyncio.sleep(0.05)
+
+
+async def test_lock_delay_is_noticed_although_no_transition_marks_its_start(nodes: LocalQuorum) -> None:
+    async with following(nodes.endpoints) as (link, named):
+        async with doomed(nodes, "2s", lock_delay="1m"):
+            await until_async(lambda: named[-1] == "a")
+        await until_async(lambda: link.is_in_lock_delay(NAME))
+        assert link.history(NAME).holder.name == "a"
 
 
 async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_different_times(nodes: LocalQuorum) -> None:

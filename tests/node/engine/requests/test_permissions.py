@@ -29,6 +29,8 @@ CASES = [
     (wire.ReleaseRequest(1, "bank/lock", "a" * 32), OWN_NAMESPACE),
     (wire.GetRequest(1, "shop/lock"), ""),
     (wire.GetRequest(1, "bank/lock"), OWN_NAMESPACE),
+    (wire.DetailsRequest(1, "shop/lock"), ""),
+    (wire.DetailsRequest(1, "bank/lock"), OWN_NAMESPACE),
     (wire.VerifyRequest(1, "bank/lock", 1), OWN_NAMESPACE),
     (wire.StepDownRequest(1, "bank/lock"), OWN_NAMESPACE),
     (wire.ListRequest(1, "shop/"), ""),

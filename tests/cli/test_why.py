@@ -1,0 +1,214 @@
+"""``leaderlease why`` at real nodes: each cause that needs no Kubernetes, and the command that it recommends."""
+
+import json
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaderlease import LeaseRefused, blocking
+from leaderlease.local.ports import free_ports
+from leaderlease.local.quorum import LocalQuorum
+from support.commands import Candidate, Cli
+from support.refusals import refused
+from support.relay import Relay
+from support.waiting import PATIENCE_S, until
+
+
+@pytest.fixture(scope="module")
+def strict(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The endpoint of a node that grants only declared leases."""
+    with LocalQuorum(tmp_path_factory.mktemp("strict"), 1, auto_declare=False) as made:
+        yield made.endpoints[0]
+
+
+def why(cli: Cli, name: str, endpoints: str, *options: str) -> dict[str, Any]:
+    """Return the JSON answer, with the exit code under the key ``code``."""
+    ran = cli("why", name, "--endpoints", endpoints, "-o", "json", *options)
+    return {**json.loads(ran.out), "code": ran.code}
+
+
+def until_reason(cli: Cli, name: str, endpoints: str, reason: str) -> dict[str, Any]:
+    answers = [{}]
+    until(
+        f"{name} has the reason {reason}",
+        lambda: answers.append(why(cli, name, endpoints)) or answers[-1]["reason"] == reason or print(answers[-1]),
+    )
+    return answers[-1]
+
+
+def lacks(answer: dict[str, Any]) -> dict[str, str]:
+    return {one["name"]: one["reason"] for one in answer["candidates"]}
+
+
+def follow(cli: Cli, answer: dict[str, Any]) -> None:
+    """Run the recommended command."""
+    assert answer["advice"].endswith(answer["command"])
+    program, *words = shlex.split(answer["command"])
+    assert (program, cli(*words).code) == ("leaderlease", 0)
+
+
+def test_held_lease_shows_its_holder_and_the_candidates_of_every_node(cli: Cli, quorum: LocalQuorum) -> None:
+    first, second, third = quorum.endpoints
+    everybody = ",".join(quorum.endpoints)
+    with Candidate(first, "why/held", "alice", "1m") as alice:
+        alice.wait()
+        with Candidate(second, "why/held", "bob"), Candidate(third, "why/held", "carol"):
+            expected = {"alice": "Held", "bob": "Waiting", "carol": "Waiting"}
+            until("all are listed", lambda: lacks(why(cli, "why/held", everybody)) == expected)
+            answer = why(cli, "why/held", everybody)
+            assert (answer["code"], answer["reason"], answer["term"], answer["notes"]) == (0, "Held", 1, [])
+            assert answer["holder"] == {"name": "alice", "pod_uid": ""}
+            assert cli("why", "why/held", "--endpoints", everybody, "-o", "name").out == "alice\n"
+            (note,) = why(cli, "why/held", first)["notes"]
+            assert "node-1, node-2" in note
+
+
+def test_screen_shows_the_recent_terms_and_the_time_without_a_leader(cli: Cli, strict: str) -> None:
+    with blocking.connect(strict) as client:
+        client.declare("why/terms", duration="1m")
+        client.acquire("why/terms", "alice").release()
+        client.acquire("why/terms", "bob")
+        second, first = why(cli, "why/terms", strict)["transitions"]
+        lines = cli("why", "why/terms", "--endpoints", strict).out.splitlines()
+    assert (first["holder"], first["ended_by"], first["leaderless_ms"]) == ("alice", "released", None)
+    assert (second["holder"], second["ended_by"]) == ("bob", "")
+    assert second["leaderless_ms"] >= 0
+    assert lines[:2] == ["why/terms: Held", "  bob leads, term 2"]
+    assert [line.split()[:2] for line in lines[-2:]] == [["2", "bob"], ["1", "alice"]]
+
+
+def test_undeclared_lease_is_explained_with_the_command_that_declares_it(cli: Cli, strict: str) -> None:
+    with blocking.connect(strict) as client, pytest.raises(LeaseRefused):
+        client.acquire("fresh/nightly", "alice")
+    answer = why(cli, "fresh/nightly", strict)
+    assert (answer["code"], answer["reason"], answer["holder"]) == (77, "NotDeclared", None)
+    assert lacks(answer) == {"alice": "NotDeclared"}
+    follow(cli, answer)
+    answer = why(cli, "fresh/nightly", strict)
+    assert (answer["code"], answer["reason"], answer["candidates"]) == (77, "NoCandidate", [])
+    subprocess.run([sys.executable, "-m", *shlex.split(answer["command"])], check=True, timeout=PATIENCE_S)
+    assert "term 1 was released" in why(cli, "fresh/nightly", strict)["message"]
+
+
+@pytest.mark.parametrize("name", ["shop/biling", "shpo/billing", "default/billing"])
+def test_misspelt_name_leads_to_the_declared_one(cli: Cli, strict: str, name: str) -> None:
+    for declared in ("shop/billing", "shop/reports"):
+        assert cli("declare", declared, "--endpoints", strict).code == 0
+    answer = why(cli, name, strict)
+    assert answer["reason"] == "NotDeclared"
+    assert answer["message"].endswith("similar names: shop/billing")
+    assert shlex.split(answer["command"])[:3] == ["leaderlease", "why", "shop/billing"]
+
+
+def test_lease_needs_no_declaration_at_nodes_that_declare_automatically(cli: Cli, endpoints: str) -> None:
+    assert why(cli, "automatic/never-held", endpoints)["reason"] == "NoCandidate"
+
+
+@pytest.mark.parametrize("mode", ["Paused", "ObserveOnly"])
+def test_command_for_a_paused_lease_changes_nothing_but_the_mode(cli: Cli, strict: str, mode: str) -> None:
+    name = f"why/{mode.lower()}"
+    with blocking.connect(strict) as client:
+        settings = {"duration": "7s", "lock_delay": "2s", "identities": ["a, b", "c"], "retry_period": "1s"}
+        client.declare(name, **settings, preference="Priority", no_failback="1m")
+        active = client.declaration(name).spec
+        client.declare(name, **settings, preference="Priority", no_failback="1m", mode=mode)
+        answer = why(cli, name, strict)
+        assert (answer["code"], answer["reason"]) == (77, mode)
+        follow(cli, answer)
+        assert client.declaration(name).spec == active
+
+
+def test_refused_identity_is_named_and_quoted_in_the_command_that_admits_it(cli: Cli, strict: str) -> None:
+    odd = "it's $(me); `x`"
+    with blocking.connect(strict) as client:
+        client.declare("why/closed", duration="1m", identities=["alice"])
+        with pytest.raises(LeaseRefused):
+            client.acquire("why/closed", odd)
+        answer = why(cli, "why/closed", strict)
+        assert (answer["code"], answer["reason"], lacks(answer)) == (77, "NotAdmitted", {odd: "NotAdmitted"})
+        follow(cli, answer)
+        assert client.declaration("why/closed").spec.identities == ("alice", odd)
+        assert why(cli, "why/closed", strict)["reason"] == "NoCandidate"
+
+
+def test_holder_in_its_lock_delay_does_not_lead(cli: Cli, strict: str) -> None:
+    with Relay([strict]) as relay, blocking.connect(relay.endpoints, timeout=1.0) as client:
+        client.declare("why/delayed", duration="2s", lock_delay="1m")
+        client.acquire("why/delayed", "alice", timeout=PATIENCE_S)
+        relay.cut()
+        answer = until_reason(cli, "why/delayed", strict, "LockDelay")
+    assert (answer["code"], answer["holder"], answer["candidates"]) == (77, None, [])
+    assert "alice stopped renewing term 1" in answer["message"]
+
+
+def test_lock_delay_that_was_declared_after_the_grant_does_not_hide_the_holder(cli: Cli, strict: str) -> None:
+    with blocking.connect(strict) as client:
+        client.declare("why/redeclared", duration="50s")
+        client.acquire("why/redeclared", "alice")
+        client.declare("why/redeclared", duration="50s", lock_delay="1m")
+        assert why(cli, "why/redeclared", strict)["reason"] == "Held"
+
+
+def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
+    """One frozen node leaves the answer whole. Then the majority is lost, and then the disks."""
+    options = ("--known-clusters", str(tmp_path / "known"))
+    with LocalQuorum(tmp_path / "data", options=options) as quorum:
+        everybody = ",".join(quorum.endpoints)
+        until_reason(cli, "why/x", everybody, "NoCandidate")
+        quorum.nodes[0].process.send_signal(signal.SIGSTOP)
+        # Waiting for the frozen node would outlast the limit of this test.
+        answer = why(cli, "why/x", everybody, "--timeout", "1h")
+        assert (answer["reason"], "node-0" in answer["notes"][0]) == ("NoCandidate", True)
+        for node in quorum.nodes[:2]:
+            quorum.kill(node)
+        answer = until_reason(cli, "why/x", everybody, "NoMajority")
+        assert (answer["code"], "1 of 3" in answer["message"]) == (75, True)
+        assert shlex.split(answer["command"]) == ["leaderlease", "status", f"--endpoints={everybody}"]
+        for node in quorum.nodes[:2]:
+            shutil.rmtree(node.data)
+            quorum.start_node(node)
+        answer = until_reason(cli, "why/x", everybody, "DisksLost")
+        assert (answer["code"], "quorum recover" in answer["message"]) == (75, True)
+
+
+def test_nodes_that_wait_for_an_era_say_how_long(cli: Cli, tmp_path: Path) -> None:
+    quorum = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
+    try:
+        quorum.launch()
+        answer = until_reason(cli, "why/x", quorum.endpoints[0], "WaitingForEra")
+    finally:
+        quorum.stop()
+    assert (answer["code"], "era 1 begins after 1h" in answer["message"]) == (75, True)
+
+
+def test_permanent_locks_wait_for_the_confirmation_after_a_recovery(cli: Cli, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints, timeout=1.0) as client:
+        client.acquire("why/carried", "alice", duration="never", timeout=PATIENCE_S)
+        quorum.stop()
+    with LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "0")) as quorum:
+        (endpoint,) = quorum.endpoints
+        with Candidate(endpoint, "why/new", "bob", "never") as bob:
+            assert lacks(until_reason(cli, "why/new", endpoint, "LocksWaiting")) == {"bob": "Waiting"}
+            answer = why(cli, "why/carried", endpoint)
+            assert (answer["code"], answer["reason"], answer["holder"]) == (77, "LocksWaiting", None)
+            follow(cli, answer)
+            bob.wait()
+            assert why(cli, "why/new", endpoint)["reason"] == "Held"
+
+
+def test_unreachable_nodes_are_an_answer_too(cli: Cli) -> None:
+    endpoint = f"127.0.0.1:{free_ports()}"
+    answer = why(cli, "why/x", endpoint)
+    assert (answer["code"], answer["reason"]) == (69, "Unreachable")
+    assert f"{endpoint}: connection refused" in answer["message"]
+
+
+def test_name_without_a_namespace_is_refused(cli: Cli) -> None:
+    refused(cli("why", "billing"), 2, "'billing'")

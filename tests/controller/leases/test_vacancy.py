@@ -1,0 +1,115 @@
+"""The condition of a lease without a leader names the cause, and the operator asks real sidecars for it."""
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.controller.kube.resource import Pod
+from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
+from leaderlease.controller.leases import survey
+from leaderlease.controller.leases.facts import cause_in, terms_of
+from leaderlease.controller.leases.observed import Observed
+from leaderlease.diagnosis.facts import SidecarReport
+from leaderlease.local.ports import free_ports
+from support.observations import condition, done, ended, held, observed, plan, pod, status
+from support.sidecars import Sidecars
+from support.waiting import PATIENCE_S
+
+KEY = ("shop", "billing")
+SICK = {"uid-billing-0": SidecarReport("unhealthy", "status 500")}
+
+
+def candidate(name: str = "billing-0", **changes: Any) -> Pod:
+    return replace(pod(name, injected=frozenset({"billing"}), sidecar="injected"), **changes)
+
+
+def cause(seen: Observed) -> str:
+    (message,) = (one["message"] for one in status(seen)["conditions"] if one["type"] == "LeaderElected")
+    return cause_in(message).reason
+
+
+@pytest.mark.parametrize(
+    ("seen", "reason", "named"),
+    [
+        (observed(), "NoCandidate", "NoCandidate"),
+        (observed(pods=(candidate(),), reports=SICK), "NoCandidate", "HealthCheckFailing"),
+        (observed(ended(), pods=(candidate(),), reports=SICK), "NoLeader", "HealthCheckFailing"),
+        (observed(pods=(candidate(sidecar="wanted"),)), "NoCandidate", "InjectionMissed"),
+        (observed(related_pods=(candidate(injected=frozenset({"biling"})),)), "NoCandidate", "LabelTypo"),
+        (observed(held(), {"lockDelay": "10s"}, is_in_lock_delay=True), "NoLeader", "LockDelay"),
+    ],
+)
+def test_message_names_the_cause_and_the_reason_keeps_its_value(seen: Observed, reason: str, named: str) -> None:
+    assert (condition(seen, "LeaderElected"), cause(seen)) == (("False", reason), named)
+    assert plan(done(seen)) == []
+
+
+def test_starting_sidecar_is_no_fault_before_it_was_asked() -> None:
+    starting = candidate(container=SidecarContainer(not_running="ContainerCreating"))
+    assert cause(observed(pods=(starting,))) == "NoCandidate"
+    assert cause(observed(pods=(starting,), reports={})) == "SidecarNotRunning"
+
+
+def test_new_operator_keeps_the_cause_until_it_has_asked_the_sidecars() -> None:
+    written = done(observed(pods=(candidate(),), reports=SICK))
+    assert plan(replace(written, reports=None)) == []
+    assert cause(replace(written, reports=None, pods=())) == "NoCandidate"
+
+
+def test_message_of_an_earlier_release_has_no_cause() -> None:
+    assert cause_in("no leader: mode Paused admits no new holder") is None
+
+
+def test_status_shows_the_time_without_a_leader_only_after_a_release() -> None:
+    history = [
+        {"term": 3, "acquireTime": "2026-01-01T00:00:09.000Z"},
+        {"term": 2, "acquireTime": "2026-01-01T00:00:02.250Z", "endTime": "2026-01-01T00:00:09Z", "reason": "Expired"},
+        {"term": 1, "endTime": "2026-01-01T00:00:02.000Z", "reason": "Released"},
+    ]
+    found = [(term.ended_by, term.leaderless_ms) for term in terms_of(history)]
+    assert found == [("", None), ("expired", 250), ("released", None)]
+
+
+@pytest.mark.parametrize(
+    ("container", "expected"),
+    [
+        ({"args": ["--lease", "a", "--lease=shop/b", "--listen-pod", ":4041"]}, (frozenset("ab"), "", 4041)),
+        ({"env": [{"name": "LEADERLEASE_ENDPOINTS", "value": "n:1"}]}, (frozenset(), "n:1", 0)),
+        ({"args": ["--lease", "$(NAME)", "--listen-pod", ":99999", "--endpoints"]}, (frozenset(), "", 0)),
+    ],
+)
+def test_settings_are_read_from_the_container_of_a_sidecar(container: dict[str, Any], expected: Any) -> None:
+    assert read_sidecar(container, {}) == SidecarContainer(*expected, "the pod has not started")
+
+
+async def test_survey_reports_sidecars_that_answer_and_skips_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(survey, "FIRST_S", 0.0)
+    monkeypatch.setattr(survey, "TIMEOUT_S", PATIENCE_S)
+    closed = free_ports()
+    sidecars = Sidecars(tmp_path, [f"127.0.0.1:{closed}"])
+    try:
+        options = ("--listen-pod", "127.0.0.1:0", "--health", "exec:false", "--health-failures", "1")
+        sidecar = sidecars.start("billing-0", "billing", *options)
+        sidecar.until_state("unhealthy")
+        ports = {"billing-0": sidecar.pod_port, "billing-1": closed}
+        pods = [candidate(name, ip="127.0.0.1", container=SidecarContainer(port=port)) for name, port in ports.items()]
+        asked: asyncio.Queue[Any] = asyncio.Queue()
+        surveys = survey.SidecarSurvey(asked.put_nowait)
+        assert surveys.check(KEY, pods)[0] is None
+        assert await asked.get() == KEY
+    finally:
+        sidecars.close()
+    reports, _ = surveys.check(KEY, pods)
+    assert {uid: report.state for uid, report in reports.items()} == {"uid-billing-0": "unhealthy"}
+    surveys.forget(KEY)
+
+
+async def test_survey_asks_nobody_during_a_failover() -> None:
+    before = asyncio.all_tasks()
+    reports, pause_s = survey.SidecarSurvey(pytest.fail).check(KEY, [candidate()])
+    assert (reports, pause_s, asyncio.all_tasks()) == (None, pytest.approx(survey.FIRST_S), before)

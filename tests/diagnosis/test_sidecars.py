@@ -1,0 +1,107 @@
+"""Each failure of a real sidecar has its own reason, whether it is read from the API or from the log."""
+
+import json
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import trustme
+
+from leaderlease.diagnosis.facts import SidecarReport
+from leaderlease.diagnosis.sidecars import obstacle_in, parse_report, report_in_log
+from leaderlease.local.ports import free_ports
+from leaderlease.local.quorum import LocalQuorum
+from support.certificates import issue_files, write
+from support.sidecars import Sidecar, Sidecars
+from support.waiting import until
+
+HASTY = ("--stale-after", "1s")
+COMMAND = (sys.executable, "-m", "leaderlease", "sidecar", "--listen", "127.0.0.1:0")
+
+
+@pytest.fixture
+def sidecars(tmp_path: Path) -> Iterator[Sidecars]:
+    made = Sidecars(tmp_path, [f"127.0.0.1:{free_ports()}"])
+    yield made
+    made.close()
+
+
+def expect(sidecar: Sidecar, reason: str, words: str = "") -> None:
+    """Wait until the API and the log both show ``reason``, with ``words`` in the sidecar's own text."""
+
+    def shows(report: SidecarReport | None) -> bool:
+        found, text = obstacle_in(report) if report is not None else (None, "")
+        return found == reason and words in text
+
+    until(f"the API shows {reason}", lambda: shows(parse_report(sidecar.ask("GET", "/v1/leases/x").body)))
+    until(f"the log shows {reason}", lambda: shows(report_in_log(sidecar.output)))
+
+
+@pytest.mark.parametrize("log_format", ["text", "json"])
+def test_log_of_a_failing_health_check_is_read_in_both_formats(sidecars: Sidecars, log_format: str) -> None:
+    sidecar = sidecars.make("a", "x", "--health", "exec:false", "--health-failures", "1", "--log-format", log_format)
+    sidecar.launch([*COMMAND, *sidecar.options], {})
+    until("the log shows it", lambda: obstacle_in(report_in_log(sidecar.output))[0] == "HealthCheckFailing")
+    assert report_in_log(sidecar.output).reason == "false exited with 1"
+
+
+def test_recovered_application_has_no_obstacle(sidecars: Sidecars, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path / "nodes", 1) as quorum:
+        sidecars.endpoints = quorum.endpoints[0]
+        sidecar = sidecars.start("a", "x", "--health", f"exec:test -e {tmp_path}/up", "--health-failures", "1")
+        expect(sidecar, "HealthCheckFailing", "test exited with 1")
+        (tmp_path / "up").touch()
+        expect(sidecar, "")
+
+
+def test_names_that_do_not_resolve_are_recognized_even_with_many_long_endpoints(sidecars: Sidecars) -> None:
+    sidecars.endpoints = ",".join(f"node-{i}.{'a' * 60}.{'b' * 40}.invalid:7400" for i in range(7))
+    expect(sidecars.start("a", "x", *HASTY), "DnsFailure", "unknown host")
+
+
+def test_one_name_that_does_not_resolve_is_not_a_dns_failure(sidecars: Sidecars) -> None:
+    sidecars.endpoints = f"node-0.invalid:7400,{sidecars.endpoints}"
+    expect(sidecars.start("a", "x", *HASTY), "CannotConnect", "connection refused")
+
+
+def test_untrusted_ca_and_refused_token_are_told_apart(sidecars: Sidecars, tmp_path: Path) -> None:
+    cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
+    options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
+    with LocalQuorum(tmp_path / "nodes", 1, options=options) as quorum:
+        sidecars.endpoints = quorum.endpoints[0]
+        other = write(tmp_path / "other.crt", trustme.CA().cert_pem.bytes())
+        distrustful = sidecars.start("a", "x", *HASTY, "--tls-ca", str(other))
+        tokenless = sidecars.start("b", "x", *HASTY, "--tls-ca", str(ca))
+        expect(distrustful, "UntrustedCA", "not trusted")
+        expect(tokenless, "TokenRefused", "requires a ServiceAccount token")
+
+
+def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path / "old", 1) as old:
+        sidecars.endpoints = old.endpoints[0]
+        sidecar = sidecars.start("a", "x", *HASTY, "--duration", "1s")
+        sidecar.until_leader()
+    expect(sidecar, "CannotConnect")
+    with LocalQuorum(tmp_path / "new", 1, first_port=old.nodes[0].client_port):
+        expect(sidecar, "OtherCluster", "belongs to cluster")
+    with old:
+        expect(sidecar, "")
+
+
+def test_failed_connection_to_a_second_node_is_no_obstacle() -> None:
+    lines = ("connected to node-0:7400", "node-1:7400: unknown host")
+    log = "\n".join(json.dumps({"logger": "leaderlease.session", "msg": line}) for line in lines)
+    assert report_in_log(log) == SidecarReport()
+
+
+@pytest.mark.parametrize("body", [b"", b"<html>", b"{}", b"[]", b'{"state": 1}', b'{"state": "\xff"}', b"[" * 100_000])
+def test_answer_of_another_server_is_not_a_report(body: bytes) -> None:
+    assert parse_report(body) is None
+    assert report_in_log(body.decode(errors="replace")) == SidecarReport()
+
+
+def test_report_is_one_bounded_line() -> None:
+    report = parse_report(json.dumps({"state": "unhealthy", "reason": "a\n\x1b[2J" + "b" * 5_000}).encode())
+    assert report.reason.isprintable()
+    assert len(report.reason) < 600
