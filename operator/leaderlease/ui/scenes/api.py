@@ -27,12 +27,12 @@ _INPUTS: Final[Mapping[str, Input]] = {
     **{f"crash-{node}": Crash((node,)) for node in NODES},
     **{f"restart-{node}": Restart((node,)) for node in NODES},
     **{f"ask-{client}-{node}": Act(client, "ask", node) for client in CLIENTS for node in NODES},
-    **{f"renew-{client}": Act(client, "renew") for client in CLIENTS},
-    **{f"release-{client}": Act(client, "release") for client in CLIENTS},
+    **{f"renew-{client}-{node}": Act(client, "renew", node) for client in CLIENTS for node in NODES},
+    **{f"release-{client}-{node}": Act(client, "release", node) for client in CLIENTS for node in NODES},
 }
 _DROP: Final = re.compile(r"drop-([0-9]{1,6})")
 _ALLOWED: Final = (
-    "next, wait, crash-NODE, restart-NODE, drop-NUMBER, ask-CLIENT-NODE, renew-CLIENT or release-CLIENT, "
+    "next, wait, crash-NODE, restart-NODE, drop-NUMBER, ask-CLIENT-NODE, renew-CLIENT-NODE or release-CLIENT-NODE, "
     f"with a NODE from {NODES[0]} to {NODES[-1]} and a CLIENT of {', '.join(CLIENTS)}"
 )
 

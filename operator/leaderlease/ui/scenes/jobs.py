@@ -67,6 +67,7 @@ class Proposal:
             case Guarded():
                 self._sends += self.attempt.on_guarded(source, vote)
             case Nack():
+                self._has_lost_promise |= vote.promised == vote.ballot
                 self._sends += self.attempt.on_nack(source, vote)
             case Accepted():
                 self._sends += self.attempt.on_accepted(source, vote)
@@ -92,7 +93,7 @@ class Proposal:
             )
             self._send(sends)
         else:
-            self._say(f"has {self._tally()} for ballot {self._ballot}, needs {QUORUM.need}, and waits.")
+            self._say(f"had {self._tally()} for ballot {self._ballot}, needed {QUORUM.need}, and waited.")
 
     def time_out(self) -> None:
         """Repeat the ballot's messages, try a higher ballot, or give up."""
@@ -101,6 +102,9 @@ class Proposal:
         answered = attempt.promises | attempt.guarded.keys() | attempt.nacks
         if attempt.nacks:
             self._end(Outcome.PREEMPTED)
+        elif self._has_lost_promise and attempt.phase is Phase.PREPARING:
+            self._say(f"gave up ballot {self._ballot}, because a lost promise is not given again.", "warn")
+            self._retry()
         elif again and self._repeats < REPEATS_MAX:
             self._repeats += 1
             self._say(f"had no answer from {nodes_text(target for target, _ in again)}, and sent the message again.")
@@ -126,6 +130,7 @@ class Proposal:
 
     def _begin(self) -> None:
         self._ballots += 1
+        self._has_lost_promise = False
         self.attempt = Attempt(
             key=KEY,
             ballot=self.proposer.next_ballot(),
@@ -137,6 +142,12 @@ class Proposal:
         )
         self._say(f"began phase 1 with ballot {self._ballot}, and asked every node: “will you let it decide?”")
         self._send(self.attempt.start())
+
+    def _retry(self) -> None:
+        if self._ballots < BALLOTS_MAX:
+            self._begin()
+        else:
+            self._answer("unknown")
 
     def _send(self, sends: list[Send]) -> None:
         self._round_trips += 1
@@ -177,10 +188,7 @@ class Proposal:
         if outcome is Outcome.PREEMPTED:
             higher = self.stage.story.ballot(attempt.preempted_by)
             self._say(f"gave up ballot {self._ballot} with {self._tally()}, having heard of ballot {higher}.", "warn")
-            if self._ballots < BALLOTS_MAX:
-                self._begin()
-            else:
-                self._answer("unknown")
+            self._retry()
         elif outcome is Outcome.LIVE:
             guard = max(attempt.guarded.values(), key=lambda guard: guard.accepted)
             guards = [node for node, other in attempt.guarded.items() if other.value == guard.value]
@@ -196,7 +204,7 @@ class Proposal:
         elif attempt.decision is not None:
             self._say(
                 f"heard “accepted” from a majority, after {count_text(self._round_trips, 'round trip')}, "
-                "and so knows the decision."
+                "and so knew the decision."
             )
             self._answer_with(attempt.decision.value)
         else:
@@ -272,7 +280,7 @@ class Renewal:
             self.time_out()
         elif self._yes or self._no:
             renewals = count_text(len(self._yes), "renewal")
-            self.stage.story.say_of(self.node, f"has {renewals}, needs {QUORUM.need}, and waits.")
+            self.stage.story.say_of(self.node, f"had {renewals}, needed {QUORUM.need}, and waited.")
 
     def time_out(self) -> None:
         """Give up, or ask for a new ballot."""

@@ -66,8 +66,8 @@ SCENES: Final = (
         name="promise",
         section=1,
         title="Promise, then accept",
-        setting="Alice wants the lease, and asks node 3. No node may decide alone: it needs a majority, three of "
-        "five, twice. First they promise to listen to its numbered attempt, the ballot. Then they accept its proposal.",
+        setting="Alice wants the lease, and asks node 3. No node decides alone: it needs three of the five, twice. In "
+        "phase 1 they promise to follow its ballot, and in phase 2 they accept its proposal.",
         suggestion="Drop two of the “accept” messages. Then go back, and drop three.",
         cues=_asks("Alice", "3"),
     ),
@@ -85,7 +85,7 @@ SCENES: Final = (
         title="They come back and know nothing",
         setting="Alice got the lease while nodes 2 and 3 were down. They restart, and Bob asks node 2, which has never "
         "heard of her. Watch the nodes whose timers run.",
-        suggestion="Let 3 seconds pass before Bob asks. Clients renew here only when you or the scene tell them to.",
+        suggestion="Let 3 seconds pass before Bob asks.",
         earlier=(Crash(("2", "3")), *_asks("Alice", "5")),
         cues=(Restart(("2", "3")), Wait(540), *_asks("Bob", "2")),
     ),

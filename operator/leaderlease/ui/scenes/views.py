@@ -68,7 +68,6 @@ class ChosenView(msgspec.Struct, frozen=True):
     ballot: str
     holder: str
     term: int
-    nodes: list[str]
 
 
 class MessageView(msgspec.Struct, frozen=True, tag="message"):

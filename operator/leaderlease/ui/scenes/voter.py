@@ -124,7 +124,8 @@ class Voter:
     def _refuse(self, source: str, reply: Nack) -> None:
         story = self.stage.story
         promised = story.ballot(reply.promised)
-        story.say_of(self.name, f"refused ballot {story.ballot(reply.ballot)}, having promised {promised}.", "warn")
+        what = "it once already" if reply.promised == reply.ballot else promised
+        story.say_of(self.name, f"refused ballot {story.ballot(reply.ballot)}, having promised {what}.", "warn")
         self.stage.send(self.name, source, reply, label=f"no: promised {promised}", tone="warn")
 
     def _say(self, predicate: str) -> None:

@@ -59,7 +59,6 @@ class World:
             ballot=self.stage.story.ballot(grant.ballot),
             holder=grant.value.holder.name if grant.value.holder is not None else "",
             term=grant.value.term,
-            nodes=sorted(self.stage.acceptances[grant]),
         )
 
     def _deliver(self) -> None:
