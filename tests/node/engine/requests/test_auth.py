@@ -252,10 +252,11 @@ def test_stored_key_set_omits_previous_issuers_when_issuer_is_unchanged() -> Non
 class Secured:
     """A quorum that verifies tokens, and the TLS files for an administrator."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *options: str) -> None:
         self.cert, self.key, self.ca = issue_files(trustme.CA(), directory, "127.0.0.1", "localhost")
         files = ("--tls-cert", str(self.cert), "--tls-key", str(self.key), "--tls-ca", str(self.ca))
-        self.quorum = LocalQuorum(directory / "nodes", 3, auto_declare=False, options=(*files, "--auth", "tokens"))
+        options = (*files, "--auth", "tokens", *options)
+        self.quorum = LocalQuorum(directory / "nodes", 3, auto_declare=False, options=options)
 
     def admin(self) -> leaderlease.Client:
         """Return an administrator client that authenticates with a TLS certificate."""

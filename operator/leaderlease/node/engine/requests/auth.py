@@ -210,8 +210,9 @@ class Authenticator:
         namespace = str(kubernetes["namespace"])
         name = str(kubernetes["serviceaccount"]["name"])
         account = f"{namespace}/{name}"
-        if account not in (self._accounts.viewer, self._accounts.administrator):
-            return _NO_POD
+        accepted = [one for one in (self._accounts.viewer, self._accounts.administrator) if one]
+        if account not in accepted:
+            return f"{_NO_POD}, or a token of {' or '.join(accepted)}" if accepted else _NO_POD
         # Deleting the object would seem to revoke the token, but nodes never see that.
         if bound := [kind for kind in ("secret", "node") if kind in kubernetes]:
             return f"token: bound to a {bound[0].title()}; request a token of {account} that is bound to no object"
