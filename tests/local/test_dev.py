@@ -51,6 +51,7 @@ def test_terms_and_ports_survive_restart_with_same_data_directory(
     second.said(f"node-0   clients {_endpoint(first_port)}")
     assert _term(first_port) == 2
     assert second.end(signal.SIGINT) == 0
+    assert f"leaderlease ui --endpoints {_endpoint(first_port)}\n" in second.output
     assert "\x1b" not in second.output
     assert said.SPARES_NONE in second.output
     assert re.search(rf"{LEASE} +acquired +2 +alice", second.output)

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, Request, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Locator, Page, Request, expect, sync_playwright
 
 from support.levels import require
 from support.waiting import PATIENCE_S
@@ -76,3 +76,8 @@ def assert_accessible(page: Page) -> None:
 def assert_fits(page: Page) -> None:
     """Check that the page does not scroll sideways."""
     assert page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth") == 0
+
+
+def row_of(page: Page, name: str) -> Locator:
+    """Return a lease's row in the list."""
+    return page.locator(f'.list-row[data-name="{name}"]')

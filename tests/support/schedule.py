@@ -22,6 +22,7 @@ GROUPS = (
     ("tests/sidecar/lease/", "tests/explore/", "tests/sim/"),
     ("tests/sidecar/",),
     ("tests/local/",),
+    ("tests/ui/test_nodes.py", "tests/ui/test_rights.py"),
     ("tests/node/lifecycle/",),
     ("tests/process/",),
 )

@@ -14,6 +14,7 @@ from urllib.parse import quote
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
+LEADERLEASE = (sys.executable, "-m", "leaderlease")
 POLL_S = 0.1
 
 
@@ -22,13 +23,20 @@ class Reply(NamedTuple):
     headers: dict[str, str]
     text: str
 
+    @property
+    def json(self) -> Any:
+        return json.loads(self.text)
+
 
 class Ui(Program):
     """The command as a context manager. It listens on a free port, and on the same one after a restart."""
 
-    def __init__(self, folder: Path, endpoints: Sequence[str], *options: str | Path, port: int = 0) -> None:
+    def __init__(
+        self, folder: Path, endpoints: Sequence[str], *options: str | Path, program: Sequence[str] = LEADERLEASE
+    ) -> None:
         super().__init__("leaderlease ui", folder / "ui.log")
-        self.port = port
+        self.port = 0
+        self._program = program
         self._options = ["--endpoints", ",".join(endpoints), *map(str, options)]
 
     def __enter__(self) -> Self:
@@ -49,7 +57,7 @@ class Ui(Program):
         """Start the command, and wait until it has printed its address."""
         before = len(self.output)
         environment = {name: value for name, value in os.environ.items() if not name.startswith("LEADERLEASE_")}
-        command = [sys.executable, "-m", "leaderlease", "ui", "--listen", f"127.0.0.1:{self.port}", *self._options]
+        command = [*self._program, "ui", "--listen", f"127.0.0.1:{self.port}", *self._options]
         self.launch(command, environment)
 
         def printed_address() -> re.Match[str] | None:
@@ -71,7 +79,7 @@ class Ui(Program):
         """Wait until the current explanation of a lease has this reason, and return it."""
 
         def look() -> dict[str, Any]:
-            answer = json.loads(self.request(f"/api/why?name={quote(name)}").text)
+            answer = self.request(f"/api/why?name={quote(name)}").json
             assert not answer["error"]
             return answer["explanation"] if answer["is_current"] and answer["explanation"]["reason"] == reason else {}
 

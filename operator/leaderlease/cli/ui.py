@@ -98,6 +98,7 @@ async def serve_page(
         connect=connection.connected,
         ask_standings=partial(ask_standings, connection, connection.timeout_s),
         judge=_judge,
+        advise=connection.advise,
         prefix=prefix,
         own_prefix=_own_prefix(connection),
     )

@@ -3,7 +3,8 @@
 Rule 1: the table is current only if it was listed, and has been watched since, at a node that has had a majority all
         that time. The node that has had one for longest is chosen, because a restarted node may have missed terms.
 Rule 2: a list never replaces what the watch has reported since that list began.
-Rule 3: if the node lists an earlier term than the table has, a majority is asked about that lease.
+Rule 3: a node that has just restarted lists former holders. So the first list is merged with those of a majority, and
+        whenever the node is behind the table, a majority is asked about that lease.
 Rule 4: a request that the nodes have refused is not repeated, because they count refusals.
 """
 
@@ -11,15 +12,17 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Sequence
+from itertools import chain
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
+from leaderlease.paxos.quorum import majority
 from leaderlease.ui.probe import Probe
 from leaderlease.ui.table import LEASES_MAX, Row, Table
-from leaderlease.wire.session import LeaseInfo, Transition
+from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
 from leaderlease.wire.spec import Spec
 
 CHECK_S: Final = 0.1
@@ -29,6 +32,8 @@ LIST_PAUSE_MIN_S: Final = 2.0
 LIST_PAUSE_MAX_S: Final = 60.0
 LIST_PAUSE_FACTOR: Final = 30
 """The pause after a list is this many times as long as the list took, to limit the load on the node."""
+WITNESS_TIMEOUT_S: Final = 10.0
+"""How long the first list waits for that of another node (rule 3)."""
 READS_MAX: Final = 100
 """Maximum number of leases that one list reads from a majority (rule 3). The others keep their rows."""
 
@@ -77,10 +82,9 @@ class Feed:
     async def run(self) -> None:
         """Follow one node after another, until cancelled or refused."""
         while not self.refusal:
-            steady = [probe for probe in self._probes if probe.has_majority]
             try:
-                if steady:
-                    await self._follow(min(steady, key=lambda probe: probe.steady_since_s))
+                if (source := self._choose()) is not None:
+                    await self._follow(source)
                 elif not self._cluster:
                     await self._list_without_majority()
             except LeaseRefused as error:
@@ -93,10 +97,29 @@ class Feed:
                 await asyncio.sleep(RETRY_S)
             await asyncio.sleep(CHECK_S)
 
+    def _choose(self) -> Probe | None:
+        """Return the node to follow, once a majority answers or every endpoint has been tried."""
+        steady = [probe for probe in self._probes if probe.has_majority]
+        source = min(steady, key=lambda probe: probe.steady_since_s, default=None)
+        if source is None or source.last is None:
+            return None
+        has_witnesses = len(steady) >= majority(source.last.members_total)
+        return source if has_witnesses or all(probe.is_tried for probe in self._probes) else None
+
+    def _witnesses(self, status: NodeStatus) -> list[Client]:
+        """Return the sessions at other nodes that make a majority together with this one, as far as there are any."""
+        others = {
+            other.member: probe.client
+            for probe in self._probes
+            if (other := probe.status) is not None and probe.client is not None
+            if other.cluster == status.cluster and other.member != status.member
+        }
+        return list(others.values())[: majority(status.members_total) - 1]
+
     async def _list_without_majority(self) -> None:
         """Fill an empty table with what any node knows, so that the page can show the last known holders."""
         for probe in self._probes:
-            if probe.client is not None and (status := probe.status) is not None:
+            if probe.client is not None and (status := probe.status) is not None and not status.is_quorum_available:
                 await self._list(probe.client, status.cluster)
                 return
 
@@ -109,7 +132,7 @@ class Feed:
             while True:
                 began_s = time.monotonic()
                 self._needs_list.clear()
-                await self._list(client, status.cluster)
+                await self._list(client, status.cluster, self._witnesses(status) if self._listed is None else ())
                 self._listed = (probe, since_s)
                 self.failure = ""
                 await self._pause(time.monotonic() - began_s)
@@ -140,16 +163,21 @@ class Feed:
                 self._needs_list.set()
             known = self._table.rows.get(change.name) or Row(change.name)
             # The list has the initial state, with more detail.
-            if change.kind != "state" and change.term >= known.term:
+            if change.kind != "state" and _progress(change) >= (known.term, not known.holder):
                 self._table.put(_changed(known, change))
 
-    async def _list(self, client: Client, cluster: str) -> None:
+    async def _list(self, client: Client, cluster: str, witnesses: Sequence[Client] = ()) -> None:
         table = self._table
         if self._cluster not in ("", cluster):
             for name in list(table.rows):
                 table.remove(name)
         version = table.version
         infos: dict[str, LeaseInfo | None] = {info.name: info for info in await client.list(self.prefix)}
+        for info in chain.from_iterable(await asyncio.gather(*map(self._ask_witness, witnesses))):
+            own = infos.get(info.name)
+            if own is None or _progress(own) < _progress(info):
+                infos[info.name] = info
+                self._needs_list.set()
         specs = await self._read_declarations(client)
         behind = [name for name, info in infos.items() if self._is_behind(name, info, version)]
         for name in behind[:READS_MAX]:
@@ -170,7 +198,13 @@ class Feed:
         known = self._table.rows.get(name)
         if known is None or info is None or self._table.version_of(name) > version:
             return False
-        return info.term < known.term
+        return _progress(info) < (known.term, not known.holder)
+
+    async def _ask_witness(self, client: Client) -> list[LeaseInfo]:
+        with contextlib.suppress(LeaderLeaseError, TimeoutError):
+            async with asyncio.timeout(WITNESS_TIMEOUT_S):
+                return await client.list(self.prefix)
+        return []
 
     async def _read_declarations(self, client: Client) -> dict[str, Spec]:
         if not self._refusal_of_declarations:
@@ -185,25 +219,36 @@ def _is_steady(probe: Probe, since_s: float) -> bool:
     return probe.has_majority and probe.steady_since_s == since_s
 
 
+def _leader(info: LeaseInfo | Transition) -> str:
+    """Return the holder's name, unless its time has run out. The nodes keep it until the lock delay has passed."""
+    has_expired = isinstance(info, LeaseInfo) and info.is_in_lock_delay
+    return "" if info.holder is None or has_expired else info.holder.name
+
+
+def _progress(info: LeaseInfo | Transition) -> tuple[int, bool]:
+    """Return a key that grows when a term begins and when it ends."""
+    return info.term, not _leader(info)
+
+
 def _changed(known: Row, change: Transition) -> Row:
-    holder = change.holder.name if change.holder is not None else ""
     since_ms = 0 if change.kind == "resync" else change.at_ms
-    return msgspec.structs.replace(known, holder=holder, term=change.term, since_ms=since_ms)
+    return replace(known, holder=_leader(change), term=change.term, since_ms=since_ms, is_in_lock_delay=False)
 
 
 def _listed(name: str, info: LeaseInfo | None, known: Row | None) -> Row:
     if info is None:
         return Row(name)
-    holder = info.holder.name if info.holder is not None else ""
-    if known is not None and known.since_ms and (known.term, known.holder) == (info.term, holder):
-        return known
-    return Row(name, holder=holder, term=info.term, since_ms=info.acquired_at_ms if holder else 0)
+    holder = _leader(info)
+    since_ms = info.acquired_at_ms if holder else 0
+    if known is not None and (known.term, known.holder) == (info.term, holder):
+        since_ms = known.since_ms or since_ms
+    return Row(name, holder=holder, term=info.term, since_ms=since_ms, is_in_lock_delay=info.is_in_lock_delay)
 
 
 def _with_settings(row: Row, info: LeaseInfo | None, spec: Spec | None) -> Row:
     """Add the mode, and the duration of the current grant or else of the declaration."""
     source = (info or spec) if row.holder else (spec or info)
-    return msgspec.structs.replace(
+    return replace(
         row,
         duration_ms=source.duration_ms if source is not None else row.duration_ms,
         is_paused=spec is not None and spec.mode == "Paused",

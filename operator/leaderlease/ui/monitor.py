@@ -5,12 +5,12 @@ Rule 2: there is none while no tab asks.
 """
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.ui.feed import Feed
@@ -54,6 +54,7 @@ class Monitor:
         connect: Opens a session at the given endpoints.
         ask_standings: Returns the lifecycle state of each endpoint's node.
         judge: Returns the verdict about the quorum.
+        advise: Adapts the commands in a message to the program that the user has called.
         prefix, own_prefix: See ``Feed``.
     """
 
@@ -64,6 +65,7 @@ class Monitor:
         connect: Connect,
         ask_standings: Callable[[], Awaitable[Sequence[Standing | None]]],
         judge: Callable[[Sequence[Probe]], Health],
+        advise: Callable[[str], str],
         prefix: str,
         own_prefix: str,
     ) -> None:
@@ -72,6 +74,7 @@ class Monitor:
         self._feed = Feed(self._table, self._probes, prefix=prefix, own_prefix=own_prefix)
         self._ask_standings = ask_standings
         self._judge = judge
+        self._advise = advise
         self._learners: list[Learner] = []
         self._refusal_of_learners = ""
         self._is_wanted = asyncio.Event()
@@ -87,10 +90,10 @@ class Monitor:
         refusal = self._refusal_of_learners
         return State(
             phase=phase,
-            message=message,
-            health=health,
-            nodes=describe_nodes(self._probes),
-            learners=self._learners if self._knows_of_learners() else [],
+            message=self._advise(message),
+            health=replace(health, warnings=[self._advise(warning) for warning in health.warnings]),
+            nodes=[replace(node, reason=self._advise(node.reason)) for node in describe_nodes(self._probes)],
+            learners=self._learners,
             learners_note=f"Nodes that wait to become members are not shown: {refusal}." if refusal else "",
             leases=self._table.after(cursor),
             leases_note=" ".join(self._feed.notes),
@@ -114,6 +117,7 @@ class Monitor:
                 self._woke_s = None
                 for task in tasks:
                     task.cancel()
+            self._learners = []
             for probe in self._probes:
                 probe.is_tried = False
                 probe.reported = None
@@ -128,33 +132,33 @@ class Monitor:
         is_answering = any(probe.status is not None or probe.standing is not None for probe in self._probes)
         return "unavailable" if is_answering else "unreachable", health.summary
 
-    def _knows_of_learners(self) -> bool:
-        return any(status.learners for probe in self._probes if (status := probe.status) is not None)
-
     async def _read_standings(self) -> None:
         while True:
             for probe, standing in zip(self._probes, await self._ask_standings(), strict=True):
                 probe.reported = standing
             for _ in range(round(STANDINGS_PERIOD_S / STANDINGS_TROUBLE_PERIOD_S)):
                 await asyncio.sleep(STANDINGS_TROUBLE_PERIOD_S)
-                if not all(
-                    probe.has_majority and probe.standing and not probe.standing.reason for probe in self._probes
-                ):
+                if not all(map(_is_untroubled, self._probes)):
                     break
 
     async def _read_learners(self) -> None:
         """Ask for the learners while a node counts any. A refused request is not repeated."""
         while not self._refusal_of_learners:
-            learners: dict[str, Learner] = {}
-            for probe in self._probes:
-                if probe.client is not None and (status := probe.status) is not None and status.learners:
-                    # The probe reports a node that does not answer.
-                    with contextlib.suppress(LeaderLeaseError):
-                        try:
-                            nodes = (await probe.client.quorum.members()).nodes
-                        except LeaseRefused as error:
-                            self._refusal_of_learners = str(error)
-                            break
-                        learners |= {one.uuid: describe_learner(one) for one in nodes if one.role == "Learner"}
-            self._learners = sorted(learners.values(), key=lambda learner: learner.name)
+            probe = self._find_probe_with_learners()
+            try:
+                nodes = (await probe.client.quorum.members()).nodes if probe and probe.client else ()
+            except LeaseRefused as error:
+                self._refusal_of_learners = str(error)
+            except LeaderLeaseError:
+                self._learners = []  # The probe reports a node that does not answer.
+            else:
+                self._learners = [describe_learner(one) for one in nodes if one.role == "Learner"]
             await asyncio.sleep(PERIOD_S)
+
+    def _find_probe_with_learners(self) -> Probe | None:
+        return next((probe for probe in self._probes if (status := probe.status) is not None and status.learners), None)
+
+
+def _is_untroubled(probe: Probe) -> bool:
+    standing = probe.standing
+    return probe.has_majority and standing is not None and not standing.reason

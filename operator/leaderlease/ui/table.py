@@ -32,6 +32,7 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     since_ms: int = 0
     duration_ms: int | None = 0
     is_paused: bool = False
+    is_in_lock_delay: bool = False
 
 
 class Batch(msgspec.Struct, frozen=True):

@@ -5,6 +5,7 @@ import { Poll } from "./poll.js";
 import { terms } from "./timeline.js";
 
 const PERIOD_MS = 500;
+const TONES = { Held: "good", Waiting: "quiet" };
 
 export class LeasePane {
   #store;
@@ -62,12 +63,12 @@ export class LeasePane {
     const tone = !isCurrent ? "quiet" : holder ? "good" : "warn";
     const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
     return h(`div.verdict.${tone}`, {},
-      h("div", { role: "status" },
-        h("p.reason", {}, badge(tone, isCurrent ? reason : "Out of date")),
-        h("p.message", {}, !isCurrent && "The last answer was: ", sentence(message))),
+      h("p.reason", { role: "status" }, badge(tone, isCurrent ? reason : "Out of date")),
+      h("p.message", {}, !isCurrent && "The last answer was: ", message),
       h("p.advice", {}, sentence(shownAdvice)),
       command && h("div.command", {},
-        h("code", {}, command),
+        // A line breaks between words, not after the dashes of an option.
+        h("code", {}, command.split(" ").map((word, index) => [index > 0 && " ", h("span", {}, word)])),
         h("button.button.copy", { type: "button", "aria-live": "polite" }, this.#copied === command ? "Copied" : "Copy")));
   }
 
@@ -86,11 +87,10 @@ export class LeasePane {
 
 function candidates(explanation, isCurrent) {
   if (!explanation.candidates.length) return null;
-  const tones = { Held: "good", Waiting: "quiet" };
   const rows = explanation.candidates.map(({ name, reason, message }) =>
     h("tr", {},
       h("th.identity", { scope: "row" }, h("bdi", {}, name)),
-      h("td", {}, isCurrent ? badge(Object.hasOwn(tones, reason) ? tones[reason] : "warn", reason) : badge("quiet", "Unknown")),
-      h("td.wraps.muted", {}, isCurrent && sentence(message))));
+      h("td", {}, isCurrent ? badge(TONES[reason] ?? "warn", reason) : badge("quiet", "Unknown")),
+      h("td.wraps.muted", {}, isCurrent && message)));
   return [h("h3", {}, "Candidates"), table("Candidates", ["Candidate", "State", "Details"], rows)];
 }

@@ -12,6 +12,7 @@ const FILTERS = [
   ["Never held", (lease) => lease.term === 0],
   ["Paused", (lease) => lease.is_paused],
 ];
+const TAIL_CHARS = 5;
 const LEASE_NAME = /^[^/\s]+\/[^/\s]+$/;
 
 export class LeasesView {
@@ -121,7 +122,7 @@ function cells(lease, isLive) {
   const contents = {
     name: h("a", { href: addressOf(lease.name), tabindex: -1, title: lease.name }, lease.name),
     state: isLive ? stateOf(lease) : badge("quiet", "Unknown"),
-    holder: lease.holder ? h("bdi", { title: lease.holder }, lease.holder) : h("span.muted", {}, NOTHING),
+    holder: lease.holder ? identity(lease.holder) : h("span.muted", {}, NOTHING),
     term: lease.term || NOTHING,
     age: isLive && lease.since_ms ? since(lease.since_ms) : NOTHING,
     duration,
@@ -129,8 +130,17 @@ function cells(lease, isLive) {
   return Object.entries(contents).map(([kind, content]) => h(`div.${kind}`, { role: "gridcell" }, content));
 }
 
+/** Returns a name that is shortened in the middle, because the pods of a workload differ only at the end. */
+function identity(name) {
+  const characters = [...name];
+  const isLong = characters.length > 2 * TAIL_CHARS;
+  const parts = [h("span.front", {}, characters.slice(0, -TAIL_CHARS).join("")), characters.slice(-TAIL_CHARS).join("")];
+  return h("bdi", { title: name }, isLong ? parts : name);
+}
+
 function stateOf(lease) {
   if (lease.holder) return lease.is_paused ? badge("good", "Held, paused") : badge("good", "Held");
   if (lease.is_paused) return badge("quiet", "Paused");
+  if (lease.is_in_lock_delay) return badge("warn", "Lock delay");
   return badge("warn", lease.term ? "Vacant" : "Never held");
 }

@@ -10,10 +10,9 @@ export class Poll {
   #request = null;
   #isOn = false;
   #wantedAt = 0;
+  // When the last complete answer was requested.
+  #answeredAt = 0;
   #hasFailed = false;
-
-  /** When the last complete answer was requested, or 0. */
-  answeredAt = 0;
 
   /**
    * `address` returns the next URL. `take` receives each answer and whether its status is 200, and returns true if more
@@ -29,7 +28,7 @@ export class Poll {
   /** "fresh", "waiting" for the first answer after a pause, or "lost". */
   get contact() {
     if (this.#hasFailed) return "lost";
-    if (Math.abs(Date.now() - this.answeredAt) < FRESH_MS) return "fresh";
+    if (Math.abs(Date.now() - this.#answeredAt) < FRESH_MS) return "fresh";
     return Date.now() - this.#wantedAt < FRESH_MS ? "waiting" : "lost";
   }
 
@@ -57,7 +56,8 @@ export class Poll {
     let pauseMs = RETRY_MS;
     if (answer !== null) {
       const hasMore = this.#options.take(answer.content, answer.isOk);
-      if (!hasMore) this.answeredAt = askedAt;
+      if (hasMore) this.#wantedAt = Date.now();
+      else this.#answeredAt = askedAt;
       pauseMs = hasMore ? 0 : this.#options.periodMs;
     }
     if (this.#isOn && !document.hidden) this.#timer = setTimeout(() => this.#ask(), pauseMs);

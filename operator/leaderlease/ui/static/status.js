@@ -32,6 +32,6 @@ export function drawStatus(store, { showsQuorum }) {
 }
 
 function tolerance({ members_healthy, members_total, can_lose }) {
-  return h(members_healthy < members_total ? "span.tolerance.warn" : "span.tolerance", {},
+  return h(members_healthy < members_total ? "span.tolerance.warn" : "span.tolerance.muted", {},
     `${members_healthy} of ${plural(members_total, "member")}, tolerates ${plural(can_lose, "failure")}`);
 }

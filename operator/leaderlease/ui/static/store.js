@@ -3,6 +3,8 @@
 import { Poll } from "./poll.js";
 
 const PERIOD_MS = 500;
+// The server leaves these values out.
+const DEFAULTS = { holder: "", term: 0, since_ms: 0, duration_ms: 0, is_paused: false, is_in_lock_delay: false };
 
 export class Store {
   #poll;
@@ -54,13 +56,14 @@ export class Store {
     return has_more;
   }
 
-  #put({ name, holder = "", term = 0, since_ms = 0, duration_ms = 0, is_paused = false }) {
-    const lease = { name, holder, term, since_ms, duration_ms, is_paused, text: `${name}\n${holder}`.toLowerCase() };
-    const known = this.leases.get(name);
+  #put(row) {
+    const lease = { ...DEFAULTS, ...row };
+    lease.text = `${lease.name}\n${lease.holder}`.toLowerCase();
+    const known = this.leases.get(lease.name);
     if (known) {
       Object.assign(known, lease);
     } else {
-      this.leases.set(name, lease);
+      this.leases.set(lease.name, lease);
       this.#sorted = null;
     }
   }

@@ -3,80 +3,79 @@
 import { h, table } from "./dom.js";
 import { NOTHING, clock, since, span } from "./format.js";
 
+const COLUMNS = [["Term", "number"], "Holder", "Began", ["Lasted", "number"], "End", ["Gap before", "number"]];
+
 export function terms({ transitions, holder }, isCurrent) {
   if (!transitions.length) return null;
-  const isHeld = isCurrent && holder !== null;
-  const columns = [["Term", "number"], "Holder", "Began", ["Lasted", "number"], "End", ["Gap before", "number"]];
-  return [
-    h("h3", {}, "Terms"),
-    chart(transitions.toReversed(), isHeld, isCurrent),
-    table("Terms", columns, transitions.map((term) => row(term, isHeld))),
-  ];
+  const measured = transitions.map((term, index) => {
+    const isOpen = isCurrent && holder !== null && !term.ended_by;
+    return { ...term, isOpen, ...measure(term, transitions[index - 1], isOpen, isCurrent) };
+  });
+  return [h("h3", {}, "Terms"), chart(measured.toReversed()), table("Terms", COLUMNS, measured.map(row))];
 }
 
-function row({ term, holder, acquired_at_ms, ended_at_ms, ended_by, leaderless_ms }, isHeld) {
-  let lasted = NOTHING;
-  if (acquired_at_ms !== null && ended_at_ms !== null) lasted = span(Math.max(0, ended_at_ms - acquired_at_ms));
-  else if (acquired_at_ms !== null && !ended_by && isHeld) lasted = since(acquired_at_ms);
+function between(fromMs, toMs) {
+  return fromMs === null || toMs === null ? null : Math.max(0, toMs - fromMs);
+}
+
+/** Returns how long a term lasted, and how long nobody led after it. Each is null if it is unknown. */
+function measure(term, next, isOpen, isCurrent) {
+  if (isOpen) return { lastedMs: between(term.acquired_at_ms, Date.now()), gapMs: 0 };
+  let endedMs = term.ended_at_ms;
+  let gapMs = null;
+  if (!next && isCurrent) gapMs = between(endedMs, Date.now());
+  if (next?.term === term.term + 1) gapMs = next.leaderless_ms;
+  // After an expiry, the gap counts from the last renewal.
+  if (next && gapMs !== null && next.acquired_at_ms !== null) endedMs = next.acquired_at_ms - gapMs;
+  return { lastedMs: between(term.acquired_at_ms, endedMs), gapMs };
+}
+
+function row({ term, holder, acquired_at_ms, ended_by, leaderless_ms, isOpen, lastedMs }) {
   return h("tr", {},
     h("th.number", { scope: "row" }, term),
     h("td.identity", {}, h("bdi", {}, holder || NOTHING)),
     h("td", {}, acquired_at_ms === null ? NOTHING : clock(acquired_at_ms)),
-    h("td.number", {}, lasted),
-    h("td", {}, ended_by || (isHeld ? h("span.good", {}, "still held") : "unknown")),
+    h("td.number", {}, lastedMs === null ? NOTHING : isOpen ? since(acquired_at_ms) : span(lastedMs)),
+    h("td", {}, isOpen ? h("span.good", {}, "still held") : ended_by || "unknown"),
     h("td.number", {}, leaderless_ms === null ? NOTHING : span(leaderless_ms)));
 }
 
-/** Returns the terms and the gaps between them, oldest first. A length is null if it is unknown. */
-function segments(oldestFirst, isHeld, isCurrent) {
-  const between = (from, to) => (from === null || to === null ? null : Math.max(0, to - from));
-  return oldestFirst.flatMap((term, index) => {
-    const next = oldestFirst[index + 1];
-    const lane = term.holder || "Unknown holder";
-    const isOpen = !next && !term.ended_by && isHeld;
-    let end = isOpen ? Date.now() : term.ended_at_ms;
-    let gap = null;
-    if (next?.term === term.term + 1) {
-      gap = next.leaderless_ms;
-      // After an expiry, the gap counts from the last renewal.
-      if (gap !== null && next.acquired_at_ms !== null) end = next.acquired_at_ms - gap;
-    } else if (!next && isCurrent) {
-      gap = between(end, Date.now());
-    }
-    const held = { lane, kind: isOpen ? "open" : "past", ms: between(term.acquired_at_ms, end), term: term.term };
-    if (isOpen || gap === 0) return [held];
-    return [held, gap === null ? { kind: "unknown", ms: between(end, next?.acquired_at_ms ?? null) } : { kind: "gap", ms: gap }];
+/** Returns the bars of the chart, from left to right. A bar without a lane covers all lanes. */
+function bars(oldestFirst, lanes) {
+  return oldestFirst.flatMap(({ term, holder, isOpen, lastedMs, gapMs }, index) => {
+    const held = { kind: isOpen ? "open" : "past", lane: lanes.indexOf(holder) + 1, ms: lastedMs, label: term };
+    if (gapMs === 0) return [held];
+    if (gapMs === null) return [held, { kind: "unknown", ms: null }];
+    const label = index < oldestFirst.length - 1 ? span(gapMs) : since(Date.now() - gapMs);
+    return [held, { kind: "gap", lane: lanes.length + 1, ms: gapMs, label }];
   });
 }
 
-function chart(oldestFirst, isHeld, isCurrent) {
-  const parts = segments(oldestFirst, isHeld, isCurrent);
-  const lanes = [...new Set(parts.map((part) => part.lane).filter(Boolean))];
-  const total = parts.reduce((sum, part) => sum + (part.ms ?? 0), 0) || 1;
+function chart(oldestFirst) {
+  const lanes = [...new Set(oldestFirst.map((term) => term.holder))];
+  const titles = [...lanes.map((holder) => holder || "Unknown holder"), "No leader"];
+  const parts = bars(oldestFirst, lanes);
+  const totalMs = parts.reduce((sum, part) => sum + (part.ms ?? 0), 0) || 1;
   const widths = parts.map(({ ms, kind }) => {
-    const share = ms === null ? 1 / parts.length : ms / total;
+    const share = ms === null ? 1 / parts.length : ms / totalMs;
     return `minmax(${kind === "gap" ? 3 : 8}px, ${(1_000 * share).toFixed(1)}fr)`;
   });
-  const gapRow = lanes.length + 1;
-  const label = (text, row, kind) => h(`div.lane.${kind}`, { style: `grid-row: ${row}`, title: text }, h("bdi", {}, text));
-  const began = oldestFirst[0].acquired_at_ms;
-  return h("div.timeline", {
+  const beganMs = oldestFirst[0].acquired_at_ms;
+  const attributes = {
     role: "img",
     "aria-label": "Timeline of the terms and of the time without a leader. The next table has the same facts.",
     style: `grid-template-columns: fit-content(32%) ${widths.join(" ")}`,
-  },
-    lanes.map((lane, index) => label(lane, index + 1, "holder")),
-    label("No leader", gapRow, "muted"),
-    [...lanes, ""].map((_, index) => h("div.track", { style: `grid-row: ${index + 1}` })),
-    parts.map((part, index) => {
-      const row = { gap: gapRow, unknown: `1 / ${gapRow + 1}` }[part.kind] ?? lanes.indexOf(part.lane) + 1;
-      const what = { gap: "No leader", unknown: "Not known" }[part.kind] ?? `Term ${part.term}, ${part.lane}`;
-      const isFixed = part.ms !== null && index < parts.length - 1;
-      return h(`div.segment.${part.kind}`, {
-        style: `grid-row: ${row}; grid-column: ${index + 2}`,
-        title: isFixed ? `${what}: ${span(part.ms)}` : what,
-      }, part.term && h("span", {}, part.term));
-    }),
-    h("div.axis", { style: `grid-row: ${gapRow + 1}` },
-      h("span", {}, began === null ? "earlier" : clock(began)), h("span", {}, "now")));
+  };
+  return h("div.timeline", attributes,
+    titles.map((title, index) => [
+      h(index < lanes.length ? "bdi.lane" : "bdi.lane.muted", { style: `grid-row: ${index + 1}`, title }, title),
+      h("div.track", { style: `grid-row: ${index + 1}` }),
+    ]),
+    parts.map(({ kind, lane, label }, index) =>
+      h(`div.segment.${kind}`, {
+        style: `grid-row: ${lane ?? `1 / span ${titles.length}`}; grid-column: ${index + 2}`,
+        title: kind === "unknown" && "Not known",
+      }, h("span", {}, label))),
+    h("div.axis", { style: `grid-row: ${titles.length + 1}` },
+      h("span", {}, beganMs === null ? "earlier" : clock(beganMs)), h("span", {}, "now")));
 }

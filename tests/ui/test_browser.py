@@ -1,0 +1,180 @@
+"""The views "Leases" and "Quorum" in Chromium, against real nodes that work."""
+
+import re
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Locator, Page, expect
+
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
+from leaderlease.ui.table import BATCH_ROWS_MAX
+from support.browser import NARROW, assert_accessible, assert_fits, row_of
+from support.commands import Candidate
+from support.ui import Ui
+from support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.browser
+
+
+@pytest.fixture(scope="module")
+def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+    """A client that has left a lease in each state. Its leases outlast any pause of a busy machine."""
+    with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as made:
+        made.declare("shop/new")
+        made.declare("shop/paused", mode="Paused")
+        made.acquire("shop/vacant", "carol").release()
+        made.acquire("shop/billing", "alice", duration="10m").release()
+        made.acquire("shop/billing", "bob", duration="10m")
+        yield made
+
+
+def listed(page: Page) -> Locator:
+    return page.locator(".list-body .name")
+
+
+def active_row(page: Page) -> Locator:
+    return page.locator(f'[id="{page.get_by_role("grid").get_attribute("aria-activedescendant")}"]')
+
+
+def test_list_is_filtered_by_text_and_state(page: Page, ui: Ui, client: blocking.Client) -> None:
+    page.goto(ui.url)
+    page.get_by_role("searchbox").fill("SHOP/")
+    expect(listed(page)).to_have_text(["shop/billing", "shop/new", "shop/paused", "shop/vacant"])
+    expect(page.locator(".list-body .state")).to_have_text(["Held", "Never held", "Paused", "Vacant"])
+    assert_accessible(page)
+    page.get_by_role("radio", name="No leader 3").check()
+    expect(listed(page)).to_have_text(["shop/new", "shop/paused", "shop/vacant"])
+    page.get_by_role("radio", name="All").check()
+    page.get_by_role("searchbox").fill("bob shop")
+    expect(listed(page)).to_have_text(["shop/billing"])
+
+    page.get_by_role("searchbox").fill("shop/biling")
+    page.get_by_role("link", name="Ask why nobody holds shop/biling").click()
+    expect(page.locator(".verdict")).to_contain_text("shop/billing")
+    assert page.url.endswith("#/leases/shop/biling")
+    assert_accessible(page)
+
+
+def test_open_lease_follows_a_failover(page: Page, ui: Ui, quorum: LocalQuorum, client: blocking.Client) -> None:
+    page.goto(f"{ui.url}#/leases/jobs/failover")
+    expect(page.locator(".reason")).to_have_text("NoCandidate")
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    page.get_by_role("button", name="Copy").click()
+    expect(page.get_by_role("button", name="Copied")).to_be_visible()
+    assert page.evaluate("navigator.clipboard.readText()") == ui.why("jobs/failover", "NoCandidate")["command"]
+
+    client.let_expire(client.acquire("jobs/failover", "alice", duration="1s"))
+    lease = client.acquire("jobs/failover", "bob", duration="10m")
+    with Candidate(",".join(quorum.endpoints), "jobs/failover", "carol", "10m") as carol:
+        candidates = page.get_by_role("group", name="Candidates").locator("tbody tr")
+        expect(candidates).to_have_text([re.compile("bobHeld"), re.compile("carolWaiting")])
+        lease.release()
+        carol.wait()
+        terms = page.get_by_role("group", name="Terms").locator("tbody tr")
+        expect(terms).to_have_text([re.compile(text) for text in ("3carol.*still held", "2bob", "1alice.*expired")])
+        expect(page.locator(".timeline .lane")).to_have_text(["alice", "bob", "carol", "No leader"])
+        expect(page.locator(".timeline .gap").first).to_be_visible()
+        expect(row_of(page, "jobs/failover")).to_contain_text("carol")
+        assert_accessible(page)
+
+
+def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
+    page: Page, ui: Ui, client: blocking.Client
+) -> None:
+    for name in ("keys/b", "keys/c"):
+        client.declare(name)
+    page.goto(ui.url)
+    grid = page.get_by_role("grid")
+    page.keyboard.type("/keys/")
+    expect(listed(page)).to_have_text(["keys/b", "keys/c"])
+    for key in ("Tab", "ArrowRight", "ArrowRight", "Tab", "ArrowDown"):
+        page.keyboard.press(key)
+    expect(page.get_by_role("radio", name="No leader")).to_be_checked()
+
+    client.acquire("keys/a", "alice").release()
+    expect(listed(page)).to_have_text(["keys/a", "keys/b", "keys/c"])
+    expect(grid).to_be_focused()
+    expect(active_row(page)).to_contain_text("keys/c")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("button", name="Copy")).to_be_visible()
+    for _ in ("the lease", "Close", "Copy"):
+        page.keyboard.press("Tab")
+    client.acquire("keys/c", "alice").release()
+    expect(page.get_by_role("group", name="Terms")).to_contain_text("released")
+    expect(page.get_by_role("button", name="Copy")).to_be_focused()
+    page.keyboard.press("Escape")
+    expect(grid).to_be_focused()
+
+    for _ in ("states", "text", "How Paxos decides", "Quorum"):
+        page.keyboard.press("Shift+Tab")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("heading", name="Quorum")).to_be_focused()
+    page.keyboard.press("Tab")
+    expect(page.get_by_role("group", name="Members", exact=True)).to_be_focused()
+
+
+def test_names_stay_text_and_fit_a_narrow_window(page: Page, ui: Ui, client: blocking.Client) -> None:
+    markup = '<img src=x onerror="alert(1)">`&amp;`'
+    name = f"{'n' * 63}/{'m' * 63}"
+    client.acquire(name, "w" * 253, duration="10m").release()
+    client.acquire(name, f"{markup}\u202egnp.exe", duration="10m")
+    shown = rf"{markup}\u202egnp.exe"
+    page.set_viewport_size(NARROW)
+    page.goto(ui.url)
+    expect(row_of(page, name).locator(".holder")).to_have_text(shown)
+    assert_fits(page)
+    row_of(page, name).click()
+    expect(page.get_by_role("region", name=name)).to_be_focused()
+    expect(page.locator(".timeline .lane")).to_have_text(["w" * 253, shown, "No leader"])
+    expect(page.locator(".message")).to_contain_text(shown)
+    expect(page.locator("main img")).to_have_count(0)
+    assert_fits(page)
+    assert page.locator("#lease").evaluate("pane => pane.scrollWidth - pane.clientWidth") == 0
+    assert_accessible(page)
+
+    page.goto(f"{ui.url}#/leases/<b>%zz</b>")
+    expect(page.locator(".verdict")).to_contain_text("lease name")
+    expect(page.locator("main b")).to_have_count(0)
+    page.goto(f"{ui.url}#/quorum")
+    expect(page.locator(".tiles")).to_contain_text("3 of 3")
+    assert_fits(page)
+
+
+def test_more_tabs_than_the_browser_has_connections_are_all_live(page: Page, ui: Ui, client: blocking.Client) -> None:
+    tabs = [page.context.new_page() for _ in range(7)]
+    for tab in tabs:
+        tab.goto(f"{ui.url}#/leases/jobs/tabs")
+    client.acquire("jobs/tabs", "alice", duration="10m")
+    for tab in tabs:
+        expect(tab.locator(".reason")).to_have_text("Held")
+        expect(row_of(tab, "jobs/tabs")).to_contain_text("alice")
+
+
+def test_long_list_has_elements_only_for_the_rows_in_view_and_exact_terms(page: Page, tmp_path: Path) -> None:
+    """The list needs more than one batch. The last era has the highest terms that there are."""
+    names = [f"many/{number:04}" for number in range(BATCH_ROWS_MAX + 1)]
+    with (
+        LocalQuorum(tmp_path, 1, options=("--era", str(ERA_MAX), "--longest-grant", "1s")) as quorum,
+        Ui(tmp_path, quorum.endpoints) as ui,
+        blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client,
+    ):
+        with ThreadPoolExecutor(32) as pool:
+            list(pool.map(client.declare, names))
+        term = client.acquire(names[-1], "alice").term
+        assert term > ERA_MAX << ERA_BITS
+        page.goto(ui.url)
+        expect(page.locator("#list-foot")).to_contain_text(f"{len(names):,} leases")
+        assert listed(page).count() < 50
+        page.get_by_role("grid").press("End")
+        expect(active_row(page)).to_be_in_viewport(ratio=0.9)
+        expect(active_row(page).locator(".name")).to_have_text(names[-1])
+        cell = active_row(page).locator(".term")
+        expect(cell).to_have_text(str(term))
+        assert cell.evaluate("cell => cell.scrollWidth - cell.clientWidth") == 0
+
+        page.goto(f"{ui.url}#/leases/many/1000")
+        expect(row_of(page, "many/1000")).to_be_in_viewport(ratio=0.9)

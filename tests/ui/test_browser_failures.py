@@ -1,0 +1,125 @@
+"""The page in Chromium while nodes and its own server fail."""
+
+import re
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalQuorum
+from support.browser import assert_accessible, row_of
+from support.ui import Ui
+from support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.browser
+
+NAME = "shop/billing"
+
+
+@pytest.fixture
+def quorum(tmp_path: Path) -> Iterator[LocalQuorum]:
+    with LocalQuorum(tmp_path, 3) as made:
+        yield made
+
+
+@pytest.fixture
+def ui(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Ui]:
+    with Ui(tmp_path, quorum.endpoints) as made:
+        yield made
+
+
+@pytest.fixture
+def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+    with blocking.connect(quorum.endpoints[::-1], timeout=PATIENCE_S) as made:
+        yield made
+
+
+def expect_leader(page: Page, holder: str) -> None:
+    expect(row_of(page, NAME)).to_contain_text(f"Held{holder}")
+    expect(page.locator(".verdict")).to_contain_text(f"Held{holder}")
+    expect(page.locator("#banner")).to_be_empty()
+
+
+def expect_no_current_leader(page: Page, label: str, reason: str) -> None:
+    expect(page.locator("#pulse")).to_have_text(label)
+    expect(page.locator("#banner")).to_contain_text("last current at")
+    expect(page.get_by_role("columnheader", name="Last known holder")).to_be_visible()
+    expect(row_of(page, NAME).locator(".state")).to_have_text("Unknown")
+    expect(page.locator(".reason")).to_have_text(reason)
+    expect(page.locator("#lease .good, .timeline .open")).to_have_count(0)
+
+
+def test_page_follows_the_loss_of_one_node_then_of_all_and_their_return(
+    page: Page, ui: Ui, quorum: LocalQuorum, client: blocking.Client
+) -> None:
+    lock = client.acquire(NAME, "alice", duration="never")
+    page.goto(f"{ui.url}#/leases/{NAME}")
+    expect_leader(page, "alice")
+    members = page.context.new_page()
+    members.goto(f"{ui.url}#/quorum")
+    tiles = members.locator(".tile .value")
+    states = members.get_by_role("group", name="Members", exact=True).locator(".badge")
+    expect(tiles).to_have_text(["Available", "3 of 3", "1", "1"])
+    expect(members.get_by_role("group", name="Round trips").get_by_text(re.compile(r"\d ms"))).to_have_count(6)
+
+    quorum.kill(quorum.nodes[0])
+    lock.release()
+    client.acquire(NAME, "bob", duration="never")
+    expect_leader(page, "bob")
+    expect(tiles).to_have_text(["Available", "2 of 3", "0", "1"])
+    expect(states).to_have_text(["Unreachable", "Voting", "Voting"])
+    quorum.start_learner()
+    expect(members.get_by_role("group", name="Learners")).to_contain_text(re.compile("node-3.*100 %"))
+    assert_accessible(members)
+
+    quorum.kill(quorum.nodes[1])
+    expect_no_current_leader(page, "No majority", "NoMajority")
+    expect(tiles).to_have_text(["Lost", "1 of 3", "0", "1"])
+    assert_accessible(page)
+
+    quorum.kill(quorum.nodes[2])
+    expect_no_current_leader(page, "No node answers", "Unreachable")
+    expect(states).to_have_text(["Unreachable"] * 3)
+
+    quorum.kill(quorum.nodes.pop())
+    for node in quorum.nodes:
+        quorum.start_node(node)
+    expect_leader(page, "bob")
+    expect(tiles).to_have_text(["Available", "3 of 3", "1", "1"])
+
+
+def test_page_is_out_of_date_while_its_server_hangs_or_is_gone_and_reconnects(
+    page: Page, ui: Ui, client: blocking.Client
+) -> None:
+    lock = client.acquire(NAME, "alice", duration="never")
+    client.declare("shop/old")
+    page.goto(f"{ui.url}#/leases/{NAME}")
+    expect_leader(page, "alice")
+
+    ui.signal(signal.SIGSTOP)
+    lock.release()
+    lock = client.acquire(NAME, "bob", duration="never")
+    expect_no_current_leader(page, "Out of date", "Out of date")
+    assert_accessible(page)
+    ui.signal(signal.SIGCONT)
+    expect_leader(page, "bob")
+
+    expect(row_of(page, "shop/old")).to_be_visible()
+    ui.kill()
+    expect_no_current_leader(page, "Out of date", "Out of date")
+    lock.release()
+    client.acquire(NAME, "carol", duration="never")
+    client.withdraw("shop/old")
+    ui.start()
+    expect_leader(page, "carol")
+    expect(row_of(page, "shop/old")).to_have_count(0)
+
+
+def test_page_says_that_no_node_answers_from_the_start(page: Page, lone_ui: Ui) -> None:
+    page.goto(f"{lone_ui.url}#/quorum")
+    expect(page.locator("#banner")).to_contain_text("No node answers")
+    expect(page.locator(".tile .value")).to_have_text(["–"] * 4)
+    assert_accessible(page)
