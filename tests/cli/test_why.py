@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trustme
 
 from leaderlease import LeaseRefused, blocking
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
+from support.certificates import issue_files
 from support.commands import Candidate, Cli
 from support.refusals import refused
 from support.relay import Relay
@@ -34,11 +36,13 @@ def why(cli: Cli, name: str, endpoints: str, *options: str) -> dict[str, Any]:
     return {**json.loads(ran.out), "code": ran.code}
 
 
-def until_reason(cli: Cli, name: str, endpoints: str, reason: str) -> dict[str, Any]:
+def until_reason(cli: Cli, name: str, endpoints: str, reason: str, *options: str) -> dict[str, Any]:
     answers = [{}]
     until(
         f"{name} has the reason {reason}",
-        lambda: answers.append(why(cli, name, endpoints)) or answers[-1]["reason"] == reason or print(answers[-1]),
+        lambda: (
+            answers.append(why(cli, name, endpoints, *options)) or answers[-1]["reason"] == reason or print(answers[-1])
+        ),
     )
     return answers[-1]
 
@@ -186,6 +190,18 @@ def test_nodes_that_wait_for_an_era_say_how_long(cli: Cli, tmp_path: Path) -> No
     finally:
         quorum.stop()
     assert (answer["code"], "era 1 begins after 1h" in answer["message"]) == (75, True)
+
+
+def test_client_without_a_certificate_also_learns_that_the_nodes_wait_for_an_era(cli: Cli, tmp_path: Path) -> None:
+    """These nodes cannot verify a token yet."""
+    cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
+    secured = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
+    quorum = LocalQuorum(tmp_path / "data", 1, options=(*secured, "--era", "1", "--longest-grant", "1h"))
+    try:
+        quorum.launch()
+        until_reason(cli, "why/x", quorum.endpoints[0], "WaitingForEra", "--tls-ca", str(ca))
+    finally:
+        quorum.stop()
 
 
 def test_permanent_locks_wait_for_the_confirmation_after_a_recovery(cli: Cli, tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from e2e.harness import kube, monitors
+from e2e.harness import kube, monitors, plugin
 from e2e.harness.journal import boottime_ms
 from e2e.harness.kube import Deploy
 from e2e.harness.members import cordoned
@@ -46,6 +46,8 @@ def test_leader_stops_and_an_alert_fires_when_a_majority_of_nodes_is_lost(
         fired = (boottime_ms() - gone) / 1000
         shown = next(expression for _, expression in dashboard.queries(WINDOW_S) if "ALERTS" in expression)
         assert "LeaderLeaseQuorumLost" in [one["metric"]["alertname"] for one in prometheus.query(shown)]
+        why = plugin.run("why", app.lease)
+        assert (why.code, why.out.splitlines()[0]) == (75, f"{app.lease}: NoMajority")
         app.journal.read()
         last = max(reign.until_ms for reign in app.journal.reigns())
         assert last <= gone + app.duration_s * 1000

@@ -2,7 +2,7 @@
 
 import pytest
 
-from e2e.harness import kube
+from e2e.harness import kube, plugin
 from e2e.harness.journal import boottime_ms
 from e2e.harness.kube import Deploy
 from e2e.harness.members import healthy_uids, lose_disks
@@ -30,6 +30,7 @@ def test_quorum_recovers_from_losing_one_disk_and_then_majority_of_disks(deploy:
     assert app.leader().term == leader.term
     lose_disks(0, 2)
     kube.until("it is told", lambda: kube.quorum_condition("Available") == "False")
+    kube.until("why says it", lambda: plugin.run("why", app.lease).out.startswith(f"{app.lease}: DisksLost"))
     cluster = kube.get("leaderquorum", "default")["status"]["clusterUID"]
     began = boottime_ms()
     kube.kubectl("annotate", "--overwrite", "leaderquorum", "default", f"leaderlease.dev/give-up={cluster}")
