@@ -1,7 +1,7 @@
 # Two pods without a sidecar: `leaderlease run` starts the application in the one that is elected.
 #
 # Once for each namespace, the authority that the nodes are known by:
-#   kubectl -n leaderlease-system get secret leaderlease-node-tls -o jsonpath='{.data.ca\.crt}' | base64 -d > ca.crt
+#   kubectl get leaderquorum default -o jsonpath='{.status.access.ca}' > ca.crt
 #   kubectl create configmap leaderlease-ca --from-file=ca.crt
 # Then:
 #   kubectl apply -f examples/run.yaml

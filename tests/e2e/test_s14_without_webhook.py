@@ -13,7 +13,7 @@ from support.documented import ROOT, shown, type_in
 pytestmark = pytest.mark.e2e
 
 EXAMPLES = ROOT / "examples"
-COMMENTED = re.compile(r"^#   (kubectl (?:-n|create) .*)$", re.MULTILINE)
+COMMENTED = re.compile(r"^#   (kubectl (?:get leaderquorum|create) .*)$", re.MULTILINE)
 
 
 def holder(space: str, lease: str) -> str:
