@@ -36,7 +36,7 @@ def test_runbook_page_includes_initial_troubleshooting_commands(cli) -> None:
     """The reader should not have to open a second page to start troubleshooting."""
     shown = cli("help", "LeaderLeaseQuorumLost").out
     assert "\n## First commands\n" in shown
-    assert "-- leaderlease status " in shown
+    assert "kubectl leaderlease status " in shown
     assert "leaderlease help CertificateExpiresSoon" in shown
 
 

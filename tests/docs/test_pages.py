@@ -17,6 +17,7 @@ import yaml
 
 from leaderlease.cli import root
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.plugin.commands import root as plugin
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -29,6 +30,7 @@ LINK = re.compile(r"\]\(([^)\s]+)\)")
 HEADING = re.compile(r"^#+ (.*)$", re.MULTILINE)
 CODE = re.compile(r"`([^`\n]+)`")
 COMMAND = re.compile(r"(?:^|[|&;(]\s*|\$ |\bexec \S+(?: \S+)* -- |\bcommand: )leaderlease((?: [^|&;\n#)]*)?)")
+PLUGIN_COMMAND = re.compile(r"\bkubectl leaderlease((?: [^|&;\n#)]*)?)")
 MAKE = re.compile(r"^make ((?:[a-z][a-z0-9-]*|[A-Z_]+=(?:'[^']*'|\S+))(?: +[A-Z_]+=(?:'[^']*'|\S+))*)")
 UNNAMED = re.compile(r"[^a-z]")
 """Matches a placeholder, as in ``leaderlease COMMAND --help``, or output, as in ``leaderlease 0.1.0``."""
@@ -51,28 +53,28 @@ def slugs(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading).strip().replace(" ", "-") for heading in plain}
 
 
-def commands(page: Path) -> Iterator[str]:
+def commands(page: Path, pattern: re.Pattern[str] = COMMAND) -> Iterator[str]:
     """Yield the arguments of each ``leaderlease`` command on a page, whether in a code block or inline."""
     text = page.read_text()
     for language, block in fences(page):
         if language in ("sh", "console", "bash"):
             joined = block.replace("\\\n", " ")
-            yield from (found for line in joined.splitlines() for found in COMMAND.findall(line))
-    yield from (found for code in CODE.findall(FENCE.sub("", text)) for found in COMMAND.findall(code))
+            yield from (found for line in joined.splitlines() for found in pattern.findall(line))
+    yield from (found for code in CODE.findall(FENCE.sub("", text)) for found in pattern.findall(code))
 
 
-def wrong(arguments: str) -> str:
+def wrong(arguments: str, program: click.Group = root) -> str:
     """Return a message about the first unknown command or option in a command line, or an empty string."""
     try:
         words = shlex.split(arguments)
     except ValueError:
         words = arguments.split()
-    command: click.Command = root
-    ctx = click.Context(root, info_name="leaderlease")
+    command: click.Command = program
+    ctx = click.Context(program, info_name="leaderlease")
     while words and isinstance(command, click.Group) and not words[0].startswith("-"):
         inner = command.get_command(ctx, words[0])
         if inner is None:
-            is_an_argument = command is not root
+            is_an_argument = command is not program
             return "" if is_an_argument or UNNAMED.match(words[0]) else f"no command {words[0]!r}"
         command, words = inner, words[1:]
     known = {"--help", "-h"}
@@ -149,6 +151,7 @@ def test_sdk_examples_run_successfully_against_real_quorum(
 @pytest.mark.parametrize("page", PAGES, ids=named)
 def test_documented_commands_and_flags_exist(page: Path) -> None:
     assert [f"leaderlease{line}: {why}" for line in commands(page) if (why := wrong(line))] == []
+    assert [f"{line}: {why}" for line in commands(page, PLUGIN_COMMAND) if (why := wrong(line, plugin))] == []
 
 
 @pytest.mark.parametrize("page", [*PAGES, ROOT / "CONTRIBUTING.md"], ids=named)

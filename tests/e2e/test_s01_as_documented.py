@@ -157,9 +157,7 @@ def test_documented_commands_for_upgrading_and_reading_the_cluster_uid_succeed(f
 
 
 @pytest.mark.nightly
-def test_documented_admin_commands_work_inside_node_pod(first_steps: int) -> None:
-    """A node's pod includes the CLI and an administrator certificate."""
-    assert "3 of 3" in type_in(kubernetes_command("cli.md", "leaderlease status"))
+def test_documented_command_for_raising_terms_works_through_the_plugin(first_steps: int) -> None:
     # A real compaction would change the terms of the scenarios that run beside this one.
     assert "a compaction is possible" in type_in(kubernetes_command("fencing.md", "--above").strip() + " --dry-run")
 
