@@ -1,0 +1,139 @@
+"""The plugin with the real kubectl and an API server without nodes: settings, the choice of a quorum, and errors."""
+
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from leaderlease.plugin.kubectl import Kubectl, Unavailable
+from leaderlease.plugin.quorums import choose_quorum
+from support.apiserver import ApiServer, binary
+from support.commands import Cli, Ran
+from support.levels import require
+from support.refusals import raises, refused
+
+pytestmark = pytest.mark.apiserver
+
+API = "/apis/leaderlease.dev/v1alpha1"
+
+
+@pytest.fixture
+def kubeconfig(api: ApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """An administrator's kubeconfig, which kubectl uses. The cluster has no LeaderQuorum."""
+    kubectl = binary("kubectl")
+    require("apiserver", kubectl, "no kubectl")
+    path = api.write_kubeconfig(tmp_path / "kubeconfig", "boss", "system:masters")
+    monkeypatch.setenv("PATH", f"{Path(str(kubectl)).parent}:{os.environ['PATH']}")
+    monkeypatch.setenv("KUBECONFIG", str(path))
+    monkeypatch.setenv("KUBECACHEDIR", str(tmp_path / "cache"))
+    yield path
+    api.request("DELETE", f"{API}/leaderquorums")
+
+
+@pytest.fixture
+def plugin(kubeconfig: Path) -> Cli:
+    def run(*arguments: str) -> Ran:
+        done = subprocess.run([sys.executable, "-m", "leaderlease.plugin", *arguments], capture_output=True, text=True)
+        return Ran(done.returncode, done.stdout, done.stderr)
+
+    return run
+
+
+def change(kubeconfig: Path, part: str, **fields: Any) -> None:
+    """Set fields of the kubeconfig's only cluster, user or context."""
+    body = yaml.safe_load(kubeconfig.read_text())
+    body[f"{part}s"][0][part] |= fields
+    kubeconfig.write_text(yaml.safe_dump(body))
+
+
+def add_quorum(api: ApiServer, name: str, access: dict[str, Any] | None = None) -> None:
+    body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum", "metadata": {"name": name}}
+    made = api.apply({**body, "spec": {"endpoints": ["node.invalid:7400"]}}, f"{API}/leaderquorums")
+    if access is not None:
+        api.request("PUT", f"{API}/leaderquorums/{name}/status", {**made, "status": {"access": access}})
+
+
+def test_unknown_context_is_a_usage_error(plugin: Cli) -> None:
+    refused(plugin("get", "--context", "nope"), 2, ("nope", "get-contexts"))
+    refused(plugin("status", "--context", "nope"), 2, ("nope", "get-contexts"))
+
+
+def test_cluster_that_does_not_answer_is_named(plugin: Cli, kubeconfig: Path) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{closed.getsockname()[1]}"
+        change(kubeconfig, "cluster", server=f"https://{address}")
+        refused(plugin("status"), 69, address)
+
+
+def test_missing_quorum_is_named(api: ApiServer, plugin: Cli) -> None:
+    refused(plugin("status"), 69, "not installed")
+    add_quorum(api, "default")
+    refused(plugin("status", "--quorum", "nope"), 69, ("LeaderQuorum nope", "kubectl get leaderquorums"))
+
+
+async def test_unknown_resource_means_that_leaderlease_is_not_installed(kubeconfig: Path) -> None:
+    with raises(Unavailable, "not installed"):
+        await Kubectl().json("get", "leaderleases.absent.example.com")
+
+
+def test_quorum_without_access_is_external_or_has_an_old_operator(api: ApiServer, plugin: Cli) -> None:
+    add_quorum(api, "outside")
+    refused(plugin("get"), 69, ("outside", "status.access", "0.8.0", "--endpoints"))
+
+
+def test_quorum_without_a_running_pod_is_named(api: ApiServer, plugin: Cli, namespace: str) -> None:
+    add_quorum(api, "default", {"namespace": namespace, "statefulSet": "node", "podSelector": "a=b", "port": 7400})
+    refused(plugin("status"), 69, ("no node pod", namespace, "a=b"))
+
+
+def test_several_quorums_without_a_default_need_the_flag(api: ApiServer, plugin: Cli) -> None:
+    add_quorum(api, "east")
+    add_quorum(api, "west")
+    refused(plugin("status"), 2, ("--quorum", "east, west"))
+
+
+async def test_quorum_is_that_of_the_leaderlease_or_else_the_default(
+    api: ApiServer, kubeconfig: Path, namespace: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    add_quorum(api, "default")
+    add_quorum(api, "west")
+    body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderLease", "metadata": {"name": "billing"}}
+    api.apply({**body, "spec": {"quorum": "west"}}, f"{API}/namespaces/{namespace}/leaderleases")
+    assert await choose_quorum(Kubectl(), namespace=namespace, lease="billing") == "west"
+    assert await choose_quorum(Kubectl(), namespace=namespace) == "west"
+    assert capsys.readouterr().err == ""
+    assert await choose_quorum(Kubectl(), namespace=namespace, lease="other") == "default"
+    assert "west" in capsys.readouterr().err
+    api.request("DELETE", f"{API}/namespaces/{namespace}/leaderleases")
+
+
+async def test_namespace_is_that_of_the_context(kubeconfig: Path) -> None:
+    assert await Kubectl().namespace() == "default"
+    change(kubeconfig, "context", namespace="shop")
+    assert await Kubectl().namespace() == "shop"
+
+
+def test_prompt_of_a_credential_plugin_is_shown_while_kubectl_waits(kubeconfig: Path) -> None:
+    script = "echo open the login page >&2; read -r answer; exit 1"
+    body = yaml.safe_load(kubeconfig.read_text())
+    version = "client.authentication.k8s.io/v1"
+    login = {"apiVersion": version, "command": "sh", "interactiveMode": "Never"}
+    fifo = kubeconfig.with_name("login")
+    os.mkfifo(fifo)
+    login["args"] = ["-c", f"[ -p {fifo} ] || exit 1; {{ {script}; }} < {fifo}"]
+    body["users"][0]["user"] = {"exec": login}
+    kubeconfig.write_text(yaml.safe_dump(body))
+    with subprocess.Popen([sys.executable, "-m", "leaderlease.plugin", "status"], stderr=subprocess.PIPE) as process:
+        assert process.stderr is not None
+        with fifo.open("w"):
+            assert process.stderr.readline() == b"open the login page\n"
+            fifo.unlink()
+        assert b"credentials" in process.stderr.read()
+    assert process.returncode == 69
