@@ -17,7 +17,7 @@ from support.waiting import PATIENCE_S
 AXE = Path(__file__).parents[2] / "build" / "axe.min.js"
 CHROMIUM = next(filter(None, map(shutil.which, ("google-chrome", "chromium", "chromium-browser"))), None)
 FLAGS = (
-    *("--disable-gpu", "--disable-quic", "--no-first-run"),
+    *("--disable-gpu", "--disable-quic", "--no-first-run", "--disable-lcd-text"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
 )
 WIDE = {"width": 1280, "height": 800}

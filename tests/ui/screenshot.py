@@ -39,7 +39,7 @@ HELD = {
 
 @contextlib.contextmanager
 def staged(quorum: LocalQuorum) -> Iterator[None]:
-    """Hold some leases, and give one of them a history with a handover, a release and an expiry."""
+    """Hold some leases, and give one of them a history with a release and an expiry."""
     endpoints = ",".join(quorum.endpoints)
     with blocking.connect(endpoints) as client, contextlib.ExitStack() as candidates:
         client.declare("payments/refunds", duration="10s")
@@ -72,7 +72,7 @@ def main(target: Path) -> None:
         chromium() as browser,
         staged(quorum),
     ):
-        page = browser.new_page(viewport={"width": 1280, "height": 760}, device_scale_factor=1.5)
+        page = browser.new_page(viewport={"width": 1280, "height": 781}, device_scale_factor=1.5)
         page.goto(f"{ui.url}#/leases/{OPEN}")
         expect(page.locator("#pulse")).to_contain_text("Live")
         expect(page.locator(".reason")).to_have_text("Held")

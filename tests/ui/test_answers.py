@@ -38,7 +38,7 @@ class Explainer:
 @pytest.fixture
 async def explainer(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Explainer]:
     """Time plays no part: an answer never gets old, and a request never waits."""
-    for name, seconds in {"WAIT_S": 0, "PAUSE_MIN_S": 0, "REUSE_S": 3_600, "CURRENT_S": 3_600}.items():
+    for name, seconds in {"WAIT_S": 0, "PAUSE_MIN_S": 0, "REUSE_MIN_S": 3_600, "CURRENT_S": 3_600}.items():
         monkeypatch.setattr(module, name, seconds)
     made = Explainer()
     yield made

@@ -106,6 +106,9 @@ def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     client.acquire("keys/c", "alice").release()
     expect(page.get_by_role("group", name="Terms")).to_contain_text("released")
     expect(page.get_by_role("button", name="Copy")).to_be_focused()
+    client.acquire("keys/c", "bob", duration="10m")
+    expect(page.get_by_role("button", name="Copy")).to_have_count(0)
+    expect(page.get_by_role("region", name="keys/c")).to_be_focused()
     page.keyboard.press("Escape")
     expect(grid).to_be_focused()
 

@@ -35,6 +35,12 @@ def test_port_in_use_is_named(capsys: pytest.CaptureFixture[str]) -> None:
         refused(listen_at(f"localhost:{port}", capsys), 2, ("--listen", f"127.0.0.1:{port}", "in use", "127.0.0.1:0"))
 
 
+def test_unusable_tls_file_is_refused_at_the_start(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "ca.crt").write_text("not a certificate")
+    options = ["--listen", "127.0.0.1:0", "--endpoints", f"127.0.0.1:{free_ports(1)[0]}"]
+    refused(Ran(main(["ui", *options, "--tls-ca", str(tmp_path / "ca.crt")]), *capsys.readouterr()), 2, "ca.crt")
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_signal_ends_the_command_while_a_tab_is_open(number: int, tmp_path: Path) -> None:
     with Ui(tmp_path, [f"127.0.0.1:{free_ports(1)[0]}"]) as ui:

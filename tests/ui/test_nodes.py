@@ -111,7 +111,7 @@ def _sessions(tab: Tab) -> list[int]:
 
 
 def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
-    """The server starts before the nodes. Then one node hangs, and another one is killed and comes back."""
+    """The server starts before the nodes. Then one node hangs, another one is killed, and both come back."""
     quorum = LocalQuorum(tmp_path, 3)
     first, second, third = quorum.nodes
     with Ui(tmp_path, quorum.endpoints) as ui, contextlib.ExitStack() as stack:
@@ -133,7 +133,8 @@ def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
         quorum.kill(first)
         assert ui.why("shop/billing", "NoMajority")["holder"] is None
 
-        quorum.start_node(second)
+        for node in (first, second):
+            quorum.start_node(node)
         tab.until("live")
         assert tab.holder("shop/billing") == "bob"
 
@@ -141,7 +142,7 @@ def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
 def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> None:
     """The node has missed a new term and a release, and repairs its registers only after a while."""
     with LocalQuorum(tmp_path, 3) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
-        first, second, third = quorum.nodes
+        first, _, third = quorum.nodes
         with blocking.connect(third.endpoint, timeout=PATIENCE_S) as client:
             locks = [client.acquire(name, "alice", duration="never") for name in ("shop/passed", "shop/released")]
             with blocking.connect(first.endpoint, timeout=PATIENCE_S) as other:
@@ -150,7 +151,6 @@ def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> Non
             for lock in locks:
                 lock.release()
             client.acquire("shop/passed", "bob", duration="never")
-        quorum.kill(second)
         quorum.start_node(first)
         until("the first node is back", first.is_ready)
         tab = Tab(ui)

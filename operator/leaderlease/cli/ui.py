@@ -67,6 +67,8 @@ def ui(listen: tuple[str, int], connection: Connection) -> None:
     """
     from leaderlease.cli.why import explain_lease
 
+    # The page outlasts nodes that do not answer, but a TLS file that cannot be used is an error now.
+    connection.client()
     asyncio.run(serve_page(connection, listen=listen, explain=partial(explain_lease, connection)))
 
 

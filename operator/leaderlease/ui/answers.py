@@ -24,11 +24,13 @@ AT_ONCE_MAX: Final = 2
 LEASES_MAX: Final = 32
 """Maximum number of leases whose answer is kept or awaited."""
 WAIT_S: Final = 0.5
-REUSE_S: Final = 3.0
-"""How long an answer is reused if the lease does not change."""
+REUSE_MIN_S: Final = 3.0
+REUSE_MAX_S: Final = 10.0
+REUSE_FACTOR: Final = 10
+"""While a lease does not change, its answer is reused this many times as long as it took. It may ask an API server."""
 PAUSE_MIN_S: Final = 0.5
-"""How long it is reused in any case."""
-CURRENT_S: Final = 15.0
+"""How long an answer is reused in any case."""
+CURRENT_S: Final = 20.0
 TIMEOUT_S: Final = 60.0
 
 log = logging.getLogger("leaderlease.ui")
@@ -47,6 +49,7 @@ class _Entry:
     answer: Answer
     version: object = None
     answered_s: float = 0.0
+    took_s: float = 0.0
     task: asyncio.Task[None] | None = None
 
 
@@ -72,7 +75,8 @@ class Answers:
         """
         entry = self._entries.pop(name) if name in self._entries else self._new_entry()
         self._entries[name] = entry
-        if entry.task is None and (age_s(entry.answered_s) > REUSE_S or entry.version != self._version_of(name)):
+        is_due = age_s(entry.answered_s) > max(REUSE_MIN_S, min(REUSE_MAX_S, REUSE_FACTOR * entry.took_s))
+        if entry.task is None and (is_due or entry.version != self._version_of(name)):
             entry.task = asyncio.create_task(self._renew(name, entry))
         if entry.task is not None:
             await asyncio.wait([entry.task], timeout=WAIT_S)
@@ -98,7 +102,9 @@ class Answers:
         await asyncio.sleep(PAUSE_MIN_S - age_s(entry.answered_s))
         async with self._turns:
             version = self._version_of(name)
+            began_s = time.monotonic()
             entry.answer = await self._ask(name)
+        entry.took_s = time.monotonic() - began_s
         entry.version = version
         entry.answered_s = time.time()
         entry.task = None

@@ -36,7 +36,10 @@ function setAttribute(element, name, value) {
 
 /** Gives a parent these children. It changes only what differs, which keeps focus, selection and scroll positions. */
 export function patch(parent, ...children) {
+  const focused = document.activeElement;
   patchChildren(parent, toNodes(children));
+  // Otherwise the next Tab would start at the top of the page.
+  if (focused && !focused.isConnected) parent.closest("[tabindex]")?.focus({ preventScroll: true });
 }
 
 function patchChildren(parent, wanted) {

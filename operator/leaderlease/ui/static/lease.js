@@ -67,8 +67,7 @@ export class LeasePane {
       h("p.message", {}, !isCurrent && "The last answer was: ", message),
       h("p.advice", {}, sentence(shownAdvice)),
       command && h("div.command", {},
-        // A line breaks between words, not after the dashes of an option.
-        h("code", {}, command.split(" ").map((word, index) => [index > 0 && " ", h("span", {}, word)])),
+        h("code", {}, command),
         h("button.button.copy", { type: "button", "aria-live": "polite" }, this.#copied === command ? "Copied" : "Copy")));
   }
 
