@@ -67,7 +67,7 @@ def test_open_lease_follows_a_failover(page: Page, ui: Ui, quorum: LocalQuorum, 
     expect(page.get_by_role("button", name="Copied")).to_be_visible()
     assert page.evaluate("navigator.clipboard.readText()") == ui.why("jobs/failover", "NoCandidate")["command"]
 
-    client.let_expire(client.acquire("jobs/failover", "alice", duration="1s"))
+    client.let_expire(client.acquire("jobs/failover", "alice", duration="3s"))
     lease = client.acquire("jobs/failover", "bob", duration="10m")
     with Candidate(",".join(quorum.endpoints), "jobs/failover", "carol", "10m") as carol:
         candidates = page.get_by_role("group", name="Candidates").locator("tbody tr")
@@ -103,9 +103,10 @@ def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     expect(page.get_by_role("button", name="Copy")).to_be_visible()
     for _ in ("the lease", "Close", "Copy"):
         page.keyboard.press("Tab")
-    client.acquire("keys/c", "alice").release()
-    expect(page.get_by_role("group", name="Terms")).to_contain_text("released")
+    client.declare("keys/c", mode="Paused")
+    expect(page.locator(".reason")).to_have_text("Paused")
     expect(page.get_by_role("button", name="Copy")).to_be_focused()
+    client.declare("keys/c")
     client.acquire("keys/c", "bob", duration="10m")
     expect(page.get_by_role("button", name="Copy")).to_have_count(0)
     expect(page.get_by_role("region", name="keys/c")).to_be_focused()

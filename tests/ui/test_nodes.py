@@ -57,7 +57,7 @@ def test_lease_is_listed_from_its_declaration_to_its_release(ui: Ui, client: blo
 
 
 def test_holder_whose_time_has_run_out_is_not_shown_during_the_lock_delay(ui: Ui, client: blocking.Client) -> None:
-    client.declare("shop/delayed", duration="1s", lock_delay="10m")
+    client.declare("shop/delayed", duration="3s", lock_delay="10m")
     client.let_expire(client.acquire("shop/delayed", "alice"))
     tab = Tab(ui)
     tab.until("live", lambda: tab.leases.get("shop/delayed", {}).get("is_in_lock_delay"))

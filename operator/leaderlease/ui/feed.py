@@ -173,10 +173,10 @@ class Feed:
                 table.remove(name)
         version = table.version
         infos: dict[str, LeaseInfo | None] = {info.name: info for info in await client.list(self.prefix)}
-        for info in chain.from_iterable(await asyncio.gather(*map(self._ask_witness, witnesses))):
-            own = infos.get(info.name)
-            if own is None or _progress(own) < _progress(info):
-                infos[info.name] = info
+        for other in chain.from_iterable(await asyncio.gather(*map(self._ask_witness, witnesses))):
+            own = infos.get(other.name)
+            if own is None or _progress(own) < _progress(other):
+                infos[other.name] = other
                 self._needs_list.set()
         specs = await self._read_declarations(client)
         behind = [name for name, info in infos.items() if self._is_behind(name, info, version)]
