@@ -67,6 +67,7 @@ def explained(*pods: PodFacts, lease: LeaseFacts | None = VACANT, **changes: Any
         (pod(report=SidecarReport("leading", is_leader=True), endpoints=("other-0:7400",)), "OtherCluster"),
         (pod(report=UNDECLARED, endpoints=("node-0:7400",)), "Unknown"),
         (pod(), "Unknown"),
+        (pod(report=SidecarReport("waiting", is_stale=True)), "Unknown"),
         (pod(report=SidecarReport()), "Unknown"),
     ],
 )

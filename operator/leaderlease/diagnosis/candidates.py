@@ -120,6 +120,8 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
         return Cause(causes.UNKNOWN, "has a sidecar whose state is unknown", "Read the sidecar's log", log)
     if pod.report.is_leader:
         return Cause(causes.UNKNOWN, f"reports that it leads, term {pod.report.term}", "Read the sidecar's log", log)
+    if pod.report.is_stale and not pod.report.reason:
+        return Cause(causes.UNKNOWN, "has a sidecar that is still connecting", "If this lasts, read its log", log)
     has_holder = facts.lease is not None and facts.lease.holder is not None
     if not pod.report.reason and (pod.report.state == "waiting" or (not pod.report.state and has_holder)):
         return Cause(causes.WAITING, "waits for the lease")
@@ -135,10 +137,11 @@ def _exclusion(facts: Facts, pod: PodFacts) -> Cause | None:
     edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name)
     if pod.is_selected is False:
         message = "has labels that candidates.podSelector does not match"
-        return Cause(causes.NOT_ADMITTED, message, "Correct the labels of the pod template, or the selector", edit)
+        return Cause(causes.NOT_ADMITTED, message, "Correct the labels of the pod template, or else the selector", edit)
     if spec is not None and spec.service_accounts and pod.account not in spec.service_accounts:
         message = f"runs as ServiceAccount {pod.account}, which candidates.serviceAccountNames does not list"
-        advice = f"Set serviceAccountName to {' or '.join(spec.service_accounts)} in the pod template, or list this one"
+        listed = " or ".join(spec.service_accounts)
+        advice = f"Set serviceAccountName to {listed} in the pod template, or else list {pod.account}"
         return Cause(causes.NOT_ADMITTED, message, advice, edit)
     return None
 
@@ -148,14 +151,24 @@ def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
         return Cause(causes.INJECTION_MISSED, "has no sidecar, because it runs on Windows", "Use the SDK in this pod")
     if pod.sidecar == "host network":
         advice = "Set the annotation leaderlease.dev/host-network: 'true' in the pod template"
-        return Cause(causes.INJECTION_MISSED, "has no sidecar, because it uses the host network", advice)
+        return Cause(
+            causes.INJECTION_MISSED,
+            "has no sidecar, because it uses the host network",
+            advice,
+            commands.edit_template(facts, pod),
+        )
     if pod.sidecar == "off":
         message = f"names the lease in an annotation, but has no sidecar without the label {LABEL}"
-        return Cause(causes.INJECTION_MISSED, message, _label_advice(facts), _show_labels(facts, pod))
+        return Cause(causes.INJECTION_MISSED, message, _label_advice(facts), commands.edit_template(facts, pod))
     delete = commands.kubectl(facts, "delete", "pod", pod.name)
     if pod.sidecar in SIDECARS:
         message = f"has the label, but its sidecar was created for {', '.join(sorted(pod.sidecar_leases))}"
-        return Cause(causes.INJECTION_MISSED, message, f"{_label_advice(facts)}, and replace the pod", delete)
+        return Cause(
+            causes.INJECTION_MISSED,
+            message,
+            "Make sure that the pod template has the right label, then replace the pod",
+            delete,
+        )
     message = "has the label but no sidecar, because the webhook did not inject it when the pod was created"
     advice = "Make sure that the operator is running and serves this namespace, then replace the pod"
     return Cause(causes.INJECTION_MISSED, message, advice, delete)
@@ -164,7 +177,7 @@ def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
 def _labelling_mistakes(facts: Facts, pod: PodFacts) -> Iterator[Cause]:
     """Yield the signs that a pod which does not ask for the lease was meant to, the strongest first."""
     short = facts.short_name
-    advice, command = _label_advice(facts), _show_labels(facts, pod)
+    advice, command = _label_advice(facts), commands.edit_template(facts, pod)
     if short in pod.annotated.split(".") or (pod.annotated and pod.is_selected and not pod.leases):
         message = f"has {LABEL} as an annotation, where it has no effect"
         yield Cause(causes.INJECT_AS_ANNOTATION, message, advice, command)
@@ -187,8 +200,4 @@ def _is_closest(facts: Facts, missing: str) -> bool:
 
 
 def _label_advice(facts: Facts) -> str:
-    return f"Set the label {LABEL}: {facts.short_name} in the pod template"
-
-
-def _show_labels(facts: Facts, pod: PodFacts) -> str:
-    return commands.kubectl(facts, "get", "pod", pod.name, "--show-labels")
+    return f"Set the label {LABEL}={facts.short_name} in the pod template"

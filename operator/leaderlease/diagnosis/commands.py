@@ -3,7 +3,7 @@
 import json
 import shlex
 
-from leaderlease.diagnosis.facts import Facts
+from leaderlease.diagnosis.facts import Facts, PodFacts
 from leaderlease.parsing.times import format_duration
 from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, Spec
 
@@ -27,6 +27,13 @@ def kubectl(facts: Facts, *words: str) -> str:
 def sidecar_log(facts: Facts, pod: str) -> str:
     """Return the command that shows the end of a sidecar's log."""
     return kubectl(facts, "logs", pod, "-c", "leaderlease", "--tail=20")
+
+
+def edit_template(facts: Facts, pod: PodFacts) -> str:
+    """Return the command that edits the template of a pod. If there is none, the command shows the pod."""
+    return (
+        kubectl(facts, "edit", pod.workload) if pod.workload else kubectl(facts, "get", "pod", pod.name, "-o", "yaml")
+    )
 
 
 def patch(facts: Facts, **spec: object) -> str:

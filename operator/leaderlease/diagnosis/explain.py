@@ -197,7 +197,7 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         command = commands.own(facts, "why", similar[0])
         return Cause(causes.NO_CANDIDATE, f"{message}; similar names: {', '.join(similar)}", advice, command)
     if facts.is_kubectl or is_managed(facts):
-        advice = f"Check that the workload has pods, and that their template has the label {LABEL}: {facts.short_name}"
+        advice = f"Check that there are pods with the label {LABEL}={facts.short_name}"
         return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))
     advice = "Start a candidate, or read the log of one that should be running. To try the lease"
     return Cause(causes.NO_CANDIDATE, message, advice, commands.run(facts))

@@ -57,6 +57,7 @@ class SidecarReport(msgspec.Struct, frozen=True):
     state: str = ""
     reason: str = ""
     is_leader: bool = False
+    is_stale: bool = False
     term: int = 0
 
 
@@ -64,6 +65,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     """A pod in the namespace of the lease.
 
     Attributes:
+        workload: The object with its template, such as ``deployment/web``. May be empty.
         leases: The leases that its injection label and lease annotation name.
         annotated: The value of ``leaderlease.dev/inject`` among its annotations, where it has no effect.
         sidecar: ``injected``, ``own``, ``off``, ``wanted``, ``host network`` or ``windows``.
@@ -77,6 +79,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     uid: str = ""
     account: str = ""
+    workload: str = ""
     labels: dict[str, str] = {}
     leases: frozenset[str] = frozenset()
     annotated: str = ""

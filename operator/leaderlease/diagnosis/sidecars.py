@@ -108,9 +108,10 @@ def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause |
     reason, words = obstacle_in(report)
     log = commands.sidecar_log(facts, pod.name)
     describe = commands.kubectl(facts, "describe", "pod", pod.name)
+    edit = commands.edit_template(facts, pod)
     match reason:
         case causes.HEALTH_CHECK_FAILING:
-            advice = "Repair the application, or correct the annotation leaderlease.dev/health-* of the pod template"
+            advice = "Repair the application, or correct the annotation leaderlease.dev/health-*. To see the pod"
             return Cause(reason, f"fails its health check: {words}", advice, describe)
         case causes.OTHER_CLUSTER:
             advice = "If the nodes were installed again on purpose, replace the pod"
@@ -118,23 +119,22 @@ def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause |
             return Cause(reason, f"refuses the node that answers: {words}", advice, delete)
         case causes.TOKEN_REFUSED:
             advice = (
-                "Give the sidecar a projected token for the nodes' audience, and check that the operator is running"
+                "Check that the operator runs, and that the token is projected for the nodes' audience. To see the log"
             )
             return Cause(reason, f"is refused by the nodes: {words}", advice, log)
         case causes.UNTRUSTED_CA:
-            advice = "Give the sidecar the nodes' current CA, as `leaderlease help certificates` describes"
+            advice = "Give the sidecar the nodes' current CA, as `leaderlease help certificates` says. To see the log"
             return Cause(reason, f"cannot verify the node that answers: {words}", advice, log)
         case causes.DNS_FAILURE:
-            advice = "Check the pod's dnsPolicy and dnsConfig, and that its NetworkPolicies allow DNS"
-            show = commands.kubectl(facts, "get", "pod", pod.name, "-o", "yaml")
-            return Cause(reason, f"cannot resolve the names of the nodes: {words}", advice, show)
+            advice = "Check that NetworkPolicies allow DNS, and correct dnsPolicy or dnsConfig in the pod template"
+            return Cause(reason, f"cannot resolve the names of the nodes: {words}", advice, edit)
         case causes.CANNOT_CONNECT:
-            advice = "Check the sidecar's endpoints, and that NetworkPolicies and the service mesh let it reach them"
+            advice = "Check the sidecar's endpoints, NetworkPolicies and the service mesh. To see the log"
             return Cause(reason, f"cannot connect to the nodes: {words}", advice, log)
     if (report.is_leader or NOT_DECLARED in report.reason) and _names_other_nodes(facts, pod):
         message = f"connects to the nodes of another quorum: {printable_line(pod.endpoints[0])}"
-        advice = "Correct the annotation leaderlease.dev/quorum or the sidecar's --endpoints, and replace the pod"
-        return Cause(causes.OTHER_CLUSTER, message, advice, describe)
+        advice = "Correct the annotation leaderlease.dev/quorum or the sidecar's --endpoints in the pod template"
+        return Cause(causes.OTHER_CLUSTER, message, advice, edit)
     return None
 
 

@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.controller.kube.resource import Pod
+from leaderlease.controller.kube.resource import Pod, pod_of
 from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
 from leaderlease.controller.leases import survey
 from leaderlease.controller.leases.facts import cause_in, terms_of
 from leaderlease.controller.leases.observed import Observed
+from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.local.ports import free_ports
 from support.observations import condition, done, ended, held, observed, plan, pod, status
@@ -26,9 +27,9 @@ def candidate(name: str = "billing-0", **changes: Any) -> Pod:
     return replace(pod(name, injected=frozenset({"billing"}), sidecar="injected"), **changes)
 
 
-def cause(seen: Observed) -> str:
+def cause(seen: Observed) -> Cause:
     (message,) = (one["message"] for one in status(seen)["conditions"] if one["type"] == "LeaderElected")
-    return cause_in(message).reason
+    return cause_in(message)
 
 
 @pytest.mark.parametrize(
@@ -43,20 +44,20 @@ def cause(seen: Observed) -> str:
     ],
 )
 def test_message_names_the_cause_and_the_reason_keeps_its_value(seen: Observed, reason: str, named: str) -> None:
-    assert (condition(seen, "LeaderElected"), cause(seen)) == (("False", reason), named)
+    assert (condition(seen, "LeaderElected"), cause(seen).reason) == (("False", reason), named)
     assert plan(done(seen)) == []
 
 
 def test_starting_sidecar_is_no_fault_before_it_was_asked() -> None:
     starting = candidate(container=SidecarContainer(not_running="ContainerCreating"))
-    assert cause(observed(pods=(starting,))) == "NoCandidate"
-    assert cause(observed(pods=(starting,), reports={})) == "SidecarNotRunning"
+    assert cause(observed(pods=(starting,))).reason == "NoCandidate"
+    assert cause(observed(pods=(starting,), reports={})).reason == "SidecarNotRunning"
 
 
 def test_new_operator_keeps_the_cause_until_it_has_asked_the_sidecars() -> None:
     written = done(observed(pods=(candidate(),), reports=SICK))
     assert plan(replace(written, reports=None)) == []
-    assert cause(replace(written, reports=None, pods=())) == "NoCandidate"
+    assert cause(replace(written, reports=None, pods=())).reason == "NoCandidate"
 
 
 def test_message_of_an_earlier_release_has_no_cause() -> None:
@@ -83,6 +84,22 @@ def test_status_shows_the_time_without_a_leader_only_after_a_release() -> None:
 )
 def test_settings_are_read_from_the_container_of_a_sidecar(container: dict[str, Any], expected: Any) -> None:
     assert read_sidecar(container, {}) == SidecarContainer(*expected, "the pod has not started")
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "command"),
+    [
+        ("ReplicaSet", "web-5db9", "edit deployment/web"),
+        ("StatefulSet", "web", "edit statefulset/web"),
+        ("ReplicaSet", "alone", "get pod web-0 -o yaml"),
+        ("Job", "once", "get pod web-0 -o yaml"),
+    ],
+)
+def test_advice_names_the_workload_that_has_the_pod_template(kind: str, name: str, command: str) -> None:
+    labels = {"leaderlease.dev/inject": "biling", "pod-template-hash": "5db9"}
+    metadata = {"namespace": "shop", "name": "web-0", "uid": "1", "labels": labels}
+    found = pod_of({"metadata": {**metadata, "ownerReferences": [{"kind": kind, "name": name}]}})
+    assert cause(observed(related_pods=(found,))).advice.endswith(f": kubectl -n shop {command}")
 
 
 async def test_survey_reports_sidecars_that_answer_and_skips_the_others(

@@ -128,6 +128,7 @@ class Pod(msgspec.Struct, frozen=True):
         probe_period_s: How long the pod's probes may take to detect that it has started.
         annotated: The value of the injection label's key among the annotations, where it has no effect.
         container: The sidecar's container, if the pod has one.
+        workload: The object with the pod's template, such as ``deployment/web``, if that template can be edited.
     """
 
     namespace: str
@@ -153,6 +154,7 @@ class Pod(msgspec.Struct, frozen=True):
     probe_period_s: int = 0
     annotated: str = ""
     container: SidecarContainer = SidecarContainer()
+    workload: str = ""
 
     def address(self, family: str) -> str:
         """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
@@ -259,7 +261,20 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         probe_period_s=max(map(_probe_period_s, containers), default=0),
         annotated=(metadata.get("annotations") or {}).get(LABEL_INJECT, ""),
         container=next(sidecars, SidecarContainer()),
+        workload=_workload(metadata),
     )
+
+
+def _workload(metadata: Mapping[str, Any]) -> str:
+    """Return the Deployment, StatefulSet or DaemonSet of a pod, as kubectl names it, or else an empty string."""
+    for owner in metadata.get("ownerReferences") or ():
+        kind, name = owner.get("kind", ""), owner.get("name", "")
+        suffix = f"-{(metadata.get('labels') or {}).get('pod-template-hash')}"
+        if kind == "ReplicaSet" and name.endswith(suffix):
+            return f"deployment/{name.removesuffix(suffix)}"
+        if kind in ("StatefulSet", "DaemonSet"):
+            return f"{kind.lower()}/{name}"
+    return ""
 
 
 def _is_draining_sidecar(container: Json) -> bool:

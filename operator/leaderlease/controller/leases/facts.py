@@ -32,6 +32,7 @@ def pod_facts(
             name=pod.name,
             uid=pod.uid,
             account=pod.account,
+            workload=pod.workload,
             labels=pod.labels,
             leases=pod.injected,
             annotated=pod.annotated,

@@ -2,8 +2,8 @@
 
 Rule 1: a sidecar is asked only after the lease has had no leader for ``FIRST_S``, so a failover causes no request.
 Rule 2: requests run in the background. A NetworkPolicy may drop them, and no reconcile waits for that.
-Rule 3: a report that shows the same cause replaces the previous one only every ``REWORD_S``. Its text can contain
-        counters, and each new text is a write to the API server.
+Rule 3: a report that shows the same cause replaces the previous one at most every ``REWORD_S``. Its text can
+        contain counters, and each new text is a write to the API server.
 Rule 4: the request is a GET of a fixed path at the pod's own address. Redirects are not followed.
 """
 
@@ -34,7 +34,7 @@ LEASES_MAX: Final = 8
 @dataclass(slots=True)
 class _Vacancy:
     due_s: float
-    reworded_s: float
+    reword_at_s: float = 0.0
     reports: dict[str, SidecarReport] | None = None
     task: asyncio.Task[None] | None = None
 
@@ -58,7 +58,7 @@ class SidecarSurvey:
             The reports by the UID of the pod, or None before the first round; and the seconds until the next check.
         """
         now_s = time.monotonic()
-        vacancy = self._vacancies.setdefault(key, _Vacancy(due_s=now_s + FIRST_S, reworded_s=now_s))
+        vacancy = self._vacancies.setdefault(key, _Vacancy(due_s=now_s + FIRST_S))
         if now_s >= vacancy.due_s:
             vacancy.due_s = now_s + PERIOD_S
             if vacancy.task is None or vacancy.task.done():
@@ -80,14 +80,12 @@ class SidecarSurvey:
         ):
             answers = await asyncio.gather(*(_ask(session, pod, key[1]) for pod in asked))
         reports = {pod.uid: report for pod, report in zip(asked, answers, strict=True) if report is not None}
-        if (
-            vacancy.reports is None
-            or _causes(reports) != _causes(vacancy.reports)
-            or time.monotonic() >= vacancy.reworded_s + REWORD_S
-        ):
-            vacancy.reports = reports
-            vacancy.reworded_s = time.monotonic()
-            self._on_reports(key)
+        if vacancy.reports is not None and _causes(reports) == _causes(vacancy.reports):
+            if reports == vacancy.reports or time.monotonic() < vacancy.reword_at_s:
+                return
+            vacancy.reword_at_s = time.monotonic() + REWORD_S
+        vacancy.reports = reports
+        self._on_reports(key)
 
 
 def _causes(reports: dict[str, SidecarReport]) -> dict[str, tuple[str, str]]:
