@@ -138,33 +138,26 @@ class Forward:
         await self.settled.wait()
         if (tunnel := self._tunnel) is None:
             return
+        has_answered = False
+        # The TimeoutError of ``draining`` is an OSError, too.
         with contextlib.suppress(OSError):
             from_node, to_node = await asyncio.open_connection(LOOPBACK, tunnel.port)
-            with contextlib.closing(to_node):
-                async with asyncio.timeout(None) as draining:
-                    sending = asyncio.create_task(_send(from_client, to_node, tunnel, draining))
-                    try:
-                        await self._receive(from_node, to_client, tunnel)
-                    finally:
-                        sending.cancel()
-
-    async def _receive(
-        self, from_node: asyncio.StreamReader, to_client: asyncio.StreamWriter, tunnel: "_Tunnel"
-    ) -> None:
-        """Pass the node's data on until the node closes the connection, even if the client has left (rule 2)."""
-        has_answered = False
-        with contextlib.suppress(OSError):
-            while data := await from_node.read(READ_BYTES):
-                has_answered = tunnel.has_answered = True
-                tunnel.stop_expecting()
-                self.error = None
-                if not to_client.is_closing():
-                    to_client.write(data)
-                    with contextlib.suppress(OSError):
-                        await to_client.drain()
+            async with asyncio.timeout(None) as draining:
+                sending = asyncio.create_task(_send(from_client, to_node, tunnel, draining))
+                try:
+                    # Read until the node closes the connection, even if the client has left (rule 2).
+                    while data := await from_node.read(READ_BYTES):
+                        has_answered = tunnel.has_answered = True
+                        tunnel.stop_expecting()
+                        self.error = None
+                        await _pass_on(data, to_client)
+                finally:
+                    sending.cancel()
+                    to_node.close()
         if not has_answered:
-            async with asyncio.timeout(EXIT_TIMEOUT_S):
-                await tunnel.ended.wait()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(EXIT_TIMEOUT_S):
+                    await tunnel.ended.wait()
 
 
 class _Tunnel:
@@ -209,6 +202,14 @@ async def _send(
     with contextlib.suppress(OSError):
         to_node.write_eof()
     draining.reschedule(asyncio.get_running_loop().time() + DRAIN_TIMEOUT_S)
+
+
+async def _pass_on(data: bytes, to_client: asyncio.StreamWriter) -> None:
+    """Send data to the client, or drop it if the client has left."""
+    if not to_client.is_closing():
+        to_client.write(data)
+        with contextlib.suppress(OSError):
+            await to_client.drain()
 
 
 def _failure(messages: str) -> KubectlError:
