@@ -128,6 +128,14 @@ def test_leader_reports_time_since_last_renewal() -> None:
     assert told.view.document().age_ms == 700
 
 
+def test_leader_does_not_report_the_error_of_a_read_from_before_its_election() -> None:
+    told = Told()
+    told.view.trouble = "could not connect"
+    assert told.view.document().reason == told.view.trouble
+    told.hold()
+    assert told.view.document().reason == ""
+
+
 def test_long_reason_is_truncated() -> None:
     """The reason can contain the output of a health check."""
     told = Told()
