@@ -33,8 +33,10 @@ class Known:
         return seen
 
 
-def _told(kind: str, term: int, holder: Holder | None = None, name: str = NAME) -> Transition:
-    return Transition(REQUEST, name, kind, term, holder, WALL_MS)
+def _told(
+    kind: str, term: int, holder: Holder | None = None, name: str = NAME, gap_ms: int | None = None
+) -> Transition:
+    return Transition(REQUEST, name, kind, term, holder, WALL_MS, gap_ms)
 
 
 def test_watch_receives_current_state_then_changes_of_matching_leases() -> None:
@@ -74,8 +76,8 @@ def test_cancelled_watch_receives_no_events() -> None:
     [
         (1, [_told("resync", 6, ALICE)]),
         (2, [_told("resync", 6, ALICE)]),
-        (4, [_told("transferred", 5, BOB), _told("released", 5), _told("acquired", 6, ALICE)]),
-        (5, [_told("released", 5), _told("acquired", 6, ALICE)]),
+        (4, [_told("transferred", 5, BOB, gap_ms=0), _told("released", 5), _told("acquired", 6, ALICE, gap_ms=0)]),
+        (5, [_told("released", 5), _told("acquired", 6, ALICE, gap_ms=0)]),
         (6, [_told("state", 6, ALICE)]),
         (7, [_told("state", 6, ALICE)]),
     ],
