@@ -154,6 +154,10 @@ def test_commands_change_the_leaderlease_and_keep_the_context() -> None:
     assert in_a_node.command == f"kubectl {patch}"
 
 
+def test_command_of_the_plugin_keeps_the_quorum() -> None:
+    assert explained(lease=replace(HELD, is_changing=True), quorum="west").command.endswith("status --quorum=west")
+
+
 def test_operators_finding_counts_only_where_the_pods_are_silent() -> None:
     reported = Cause("DnsFailure", "web-0 cannot resolve")
     assert explained(pod(), reported=reported).reason == "DnsFailure"

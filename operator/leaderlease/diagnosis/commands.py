@@ -11,7 +11,8 @@ from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, Spec
 def own(facts: Facts, *words: str) -> str:
     """Return a command of the program that the reader uses: ``leaderlease``, or ``kubectl leaderlease``."""
     program = ("kubectl", "leaderlease") if facts.is_kubectl else ("leaderlease",)
-    return shlex.join((*program, *words, *facts.flags))
+    quorum = (f"--quorum={facts.quorum}",) if facts.quorum else ()
+    return shlex.join((*program, *words, *facts.flags, *quorum))
 
 
 def run(facts: Facts) -> str:

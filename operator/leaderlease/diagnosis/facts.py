@@ -107,6 +107,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         has_resource: Whether the lease has a LeaderLease. None if that is unknown.
         is_kubectl: Whether the reader uses the kubectl plugin, rather than the ``leaderlease`` command.
         flags: The flags that the reader's next command needs to reach the same quorum or Kubernetes cluster.
+        quorum: The value of ``--quorum`` that the plugin's next command needs, if any.
         notes: Facts that could not be read, and why.
     """
 
@@ -122,6 +123,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     has_resource: bool | None = None
     is_kubectl: bool = False
     flags: tuple[str, ...] = ()
+    quorum: str = ""
     notes: tuple[str, ...] = ()
 
     @property

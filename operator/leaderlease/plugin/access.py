@@ -5,6 +5,7 @@ No Secret is read, and the token stays in the memory of this process.
 
 import asyncio
 import contextlib
+import dataclasses
 import logging
 import shlex
 import ssl
@@ -69,8 +70,8 @@ async def connect(
                 advise=Adviser(kubectl, quorum),
                 forwards=forwards,
             )
-            took_s = await _open_forwards(connection, stack)
-        await stack.enter_async_context(_in_background(connection.stop_waiting_for_dead_pods(took_s)))
+            connection = dataclasses.replace(connection, opening_s=await _open_forwards(connection, stack))
+        await stack.enter_async_context(_in_background(connection.stop_waiting_for_dead_pods()))
         await stack.enter_async_context(_in_background(token.keep_fresh()))
         sessions = logging.getLogger("leaderlease.session")
         sessions.addFilter(connection.name_pods_in_log)

@@ -137,13 +137,14 @@ def why(settings: Settings, name: str) -> None:
     @contextlib.asynccontextmanager
     async def connect_to(named: str) -> AsyncIterator[Connection]:
         # ``named`` is also the default if there is no LeaderLease. The only quorum may have another name.
-        chosen = settings.quorum or named
+        chosen = named
         if not settings.quorum and named == DEFAULT:
             chosen = await choose_quorum(settings.kubectl, namespace=namespace, lease=lease)
         async with connect(settings.kubectl, chosen, timeout_s=settings.timeout_s) as connection:
             yield connection
 
-    cli_why.report(asyncio.run(explain_in_cluster(settings.kubectl, name, connect_to)), settings.output)
+    explanation = asyncio.run(explain_in_cluster(settings.kubectl, name, connect_to, quorum=settings.quorum))
+    cli_why.report(explanation, settings.output)
 
 
 @root.command(short_help=cli_ui.ui.short_help)
@@ -165,7 +166,9 @@ def ui(settings: Settings, listen: tuple[str, int]) -> None:
     with _connection(settings, prefix) as connection:
 
         async def explain(name: str) -> Explanation:
-            return await explain_in_cluster(settings.kubectl, name, lambda _: contextlib.nullcontext(connection))
+            return await explain_in_cluster(
+                settings.kubectl, name, lambda _: contextlib.nullcontext(connection), quorum=settings.quorum
+            )
 
         connection.complete(cli_ui.serve_page(connection, listen=listen, explain=explain, prefix=prefix))
 

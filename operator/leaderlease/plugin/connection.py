@@ -23,16 +23,25 @@ _SLOW: Final = " within "
 
 @dataclass(frozen=True, slots=True)
 class ForwardedConnection(Connection):
-    """The settings for connecting to nodes through ``forwards``, which has an entry for each endpoint."""
+    """The settings for connecting to nodes through ``forwards``, which has an entry for each endpoint.
+
+    Attributes:
+        opening_s: How long the first forward took to open. That needs more round trips than a handshake does.
+    """
 
     forwards: Mapping[str, Forward] = field(default_factory=dict)
+    opening_s: float = 0.0
 
     def client(self, endpoints: Sequence[str] | None = None) -> Client:
         """Return a client that prefers the open forwards, and ignores the endpoints that nodes announce."""
         forwards = [self.forwards[pod] for pod in endpoints or self.endpoints]
         forwards.sort(key=lambda forward: (not forward.is_open, forward.error is not None))
         addresses = [forward.address for forward in forwards]
-        return NodeClient(addresses, tls=self.tls, token=self.token, timeout=self.timeout_s, name="kubectl-leaderlease")
+        client = NodeClient(
+            addresses, tls=self.tls, token=self.token, timeout=self.timeout_s, name="kubectl-leaderlease"
+        )
+        client.allow_handshakes_of(min(self.opening_s, self.timeout_s))
+        return client
 
     async def resolve(self, endpoints: Sequence[str]) -> None:
         """Wait until the forward to one of these pods is open, or all of them have failed."""
@@ -72,13 +81,9 @@ class ForwardedConnection(Connection):
         with self._naming_pods([endpoint]):
             return await direct.standing(direct.endpoints[0], timeout_s)
 
-    async def stop_waiting_for_dead_pods(self, took_s: float) -> None:
-        """Give up the forwards that are much slower than the first, if their nodes are also unreachable for a peer.
-
-        Args:
-            took_s: How long the first forward took to open.
-        """
-        await asyncio.sleep(max(STRAGGLER_S, took_s))
+    async def stop_waiting_for_dead_pods(self) -> None:
+        """Give up the forwards that are much slower than the first, if their nodes are also unreachable for a peer."""
+        await asyncio.sleep(max(STRAGGLER_S, self.opening_s))
         if all(forward.settled.is_set() for forward in self.forwards.values()):
             return
         with contextlib.suppress(LeaderLeaseError):
@@ -112,7 +117,7 @@ class ForwardedConnection(Connection):
         return True
 
     async def _connect(self, pods: Sequence[str]) -> Client:
-        """Connect, and try again while handshakes are merely slow: the SDK's limit for them suits a local network."""
+        """Connect, and try again while handshakes are merely slow."""
         reasons: Mapping[str, str] = {}
         try:
             async with asyncio.timeout(self.timeout_s):

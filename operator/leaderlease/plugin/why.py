@@ -38,12 +38,13 @@ LOG_LINES: Final = 200
 Connect = Callable[[str], AbstractAsyncContextManager[Connection]]
 
 
-async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect) -> Explanation:
+async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, quorum: str = "") -> Explanation:
     """Explain a lease with everything that the user may read.
 
     Args:
         name: The lease, as ``namespace/name``.
         connect: Opens a connection to the quorum with the given name.
+        quorum: The quorum that the user has chosen. By default, it is that of the LeaderLease.
 
     Raises:
         KubectlError: The cluster cannot be used, or the user may read neither the nodes nor the LeaderLease.
@@ -54,7 +55,7 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect) -> E
     body = by_name.get(short)
     spec = lease_spec(body) if body is not None else None
     pods = [] if isinstance(pod_list, Forbidden) else [pod_of(one) for one in pod_list]
-    quorum = spec.quorum if spec is not None else DEFAULT
+    quorum = quorum or (spec.quorum if spec is not None else DEFAULT)
     try:
         facts = await _from_nodes(connect, quorum, name)
     except KubectlError as error:
@@ -74,6 +75,7 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect) -> E
         has_resource=None if isinstance(resources, Forbidden) else body is not None,
         is_kubectl=True,
         flags=tuple(kubectl.flags),
+        quorum="" if quorum == DEFAULT else quorum,
         notes=(*facts.notes, *unread),
     )
     silent = {pod.uid for pod in facts.pods or () if needs_report(facts, pod) and not pod.not_running}

@@ -210,6 +210,16 @@ def test_candidate_disconnects_if_keepalive_is_unanswered_for_one_period(world: 
     assert "200 ms" in world.told(Ended)[-1].reason
 
 
+def test_client_behind_a_slow_tunnel_waits_longer_for_the_handshake() -> None:
+    world = World()
+    world.core.idle_hello_timeout_ms = 3 * HELLO_TIMEOUT_MS
+    world.core.open(world.now)
+    world.after(3 * HELLO_TIMEOUT_MS - 1)
+    assert world.core.is_open
+    world.after(1)
+    assert not world.core.is_open
+
+
 def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> None:
     world = World()
     world.core.open(world.now)

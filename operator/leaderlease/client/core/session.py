@@ -102,6 +102,8 @@ class SessionCore(Exchange):
         """Whether a hello message was received on the current or most recent connection."""
         self.reason = ""
         """Why the last connection was closed."""
+        self.idle_hello_timeout_ms = HELLO_TIMEOUT_MS
+        """The handshake timeout while no lease is held. A client behind a slow tunnel raises it."""
         self.trust = Trust()
         self._hello = wire.own_hello("client", name=name, token=token, software=software)
         self._known: wire.Hello | None = None
@@ -309,7 +311,7 @@ class SessionCore(Exchange):
     @property
     def hello_timeout_ms(self) -> int:
         """How long to wait for a node's hello message, in milliseconds."""
-        return HOLDER_HELLO_TIMEOUT_MS if self.is_holder else HELLO_TIMEOUT_MS
+        return HOLDER_HELLO_TIMEOUT_MS if self.is_holder else self.idle_hello_timeout_ms
 
     def doubt_ms(self, now: Instant) -> float:
         """Return the milliseconds until the client should start sending its lease renewals to other nodes as well."""
