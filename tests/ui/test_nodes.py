@@ -14,7 +14,9 @@ from leaderlease.cli.connection import Connection
 from leaderlease.cli.ui import serve_page
 from leaderlease.cli.why import explain_lease
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.ui import monitor
+from leaderlease.ui import monitor, probe
+from leaderlease.ui.feed import Feed
+from leaderlease.ui.table import Table
 from support.program import free_ports
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until, until_answer, until_async
@@ -137,6 +139,31 @@ def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
             quorum.start_node(node)
         tab.until("live")
         assert tab.holder("shop/billing") == "bob"
+
+
+@pytest.mark.parametrize("frozen", [1, 2], ids=["its own node", "the other nodes"])
+async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, frozen: int
+) -> None:
+    """The nodes never count as unreachable here, so only their lateness can have this effect."""
+    monkeypatch.setattr(probe, "FRESH_S", 3_600.0)
+    with LocalQuorum(tmp_path, 3) as quorum:
+        connection = Connection(tuple(quorum.endpoints), None, 3_600.0)
+        probes = [probe.Probe(endpoint, connection.connected) for endpoint in quorum.endpoints]
+        feed = Feed(Table(), probes, prefix="", own_prefix="")
+        tasks = [asyncio.create_task(one.run()) for one in (*probes, feed)]
+        try:
+            await until_async(lambda: feed.is_current and all(one.has_majority for one in probes))
+            source, _ = feed._listed
+            stopped = [one for one in probes if (one is source) == (frozen == 1)]
+            for one in stopped:
+                quorum.nodes[probes.index(one)].process.send_signal(signal.SIGSTOP)
+            await until_async(lambda: all(one.is_late or one.status is None for one in stopped))
+            assert not feed.is_current
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> None:

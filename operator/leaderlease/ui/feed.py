@@ -6,6 +6,7 @@ Rule 2: a list never replaces what the watch has reported since that list began.
 Rule 3: a node that has just restarted lists former holders. So the first list is merged with those of a majority, and
         whenever the node is behind the table, a majority is asked about that lease.
 Rule 4: a request that the nodes have refused is not repeated, because they count refusals.
+Rule 5: a frozen node sends no changes. So the table is not current while its node is late, or too many others are.
 """
 
 import asyncio
@@ -64,8 +65,14 @@ class Feed:
 
     @property
     def is_current(self) -> bool:
-        """Whether the table is current (rule 1)."""
-        return self._listed is not None and _is_steady(*self._listed)
+        """Whether the table is current (rules 1 and 5)."""
+        if self._listed is None or not _is_steady(*self._listed):
+            return False
+        source, _ = self._listed
+        late = {probe.last.member for probe in self._probes if probe.is_late and probe.last is not None}
+        assert source.last is not None
+        prompt = 1 + sum(is_up and member not in late for _, member, is_up, _ in source.last.peers)
+        return not late or (not source.is_late and prompt >= majority(source.last.members_total))
 
     @property
     def notes(self) -> list[str]:

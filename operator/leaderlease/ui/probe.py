@@ -1,4 +1,4 @@
-"""Keeps one session at one node, and asks the node for its status every second."""
+"""Keeps one session at one node, and asks the node for its status twice a second."""
 
 import asyncio
 import time
@@ -12,7 +12,10 @@ from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import VOTING, Standing
 
 PERIOD_S: Final = 1.0
-"""The pause between two status requests, and between two attempts to connect."""
+"""The pause between two attempts to connect."""
+STATUS_PERIOD_S: Final = 0.5
+LATE_S: Final = 0.75
+"""A status that takes this much longer than the previous one is late."""
 FRESH_S: Final = 4.0
 """A node whose last answer is older than this counts as unreachable."""
 
@@ -44,7 +47,15 @@ class Probe:
         self.is_tried = False
         self._connect = connect
         self._answered_s = 0.0
+        self._asked_s: float | None = None
         self._failure = ""
+
+    @property
+    def is_late(self) -> bool:
+        """Whether the node may be frozen, although it does not count as unreachable yet."""
+        if self.status is None or self._asked_s is None:
+            return False
+        return time.perf_counter() - self._asked_s > LATE_S + self.round_trip_ms / 1000
 
     @property
     def status(self) -> NodeStatus | None:
@@ -76,7 +87,7 @@ class Probe:
                 async with self._connect([self.endpoint]) as self.client:
                     while self.client.endpoint:
                         await self._ask(self.client)
-                        await asyncio.sleep(PERIOD_S)
+                        await asyncio.sleep(STATUS_PERIOD_S)
             except LeaderLeaseError as error:
                 reasons = error.reasons if isinstance(error, ConnectionFailed) else {}
                 self._failure = reasons.get(self.endpoint) or str(error)
@@ -87,8 +98,9 @@ class Probe:
             await asyncio.sleep(PERIOD_S)
 
     async def _ask(self, client: Client) -> None:
-        began_s = time.perf_counter()
+        began_s = self._asked_s = time.perf_counter()
         status = await client.status()
+        self._asked_s = None
         self.round_trip_ms = (time.perf_counter() - began_s) * 1000
         last = self.last
         is_same = last is not None and (last.member, last.incarnation) == (status.member, status.incarnation)

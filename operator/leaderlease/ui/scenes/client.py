@@ -80,7 +80,9 @@ class Client:
             self._believe(answer.request, answer.grant)
         elif answer.kind == "released":
             self._unreleased = None
-            story.say(f"{self.name}’s release was confirmed.")
+            is_timed = answer.request.grant is not None and not answer.request.grant.value.is_permanent
+            missed = " It did not wait for the others: a node that missed it guards until its timer ends."
+            story.say(f"{self.name}’s node confirmed the release.{missed if is_timed else ''}")
         else:
             story.say(f"{self.name} got the answer “{self._status}”.", "warn")
 

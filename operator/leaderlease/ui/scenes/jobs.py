@@ -164,7 +164,8 @@ class Proposal:
         assert self.attempt.decision is not None
         value = self.attempt.decision.value
         ballot, seen = self.attempt.seen()
-        found = f"The highest report was “{self.stage.story.accepted(ballot, seen)}”"
+        counting = ", counting those who refused," if self.attempt.guarded else ""
+        found = f"The highest report{counting} was “{self.stage.story.accepted(ballot, seen)}”"
         if seen is None:
             why = "None of them had accepted anything."
         elif not self.attempt.decision.is_wanted:

@@ -46,7 +46,9 @@ export class LeasePane {
   draw() {
     if (!this.#name) return;
     const { explanation, error, is_current } = this.#answer ?? {};
-    const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && this.#store.phase !== "offline";
+    const { phase } = this.#store;
+    const isContradicted = Boolean(explanation?.holder) && ["unavailable", "unreachable"].includes(phase);
+    const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && phase !== "offline" && !isContradicted;
     // Each part keeps its place, so that a part that appears does not take the focus from a later one.
     const parts = explanation
       ? [this.#verdict(explanation, isCurrent), candidates(explanation, isCurrent), terms(explanation, isCurrent),
