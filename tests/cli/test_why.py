@@ -66,8 +66,10 @@ def test_held_lease_shows_its_holder_and_the_candidates_of_every_node(cli: Cli, 
         with Candidate(second, "why/held", "bob"), Candidate(third, "why/held", "carol"):
             expected = {"alice": "Held", "bob": "Waiting", "carol": "Waiting"}
             until("all are listed", lambda: lacks(why(cli, "why/held", everybody)) == expected)
-            answer = why(cli, "why/held", everybody)
-            assert (answer["code"], answer["reason"], answer["term"], answer["notes"]) == (0, "Held", 1, [])
+            answer = until(
+                "all nodes answer", lambda: not (found := why(cli, "why/held", everybody))["notes"] and found
+            )
+            assert (answer["code"], answer["reason"], answer["term"]) == (0, "Held", 1)
             assert answer["holder"] == {"name": "alice", "pod_uid": ""}
             assert cli("why", "why/held", "--endpoints", everybody, "-o", "name").out == "alice\n"
             (note,) = why(cli, "why/held", first)["notes"]
@@ -142,6 +144,33 @@ def test_refused_identity_is_named_and_quoted_in_the_command_that_admits_it(cli:
         assert why(cli, "why/closed", strict)["reason"] == "NoCandidate"
 
 
+def test_refusal_at_a_node_that_was_not_asked_is_not_taken_for_no_candidate(cli: Cli, quorum: LocalQuorum) -> None:
+    with blocking.connect(quorum.endpoints[1]) as client:
+        client.declare("why/elsewhere", identities=["alice"])
+        with pytest.raises(LeaseRefused):
+            client.acquire("why/elsewhere", "typo")
+    assert why(cli, "why/elsewhere", quorum.endpoints[0])["reason"] == "Unknown"
+    until_reason(cli, "why/elsewhere", ",".join(quorum.endpoints), "NotAdmitted")
+
+
+def test_endpoints_of_two_clusters_name_no_leader(cli: Cli, quorum: LocalQuorum, strict: str) -> None:
+    with blocking.connect(quorum.endpoints) as client:
+        client.acquire("why/twice", "alice", duration="1m")
+        answer = until_reason(cli, "why/twice", f"{quorum.endpoints[0]},{strict}", "Unknown")
+    assert (answer["code"], answer["holder"], "several clusters" in answer["message"]) == (1, None, True)
+
+
+def test_narrow_terminal_wraps_the_messages_of_candidates(
+    cli: Cli, strict: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with blocking.connect(strict) as client, pytest.raises(LeaseRefused):
+        client.acquire("narrow/screen", "alice")
+    monkeypatch.setenv("COLUMNS", "40")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    out = cli("why", "narrow/screen", "--endpoints", strict).out
+    assert "alice (NotDeclared) was refused, because\n  the lease is not declared\n" in out
+
+
 def test_holder_in_its_lock_delay_does_not_lead(cli: Cli, strict: str) -> None:
     with Relay([strict]) as relay, blocking.connect(relay.endpoints, timeout=1.0) as client:
         client.declare("why/delayed", duration="2s", lock_delay="1m")
@@ -150,6 +179,8 @@ def test_holder_in_its_lock_delay_does_not_lead(cli: Cli, strict: str) -> None:
         answer = until_reason(cli, "why/delayed", strict, "LockDelay")
     assert (answer["code"], answer["holder"], answer["candidates"]) == (77, None, [])
     assert "alice stopped renewing term 1" in answer["message"]
+    (term,) = answer["transitions"]
+    assert (term["ended_by"], term["ended_at_ms"] > term["acquired_at_ms"]) == ("expired", True)
 
 
 def test_lock_delay_that_was_declared_after_the_grant_does_not_hide_the_holder(cli: Cli, strict: str) -> None:

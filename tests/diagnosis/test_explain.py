@@ -129,8 +129,9 @@ def test_held_lease_warns_of_a_standby_that_could_not_take_over() -> None:
 
 
 def test_permanent_lock_of_a_deleted_pod_is_pointed_out() -> None:
-    assert "revoke" in explained(lease=replace(HELD, is_permanent=True)).advice
-    assert not explained(pod(), lease=replace(HELD, is_permanent=True)).advice
+    gone, running = (explained(*pods, lease=replace(HELD, is_permanent=True)) for pods in ((), (pod(),)))
+    assert ("is gone" in gone.message, "is gone" in running.message) == (True, False)
+    assert ("revoke" in running.advice, running.command) == (True, "")
 
 
 def test_candidate_in_a_queue_is_listed_once_despite_an_old_refusal_at_another_node() -> None:

@@ -7,6 +7,7 @@ Rule 3: a node before 0.8.0 reports no details. The answer then has a note, and 
 
 import asyncio
 import contextlib
+import time
 from typing import Final
 
 import msgspec
@@ -49,7 +50,8 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
     """
     answers = await _ask_all(connection, name)
     confirmed = [one for one in answers if one.details is not None]
-    if not confirmed:
+    statuses = {one.status.member: one.status for one in confirmed if one.status is not None}
+    if len({status.cluster for status in statuses.values()}) != 1:
         standings = await ask_standings(connection, connection.timeout_s)
         pairs = zip(answers, standings, strict=True)
         return Facts(
@@ -62,15 +64,17 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
     if (info := latest.info) is not None:
         holder = info.holder.name if info.holder is not None else ""
         terms.append(Term(info.term, holder, acquired_at_ms=(info.acquired_at_ms or None) if holder else None))
+    unasked = sorted({name for one in statuses.values() for name, member, _, _ in one.peers if member not in statuses})
     is_unknown = lease.spec is None and lease.holder is None
     return Facts(
         name=name,
         lease=lease,
         nodes=tuple(NodeFacts(one.endpoint, one.status, failure=one.failure) for one in answers),
+        unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
         names=await _other_names(connection, latest.endpoint, name) if is_unknown else frozenset(),
         terms=tuple(terms),
-        notes=_notes(confirmed),
+        notes=_notes(confirmed, unasked),
     )
 
 
@@ -132,6 +136,7 @@ def _lease_facts(info: LeaseInfo | None, details: list[Details]) -> LeaseFacts:
     is_automatic = any(one.is_automatic for one in details)
     if info is None:
         return LeaseFacts(spec=spec, is_automatic=is_automatic)
+    delayed_ms = info.lock_delay_ms - (info.remaining_ms or 0)
     return LeaseFacts(
         spec=spec,
         is_automatic=is_automatic,
@@ -140,16 +145,14 @@ def _lease_facts(info: LeaseInfo | None, details: list[Details]) -> LeaseFacts:
         is_permanent=info.duration_ms is None,
         is_changing=info.state == IN_TRANSITION,
         is_in_lock_delay=info.is_in_lock_delay,
+        expired_at_ms=round(time.time() * 1_000) - delayed_ms if info.is_in_lock_delay else None,
         remaining_ms=info.remaining_ms,
     )
 
 
-def _notes(confirmed: list[_Answer]) -> tuple[str, ...]:
-    statuses = {one.status.member: one.status for one in confirmed if one.status is not None}
+def _notes(confirmed: list[_Answer], unasked: list[str]) -> tuple[str, ...]:
     notes = []
-    if len({status.cluster for status in statuses.values()}) > 1:
-        notes.append("the endpoints belong to several clusters, so this answer mixes them; `status` names the clusters")
-    if unasked := sorted({peer[0] for one in statuses.values() for peer in one.peers if peer[1] not in statuses}):
+    if unasked:
         notes.append(f"candidates at {', '.join(unasked)} are not listed: no answer, or not among the endpoints")
     if any(one.info is not None and len(one.info.candidates) >= CANDIDATES_SHOWN for one in confirmed):
         notes.append(f"a node lists only its first {CANDIDATES_SHOWN} candidates")

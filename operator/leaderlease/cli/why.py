@@ -11,6 +11,7 @@ import msgspec
 
 from leaderlease.cli.connection import Connection, connection_options, lease_argument
 from leaderlease.cli.inquiry import ask_nodes
+from leaderlease.cli.layout import GAP
 from leaderlease.cli.output import NOTHING, Table, age, output_option, show, show_table
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.explain import explain
@@ -94,7 +95,9 @@ def _print_screen(explanation: Explanation) -> None:
     if explanation.transitions:
         click.echo()
         columns = ("TERM", "HOLDER", "ACQUIRED", "ENDED", "NO LEADER BEFORE")
-        show_table(Table(columns, [_term_row(term) for term in explanation.transitions[:TERMS_MAX]]))
+        show_table(
+            Table(columns, [_term_row(term) for term in explanation.transitions[:TERMS_MAX]], shrinking=("HOLDER",))
+        )
     if explanation.notes or explanation.advice:
         click.echo()
     for note in explanation.notes:
@@ -110,23 +113,32 @@ def _print_candidates(explanation: Explanation) -> None:
     """Print the holder, then the candidates that lack something, then those that only wait."""
     ranked = sorted(explanation.candidates, key=lambda one: (one.reason != causes.HELD, one.reason == causes.WAITING))
     rows = [(one.name, one.reason, one.message) for one in ranked[:CANDIDATES_MAX]]
-    show_table(Table(("CANDIDATE", "REASON", "MESSAGE"), rows, together=2))
+    table = Table(("CANDIDATE", "REASON", "MESSAGE"), rows)
+    if sum(max(map(len, cells)) + GAP for cells in zip(table.columns, *rows, strict=True)) <= _width():
+        show_table(table)
+    else:
+        # A table would cut the messages, which are the answer.
+        for name, reason, message in rows:
+            _print_text(f"{name} ({reason}) {message}")
     if len(ranked) > CANDIDATES_MAX:
         click.echo(f"and {len(ranked) - CANDIDATES_MAX} more, which -o yaml lists")
 
 
 def _print_text(text: str, indent: str = "") -> None:
     """Print a paragraph. In a terminal, it is wrapped between words."""
-    width = shutil.get_terminal_size().columns if sys.stdout.isatty() else sys.maxsize
     lines = textwrap.wrap(
         printable_line(text),
-        width,
+        _width(),
         initial_indent=indent,
         subsequent_indent="  ",
         break_long_words=False,
         break_on_hyphens=False,
     )
     click.echo("\n".join(lines))
+
+
+def _width() -> int:
+    return shutil.get_terminal_size().columns if sys.stdout.isatty() else sys.maxsize
 
 
 def _term_row(term: Term) -> tuple[str, ...]:

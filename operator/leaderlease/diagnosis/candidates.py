@@ -15,6 +15,8 @@ from leaderlease.wire.session import Applicant, Spec
 LABEL: Final = "leaderlease.dev/inject"
 OTHER_LABELS: Final = ("leaderlease.dev/role", "leaderlease.dev/lease")
 """The labels of the operator, which resemble ``LABEL`` without being a mistake."""
+RESTART: Final = "and start again each candidate that has exited after a refusal"
+"""A sidecar repeats a refused request by itself, but ``leaderlease run`` and the SDK do not."""
 SIDECARS: Final = ("injected", "own")
 """The values of ``PodFacts.sidecar`` for a pod that has a sidecar."""
 
@@ -86,7 +88,7 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
     if spec.identities and who.identity not in spec.identities:
         message = f"was refused, because the declaration admits only {', '.join(spec.identities)}"
         command = commands.declare(facts, replace(spec, identities=(*spec.identities, who.identity)))
-        return Cause(causes.NOT_ADMITTED, message, "Correct its identity, or admit it", command)
+        return Cause(causes.NOT_ADMITTED, message, f"Correct its identity or admit it, {RESTART}", command)
     if spec.mode != "Active":
         return Cause(spec.mode, f"was refused, because the mode is {spec.mode}")
     is_unlisted = spec.service_accounts and "admits only the service accounts" in who.refusal

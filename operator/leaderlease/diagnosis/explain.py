@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.diagnosis import causes, commands
-from leaderlease.diagnosis.candidates import LABEL, candidate_causes, is_managed
+from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, is_managed
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts
@@ -37,6 +37,9 @@ def explain(facts: Facts) -> Explanation:
     cause = _unread_cause(facts) if lease is None else _lease_cause(facts, lease, candidates)
     holder = lease.holder if lease is not None and cause.reason == causes.HELD else None
     term = lease.term if lease is not None else 0
+    terms = facts.terms
+    if lease is not None and lease.is_in_lock_delay:
+        terms = (*terms, Term(term, "", ended_at_ms=lease.expired_at_ms, ended_by="expired"))
     if holder is None:
         candidates = [(name, one) for name, one in candidates if one.reason != causes.HELD]
     return Explanation(
@@ -48,7 +51,7 @@ def explain(facts: Facts) -> Explanation:
         holder=holder,
         term=term,
         candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
-        transitions=combined(facts.terms, term if holder is not None else None) if lease is not None else (),
+        transitions=combined(terms, term if holder is not None else None) if lease is not None else (),
         notes=facts.notes,
     )
 
@@ -119,9 +122,13 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         message = f"the status names {holder.name} as the leader of term {lease.term}, but that pod is gone or ending"
         describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
         return Cause(causes.UNKNOWN, message, "If this lasts, check that the operator is running", describe)
-    if lease.is_permanent and is_gone:
-        advice = "A permanent lock never expires. If the holder has stopped, revoke it; see `leaderlease help cli`"
-        return Cause(causes.HELD, f"{message}, but its pod is gone or being deleted", advice)
+    if lease.is_permanent:
+        # The command is not printed: run without a check, it could give the lock a second holder.
+        advice = 'If the holder has stopped for good, revoke the lock: see "Free a lease" in `leaderlease help cli`'
+        gone = ", but its pod is gone or being deleted" if is_gone else ""
+        return Cause(
+            causes.HELD, f"{message}{gone}. This permanent lock does not expire, even if its holder dies", advice
+        )
     if (obstacle := _commonest_obstacle(candidates)) is not None:
         return replace(obstacle, reason=causes.HELD, message=f"{message}, but {obstacle.message}")
     if lease.spec is not None and lease.spec.mode != "Active":
@@ -145,14 +152,17 @@ def _not_declared(facts: Facts) -> Cause:
     if facts.is_kubectl:
         advice = "Create a LeaderLease with this name, or choose one of those that exist"
         return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
-    return Cause(causes.NOT_DECLARED, message, "Declare it", commands.declare(facts, Spec(DURATION_DEFAULT_MS)))
+    return Cause(
+        causes.NOT_DECLARED, message, f"Declare it, {RESTART}", commands.declare(facts, Spec(DURATION_DEFAULT_MS))
+    )
 
 
 def _not_active(facts: Facts, spec: Spec) -> Cause:
     active = replace(spec, mode="Active")
     command = commands.patch(facts, mode=active.mode) if is_managed(facts) else commands.declare(facts, active)
     message = f"the mode is {spec.mode}, which admits no new holder"
-    return Cause(spec.mode, message, "Find out who set the mode, then set it to Active", command)
+    advice = "Find out who set the mode. Then set it to Active"
+    return Cause(spec.mode, message, advice if is_managed(facts) else f"{advice}, {RESTART}", command)
 
 
 def _lock_delay(facts: Facts, lease: LeaseFacts) -> Cause:
@@ -176,7 +186,8 @@ def _electing(facts: Facts, waiting: list[str]) -> Cause:
     stalled = [node.status.name for node in facts.nodes if node.status is not None and node.status.is_disk_stalled]
     if stalled:
         message += f". Writes wait for the stalled disk of {_listed(stalled)}"
-    return Cause(causes.ELECTING, message, "If this lasts, check the nodes", commands.own(facts, "status"))
+    advice = "If this lasts, check that the candidates are not frozen or cut off, and then the nodes"
+    return Cause(causes.ELECTING, message, advice, commands.own(facts, "status"))
 
 
 def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
@@ -187,20 +198,27 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         return facts.reported
     if unknown:
         return _about(unknown)
-    message = "no candidate has requested this lease yet"
+    spec = lease.spec
+    is_restricted = spec is not None and bool(spec.identities or spec.service_accounts or spec.pods is not None)
+    if is_restricted and facts.pods is None and facts.unasked:
+        message = f"nobody leads, and a candidate may have been refused at {_listed(list(facts.unasked))}"
+        return Cause(causes.UNKNOWN, message, "Repeat the command when it can reach every node")
+    message = "the lease has never been held, and no candidate is known"
     if lease.term:
         ended_by = next((one.ended_by for one in facts.terms if one.term == lease.term and one.ended_by), "")
         how = {"released": "was released", "expired": "expired", "revoked": "was revoked"}.get(ended_by, "ended")
         message = f"term {lease.term} {how}, and no candidate has acquired the lease since"
-    if lease.spec is None and not lease.term and (similar := similar_leases(facts.name, facts.names)):
+    if spec is None and not lease.term and (similar := similar_leases(facts.name, facts.names)):
         advice = "Correct the name where it is used, or look at the similar lease"
         command = commands.own(facts, "why", similar[0])
         return Cause(causes.NO_CANDIDATE, f"{message}; similar names: {', '.join(similar)}", advice, command)
     if facts.is_kubectl or is_managed(facts):
         advice = f"Check that there are pods with the label {LABEL}={facts.short_name}"
         return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))
-    advice = "Start a candidate, or read the log of one that should be running. To try the lease"
-    return Cause(causes.NO_CANDIDATE, message, advice, commands.run(facts))
+    advice = "Start a candidate, or read the log of one that should be running"
+    if is_restricted:
+        return Cause(causes.NO_CANDIDATE, f"{message}; the declaration admits only some candidates", advice)
+    return Cause(causes.NO_CANDIDATE, message, f"{advice}. To try the lease", commands.run(facts))
 
 
 def _commonest_obstacle(candidates: Named) -> Cause | None:

@@ -33,6 +33,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
         is_permanent: Whether the latest term is a permanent lock.
         is_changing: Whether a grant has begun that no majority has confirmed yet.
         is_in_lock_delay: Whether the holder's time has run out, and the lock delay has not.
+        expired_at_ms: When the lock delay began, on the wall clock, if that is known.
         remaining_ms: The time until the nodes grant the lease again, if that is known and limited.
         is_copy: Whether these facts come from the status of the LeaderLease, which may be out of date.
     """
@@ -44,6 +45,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_permanent: bool = False
     is_changing: bool = False
     is_in_lock_delay: bool = False
+    expired_at_ms: int | None = None
     remaining_ms: int | None = None
     is_copy: bool = False
 
@@ -98,6 +100,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         name: The lease, as ``namespace/name``.
         lease: None if the lease could not be read.
         nodes: The nodes that were asked.
+        unasked: The members whose candidates are unknown.
         endpoints: The nodes of the lease's quorum, as its sidecars should name them. Empty if unknown.
         applicants: The clients that wait at the nodes, or were refused there. None if the nodes were not asked.
         pods: The pods of the namespace that have neither ended nor been deleted. None if they are unknown.
@@ -114,6 +117,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     lease: LeaseFacts | None = None
     nodes: tuple[NodeFacts, ...] = ()
+    unasked: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = ()
     applicants: tuple[Applicant, ...] | None = None
     pods: tuple[PodFacts, ...] | None = None

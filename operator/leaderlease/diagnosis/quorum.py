@@ -26,7 +26,11 @@ def quorum_cause(facts: Facts) -> Cause:
     if not statuses and all(one.state == VOTING for one in standings):
         advice = "Check the addresses, the TLS settings and that the nodes are running"
         return Cause(causes.UNREACHABLE, f"the leader is unknown, because no node answers: {failures}", advice, status)
-    if any(one.is_quorum_available for one in statuses):
+    clusters = sorted({one.cluster for one in statuses if one.is_quorum_available})
+    if len(clusters) > 1:
+        message = f"the leader is unknown, because the endpoints belong to several clusters: {', '.join(clusters)}"
+        return Cause(causes.UNKNOWN, message, "Name the nodes of one cluster. To see which those are", status)
+    if clusters:
         message = f"the leader is unknown, because no node could read the lease: {failures}"
         return Cause(causes.UNKNOWN, message, "Check the nodes", status)
     named = [(node.standing.name or node.endpoint, node.standing) for node in facts.nodes if node.standing is not None]
@@ -42,5 +46,5 @@ def quorum_cause(facts: Facts) -> Cause:
     else:
         name, standing = named[0]
         count = f"no node serves clients. {name}: {standing.reason}"
-    message = f"no lease is granted or renewed without a majority; {count}"
+    message = f"no lease is granted or renewed without a majority, and only permanent locks stay held; {count}"
     return Cause(causes.NO_MAJORITY, message, "Find the missing nodes, and start them", status)
