@@ -9,7 +9,8 @@ from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Explanation, Leader
-from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts, SidecarReport
+from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts, SidecarReport, WorkloadFacts
+from leaderlease.diagnosis.sidecars import FORMER, SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.wire.session import Applicant, Spec
 from support.manual import ROOT
@@ -181,9 +182,30 @@ def test_sidecars_correct_a_status_that_is_out_of_date() -> None:
     assert (moved.reason, moved.holder.name, moved.term, len(moved.notes)) == ("Held", "web-1", 5, 1)
 
 
-def test_status_that_names_a_deleted_pod_does_not_prove_a_leader() -> None:
-    found = explained(lease=replace(HELD, is_copy=True))
+@pytest.mark.parametrize("pods", [(), (pod(report=SidecarReport(SILENT)),), (pod(report=SidecarReport(FORMER)),)])
+def test_status_does_not_prove_that_a_deleted_unreachable_or_former_holder_leads(pods: tuple[PodFacts, ...]) -> None:
+    found = explained(*pods, lease=replace(HELD, is_copy=True))
     assert (found.reason, found.holder) == ("Unknown", None)
+
+
+def test_leader_whose_pod_is_not_ready_is_pointed_out() -> None:
+    found = explained(pod(is_ready=False), lease=HELD)
+    assert (found.reason, found.message) == ("Held", "web-0 leads, term 4, but its pod is not ready")
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason", "words"),
+    [
+        ({"own_leases": frozenset({"billing"}), "has_pods": True}, "LabelOnWorkload", "edit deployment/web"),
+        ({"leases": frozenset({"billing"}), "is_scaled_to_zero": True}, "NoPods", "scale deployment/web"),
+        ({"is_selected": True, "failure": "quota"}, "NoPods", "FailedCreate"),
+        ({"leases": frozenset({"billing"}), "has_pods": True}, "NoCandidate", "get pods"),
+        ({"leases": frozenset({"reports"})}, "NoCandidate", "get pods"),
+    ],
+)
+def test_workload_explains_why_there_is_no_candidate(changes: dict[str, Any], reason: str, words: str) -> None:
+    found = explained(workloads=(WorkloadFacts(name="deployment/web", **changes),))
+    assert (found.reason, words in found.command) == (reason, True)
 
 
 def test_leases_are_not_similar_just_because_their_namespace_is_long() -> None:

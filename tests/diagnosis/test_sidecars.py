@@ -8,14 +8,16 @@ from pathlib import Path
 import pytest
 import trustme
 
+from leaderlease import blocking
 from leaderlease.diagnosis.facts import SidecarReport
-from leaderlease.diagnosis.sidecars import obstacle_in, parse_report, report_in_log
+from leaderlease.diagnosis.sidecars import FORMER, obstacle_in, parse_report, report_in_log
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 from support.certificates import issue_files, write
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import until
 
+NAME = "test/x"
 HASTY = ("--stale-after", "1s")
 COMMAND = (sys.executable, "-m", "leaderlease", "sidecar", "--listen", "127.0.0.1:0")
 
@@ -35,15 +37,15 @@ def expect(sidecar: Sidecar, reason: str, words: str = "") -> None:
         return found == reason and words in text
 
     until(f"the API shows {reason}", lambda: shows(parse_report(sidecar.ask("GET", "/v1/leases/x").body)))
-    until(f"the log shows {reason}", lambda: shows(report_in_log(sidecar.output)))
+    until(f"the log shows {reason}", lambda: shows(report_in_log(sidecar.output, NAME)))
 
 
 @pytest.mark.parametrize("log_format", ["text", "json"])
 def test_log_of_a_failing_health_check_is_read_in_both_formats(sidecars: Sidecars, log_format: str) -> None:
     sidecar = sidecars.make("a", "x", "--health", "exec:false", "--health-failures", "1", "--log-format", log_format)
     sidecar.launch([*COMMAND, *sidecar.options], {})
-    until("the log shows it", lambda: obstacle_in(report_in_log(sidecar.output))[0] == "HealthCheckFailing")
-    assert report_in_log(sidecar.output).reason == "false exited with 1"
+    until("the log shows it", lambda: obstacle_in(report_in_log(sidecar.output, NAME))[0] == "HealthCheckFailing")
+    assert report_in_log(sidecar.output, NAME).reason == "false exited with 1"
 
 
 def test_recovered_application_has_no_obstacle(sidecars: Sidecars, tmp_path: Path) -> None:
@@ -89,16 +91,28 @@ def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tm
         expect(sidecar, "")
 
 
+def test_log_shows_whether_the_sidecar_leads(sidecars: Sidecars, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path / "nodes", 1) as quorum, blocking.connect(quorum.endpoints) as client:
+        sidecars.endpoints = quorum.endpoints[0]
+        sidecar = sidecars.start("a", "x", "--duration", "1m")
+        leading = SidecarReport("leading", is_leader=True, term=1)
+        until("the log shows the election", lambda: report_in_log(sidecar.output, NAME) == leading)
+        assert report_in_log(sidecar.output, "test/other") == SidecarReport()
+        client.declare(NAME, mode="Paused")
+        sidecar.ask("POST", "/v1/leases/x/release")
+        until("the log shows the release", lambda: report_in_log(sidecar.output, NAME) == SidecarReport(FORMER))
+
+
 def test_failed_connection_to_a_second_node_is_no_obstacle() -> None:
     lines = ("connected to node-0:7400", "node-1:7400: unknown host")
     log = "\n".join(json.dumps({"logger": "leaderlease.session", "msg": line}) for line in lines)
-    assert report_in_log(log) == SidecarReport()
+    assert report_in_log(log, NAME) == SidecarReport()
 
 
 @pytest.mark.parametrize("body", [b"", b"<html>", b"{}", b"[]", b'{"state": 1}', b'{"state": "\xff"}', b"[" * 100_000])
 def test_answer_of_another_server_is_not_a_report(body: bytes) -> None:
     assert parse_report(body) is None
-    assert report_in_log(body.decode(errors="replace")) == SidecarReport()
+    assert report_in_log(body.decode(errors="replace"), NAME) == SidecarReport()
 
 
 def test_report_is_one_bounded_line() -> None:

@@ -30,8 +30,12 @@ REASONS = {
     "ca": "UntrustedCA",
     "token": "TokenRefused",
     "elsewhere": "OtherCluster",
+    "misplaced": "LabelOnWorkload",
+    "refused": "NoPods",
 }
 """The name of each lease, and the reason that its mistake must have."""
+UNLABELLED = ("annotated", "misplaced", "refused")
+"""The leases for which no pod has the label. The operator watches only such pods."""
 CLUSTER = "0b9f1c52-6a55-4d0e-9d43-7f1f3c8e2a10"
 
 
@@ -52,6 +56,14 @@ def with_own_sidecar(name: str, space: str, *options: str, beside: Any = ()) -> 
     sidecar["volumeMounts"] = [{"name": "ca", "mountPath": "/nodes"}]
     volumes = [{"name": "ca", "configMap": {"name": "ca"}}]
     return pod(name, name, containers=[sidecar, *beside], volumes=volumes)
+
+
+def deployment(template: dict[str, Any], labels: dict[str, str], replicas: int) -> dict[str, Any]:
+    name = template["metadata"].pop("name")
+    template["metadata"]["labels"]["app"] = name
+    template = {"metadata": template["metadata"], "spec": template["spec"]}
+    spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "labels": labels}, "spec": spec}
 
 
 def lease(name: str, **spec: Any) -> dict[str, Any]:
@@ -77,6 +89,8 @@ def mistakes(space: str) -> Iterator[dict[str, Any]]:
     yield pod("typo", "tpyo")
     yield pod("annotated", annotations={INJECT: "annotated"})
     yield pod("missed")
+    yield deployment(pod("misplaced"), {INJECT: "misplaced"}, replicas=0)
+    yield deployment(pod("refused", "refused", {"leaderlease.dev/helth-http": "8081/healthz"}), {}, replicas=1)
     yield pod("health", "health", {"leaderlease.dev/health-http": "8081/healthz"})
     yield pod("dns", "dns", dnsPolicy="None", dnsConfig={"nameservers": ["127.0.0.1"]})
     yield with_own_sidecar("ca", space, *nodes, "--tls-ca", f"{ACCOUNT}/ca.crt")
@@ -119,12 +133,12 @@ def test_why_explains_each_mistake(space: str, tmp_path: Path) -> None:
         kube.until("the default account exists", lambda: kube.get("serviceaccount", "default", "-n", space))
         apply(space, *mistakes(space))
         kube.kubectl("label", "pod", "missed", "-n", space, f"{INJECT}=missed")
-        # The operator watches only pods that have the label.
-        until_written(space, {**REASONS, "annotated": "NoCandidate"})
+        until_written(space, REASONS | dict.fromkeys(UNLABELLED, "NoCandidate"))
         for user in (None, tenant):
             assert {name: why(space, name, user)["reason"] for name in REASONS} == REASONS
             misspelt = why(space, "tpyo", user)
             assert (misspelt["reason"], f"{space}/typo" in misspelt["message"]) == ("NotDeclared", True)
+        assert "did you mean leaderlease.dev/health-http" in why(space, "refused", tenant)["message"]
         assert "lacks the right" in why(space, "idle", tenant)["notes"][0]
 
 
@@ -141,3 +155,16 @@ def test_why_explains_a_lock_delay(space: str, tmp_path: Path) -> None:
             assert [why(space, "delayed", user)["reason"] for user in (None, tenant)] == ["LockDelay"] * 2
         finally:
             kube.kill_processes(uid)
+
+
+@pytest.mark.alone
+@pytest.mark.nightly
+def test_tenant_sees_the_real_leader_while_no_operator_updates_the_status(deploy: kube.Deploy, tmp_path: Path) -> None:
+    app = deploy(3.0, replicas=2)
+    before = app.leader()
+    with plugin.user("tenant", app.namespace, tmp_path, views_namespace=True) as tenant, kube.operators_away():
+        assert plugin.run("transfer", app.lease).code == 0
+        after = app.journal.next_reign(before.term, 60)
+        assert app.status()["term"] == before.term
+        answer = why(app.namespace, app.name, tenant)
+    assert (answer["holder"]["name"], answer["term"]) == (after.pod, after.term)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts
-from leaderlease.diagnosis.sidecars import sidecar_cause
+from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.diagnosis.similar import similar_leases, similar_words
 from leaderlease.wire.session import Applicant, Spec
 
@@ -120,14 +120,17 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
     log = commands.sidecar_log(facts, pod.name)
     if pod.report is None:
         return Cause(causes.UNKNOWN, "has a sidecar whose state is unknown", "Read the sidecar's log", log)
+    if pod.report.state == SILENT:
+        show = commands.kubectl(facts, "get", "pod", pod.name, "-o", "wide")
+        return Cause(causes.UNKNOWN, "cannot be reached, so its host may be down", "Find its host, and check it", show)
     if pod.report.is_leader:
         return Cause(causes.UNKNOWN, f"reports that it leads, term {pod.report.term}", "Read the sidecar's log", log)
     if pod.report.is_stale and not pod.report.reason:
         return Cause(causes.UNKNOWN, "has a sidecar that is still connecting", "If this lasts, read its log", log)
     has_holder = facts.lease is not None and facts.lease.holder is not None
-    if not pod.report.reason and (pod.report.state == "waiting" or (not pod.report.state and has_holder)):
+    if not pod.report.reason and (pod.report.state == "waiting" or (pod.report.state in ("", FORMER) and has_holder)):
         return Cause(causes.WAITING, "waits for the lease")
-    if not pod.report.state and not pod.report.reason:
+    if pod.report.state in ("", FORMER) and not pod.report.reason:
         return Cause(causes.UNKNOWN, "has a sidecar whose log shows no known cause", "Read the sidecar's log", log)
     state = ": ".join(filter(None, (pod.report.state, pod.report.reason)))
     return Cause(causes.UNKNOWN, f"has a sidecar that reports {state}", "Read the sidecar's log", log)
@@ -172,7 +175,7 @@ def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
             delete,
         )
     message = "has the label but no sidecar, because the webhook did not inject it when the pod was created"
-    advice = "Make sure that the operator is running and serves this namespace, then replace the pod"
+    advice = "Make sure that the pod template has the label and that the operator is running, then replace the pod"
     return Cause(causes.INJECTION_MISSED, message, advice, delete)
 
 

@@ -38,6 +38,10 @@ OTHER_CLUSTER: Final = "OtherCluster"
 TOKEN_REFUSED: Final = "TokenRefused"
 CANNOT_CONNECT: Final = "CannotConnect"
 
+# A workload without a candidate among its pods.
+LABEL_ON_WORKLOAD: Final = "LabelOnWorkload"
+NO_PODS: Final = "NoPods"
+
 OBSTACLES: Final = (
     NOT_ADMITTED,
     HEALTH_CHECK_FAILING,
@@ -50,6 +54,8 @@ OBSTACLES: Final = (
     SIDECAR_NOT_RUNNING,
     LABEL_TYPO,
     INJECT_AS_ANNOTATION,
+    LABEL_ON_WORKLOAD,
+    NO_PODS,
 )
 """The reasons that keep a candidate from leading. If two affect equally many candidates, the first is reported."""
 

@@ -17,8 +17,10 @@ from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts
 from leaderlease.diagnosis.quorum import quorum_cause
+from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import combined
+from leaderlease.diagnosis.workloads import workload_causes
 from leaderlease.parsing.times import format_rounded
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.session import Spec
@@ -33,7 +35,7 @@ def explain(facts: Facts) -> Explanation:
     """Return who holds the lease or why nobody does, with the state of each candidate and the next step."""
     facts = _with_fresher_holder(facts)
     lease = facts.lease
-    candidates = candidate_causes(facts)
+    candidates = [*candidate_causes(facts), *workload_causes(facts)]
     cause = _unread_cause(facts) if lease is None else _lease_cause(facts, lease, candidates)
     holder = lease.holder if lease is not None and cause.reason == causes.HELD else None
     term = lease.term if lease is not None else 0
@@ -71,7 +73,7 @@ def _with_fresher_holder(facts: Facts) -> Facts:
             return replace(facts, lease=fresh, terms=(*facts.terms, Term(report.term, pod.name)), notes=notes)
     for pod, report in answered:
         is_named = lease.holder is not None and lease.holder.pod_uid == pod.uid and not lease.is_in_lock_delay
-        if is_named and report.state not in ("leading", "stepping_down"):
+        if is_named and report.state not in ("leading", "stepping_down", SILENT):
             return replace(facts, lease=replace(lease, holder=None), notes=notes)
     return facts
 
@@ -117,11 +119,17 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
 
 def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) -> Cause:
     message = f"{holder.name} leads, term {lease.term}"
-    is_gone = holder.pod_uid and facts.pods is not None and all(pod.uid != holder.pod_uid for pod in facts.pods)
-    if lease.is_copy and is_gone:
-        message = f"the status names {holder.name} as the leader of term {lease.term}, but that pod is gone or ending"
+    pod = next((pod for pod in facts.pods or () if pod.uid == holder.pod_uid), None)
+    is_gone = holder.pod_uid and facts.pods is not None and pod is None
+    is_silent = pod is not None and pod.report is not None and pod.report.state == SILENT
+    if lease.is_copy and (is_gone or is_silent):
+        trouble = "is gone or ending" if is_gone else "cannot be reached"
+        message = f"the status names {holder.name} as the leader of term {lease.term}, but that pod {trouble}"
         describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
         return Cause(causes.UNKNOWN, message, "If this lasts, check that the operator is running", describe)
+    if pod is not None and not pod.is_ready:
+        describe = commands.kubectl(facts, "describe", "pod", pod.name)
+        return Cause(causes.HELD, f"{message}, but its pod is not ready", "Check that its application works", describe)
     if lease.is_permanent:
         # The command is not printed: run without a check, it could give the lock a second holder.
         advice = 'If the holder has stopped for good, revoke the lock: see "Free a lease" in `leaderlease help cli`'

@@ -53,7 +53,8 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
 class SidecarReport(msgspec.Struct, frozen=True):
     """What a sidecar says about a lease. The attributes are those of its ``GET /v1/leases/NAME``.
 
-    ``state`` is empty if the report was taken from a log, which does not show whether the sidecar leads.
+    ``state`` is empty if the report was taken from a log that does not show it, and ``silent`` if the pod's host did
+    not answer.
     """
 
     state: str = ""
@@ -88,9 +89,30 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     sidecar: str = "off"
     sidecar_leases: frozenset[str] = frozenset()
     is_selected: bool | None = None
+    is_ready: bool = True
     not_running: str = ""
     endpoints: tuple[str, ...] = ()
     report: SidecarReport | None = None
+
+
+class WorkloadFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """A Deployment, StatefulSet or DaemonSet in the namespace of the lease.
+
+    Attributes:
+        name: The kind and the name, such as ``deployment/web``.
+        own_leases: The leases in its own injection label, where they have no effect.
+        leases: The leases that its pod template names.
+        is_selected: Whether ``candidates.podSelector`` matches its pod template.
+        failure: Why its controller cannot create pods, if its status says so.
+    """
+
+    name: str
+    own_leases: frozenset[str] = frozenset()
+    leases: frozenset[str] = frozenset()
+    is_selected: bool = False
+    has_pods: bool = False
+    is_scaled_to_zero: bool = False
+    failure: str = ""
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,6 +126,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         endpoints: The nodes of the lease's quorum, as its sidecars should name them. Empty if unknown.
         applicants: The clients that wait at the nodes, or were refused there. None if the nodes were not asked.
         pods: The pods of the namespace that have neither ended nor been deleted. None if they are unknown.
+        workloads: The workloads of the namespace. They are read only if no pod explains why nobody leads.
         names: The names of other leases.
         terms: The recent terms. Each source may know other parts of the same term.
         reported: The cause that the operator has written to the LeaderLease.
@@ -121,6 +144,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     endpoints: tuple[str, ...] = ()
     applicants: tuple[Applicant, ...] | None = None
     pods: tuple[PodFacts, ...] | None = None
+    workloads: tuple[WorkloadFacts, ...] = ()
     names: frozenset[str] = frozenset()
     terms: tuple[Term, ...] = ()
     reported: Cause | None = None

@@ -19,6 +19,9 @@ REASON_CHARS_MAX: Final = 512
 """The limit of a sidecar's reason. Whatever else listens on its port could send more."""
 REPORT_BYTES_MAX: Final = 16 << 10
 UNHEALTHY: Final = "unhealthy"
+SILENT: Final = "silent"
+FORMER: Final = "former leader"
+"""States that no sidecar reports: its host does not answer, or its log shows that its last term has ended."""
 
 _CONNECTION: Final = re.compile(
     r"(?:could not connect to|this client was rejected by) .*?:\d+: (.*?)(?:; check the a|$)"
@@ -33,6 +36,8 @@ _FAILURES: Final = {
 """Errors that prove a cause even if only one node is concerned, because that node has answered."""
 _UNKNOWN_HOST: Final = re.compile(r"unknown host.*")
 _LOG_LINE: Final = re.compile(r"\S+ \S+ [A-Z] (?P<logger>leaderlease[.\w]*): (?P<msg>.*)")
+_ELECTED: Final = re.compile(r"elected, term (\d{1,16})")
+_ENDED: Final = re.compile(r"releasing term \d+|term \d+ (was lost|will expire)")
 _NODE_FAILURE: Final = re.compile(r"(\S+:\d+): (.*)")
 
 
@@ -51,9 +56,10 @@ def parse_report(body: bytes) -> SidecarReport | None:
     return msgspec.structs.replace(report, state=state, reason=reason) if state else None
 
 
-def report_in_log(log: str) -> SidecarReport:
-    """Return the state that the end of a sidecar's log shows. The log may be text or JSON."""
-    unhealthy = refused = ""
+def report_in_log(log: str, name: str) -> SidecarReport:
+    """Return the state of the lease ``name`` that the end of a sidecar's log shows. The log may be text or JSON."""
+    unhealthy = ""
+    campaign = SidecarReport()
     is_cut_off = False
     failures: dict[str, str] = {}
     for record in map(_parse_line, log.splitlines()):
@@ -61,7 +67,8 @@ def report_in_log(log: str) -> SidecarReport:
         if record.logger == "leaderlease.sidecar.health" and text.startswith("the application is "):
             unhealthy = text.partition("unhealthy: ")[2]
         elif record.logger == "leaderlease.sidecar.candidate":
-            refused = text if NOT_DECLARED in text else ""
+            if text.startswith(f"{name}: "):
+                campaign = _after(campaign, text.removeprefix(f"{name}: "))
         elif record.logger == "leaderlease.session" and text.startswith("connected to "):
             is_cut_off = False
             failures.clear()
@@ -70,12 +77,23 @@ def report_in_log(log: str) -> SidecarReport:
             failures[found[1]] = found[2]
         elif "could not connect to " in text or "this client was rejected by " in text:
             is_cut_off = True
+    if campaign.is_leader:
+        return campaign
     if unhealthy:
         return SidecarReport(UNHEALTHY, unhealthy)
     if is_cut_off and failures:
         reasons = "; ".join(dict.fromkeys(failures.values()))
-        return SidecarReport(reason=f"could not connect to {next(iter(failures))}: {reasons}")
-    return SidecarReport(reason=refused)
+        return SidecarReport(campaign.state, f"could not connect to {next(iter(failures))}: {reasons}")
+    return campaign
+
+
+def _after(report: SidecarReport, text: str) -> SidecarReport:
+    """Return the state of a campaign after one of its log messages."""
+    if found := _ELECTED.match(text):
+        return SidecarReport("leading", is_leader=True, term=int(found[1]))
+    if _ENDED.match(text):
+        return SidecarReport(FORMER)
+    return report if report.is_leader else SidecarReport(report.state, text if NOT_DECLARED in text else "")
 
 
 def _parse_line(line: str) -> _Record:

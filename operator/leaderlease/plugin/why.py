@@ -17,16 +17,16 @@ from leaderlease.cli.connection import Connection
 from leaderlease.cli.inquiry import ask_nodes
 from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, TRUE, find
 from leaderlease.controller.kube.resource import POD, SIDECAR, Json, LeaseSpec, Pod, declaration, lease_spec, pod_of
-from leaderlease.controller.leases.facts import cause_in, pod_facts, terms_of
+from leaderlease.controller.leases.facts import cause_in, pod_facts, terms_of, workload_facts
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import needs_report
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts, SidecarReport
-from leaderlease.diagnosis.sidecars import parse_report, report_in_log
+from leaderlease.diagnosis.sidecars import SILENT, parse_report, report_in_log
 from leaderlease.errors import ConnectionFailed
-from leaderlease.plugin.kubectl import BadSettings, Forbidden, Kubectl, KubectlError
+from leaderlease.plugin.kubectl import BadSettings, Forbidden, Kubectl, KubectlError, NotFound
 from leaderlease.plugin.quorums import DEFAULT, LEASES, QUORUMS
 
 SIDECARS_MAX: Final = 8
@@ -34,6 +34,8 @@ SIDECARS_MAX: Final = 8
 PROXY_TIMEOUT_S: Final = 3
 LOG_TIMEOUT_S: Final = 5
 LOG_LINES: Final = 200
+WORKLOADS: Final = "deployments.apps,statefulsets.apps,daemonsets.apps"
+FROM_STATUS: Final = "this answer relies on the LeaderLease's status, which is out of date while no operator runs"
 
 Connect = Callable[[str], AbstractAsyncContextManager[Connection]]
 
@@ -55,16 +57,17 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
     body = by_name.get(short)
     spec = lease_spec(body) if body is not None else None
     pods = [] if isinstance(pod_list, Forbidden) else [pod_of(one) for one in pod_list]
+    is_chosen = bool(quorum)
     quorum = quorum or (spec.quorum if spec is not None else DEFAULT)
     try:
         facts = await _from_nodes(connect, quorum, name)
     except KubectlError as error:
         if isinstance(resources, Forbidden):
             raise Forbidden(f"{resources}; and the nodes cannot be asked: {error}") from None
-        if isinstance(error, BadSettings):
+        if isinstance(error, BadSettings) or (is_chosen and not isinstance(error, Forbidden)):
             raise
-        note = f"this answer relies on the LeaderLease's status, because the nodes were not asked: {error}"
-        facts = Facts(name=name, lease=_copied_lease(body, spec, pods), notes=(note,))
+        lease = _copied_lease(body, spec, pods)
+        facts = Facts(name=name, lease=lease, notes=(f"the nodes were not asked: {error}", FROM_STATUS))
     unread = (str(one) for one in (resources, pod_list) if isinstance(one, Forbidden))
     facts = replace(
         facts,
@@ -76,13 +79,19 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         is_kubectl=True,
         flags=tuple(kubectl.flags),
         quorum="" if quorum == DEFAULT else quorum,
-        notes=(*facts.notes, *unread),
+        notes=(*facts.notes, *unread, *_spec_notes(body)),
     )
     silent = {pod.uid for pod in facts.pods or () if needs_report(facts, pod) and not pod.not_running}
     if silent:
         asking = _ask_sidecars(kubectl, short, [pod for pod in pods if pod.uid in silent])
         (reports, notes), endpoints = await asyncio.gather(asking, _endpoints(kubectl, quorum))
         facts = replace(facts, pods=pod_facts(pods, spec, reports), endpoints=endpoints, notes=(*facts.notes, *notes))
+    if explain(facts).reason == causes.NO_CANDIDATE:
+        workloads = await _list(kubectl, namespace, WORKLOADS)
+        if isinstance(workloads, Forbidden):
+            facts = replace(facts, notes=(*facts.notes, str(workloads)))
+        else:
+            facts = replace(facts, workloads=tuple(workload_facts(one, spec) for one in workloads))
     return explain(facts)
 
 
@@ -118,6 +127,12 @@ def _copied_lease(body: Json | None, spec: LeaseSpec | None, pods: list[Pod]) ->
         is_in_lock_delay=reported is not None and reported.reason == causes.LOCK_DELAY,
         is_copy=True,
     )
+
+
+def _spec_notes(body: Json | None) -> list[str]:
+    if body is None or (body.get("status") or {}).get("observedGeneration") == body["metadata"].get("generation"):
+        return []
+    return ["the latest spec of the LeaderLease has not reached the nodes; check that the operator is running"]
 
 
 def _copied_terms(body: Json | None, facts: Facts) -> tuple[Term, ...]:
@@ -165,6 +180,8 @@ async def _ask_sidecar(kubectl: Kubectl, lease: str, pod: Pod) -> SidecarReport 
     where = (f"--namespace={pod.namespace}", f"--container={SIDECAR}", f"--request-timeout={LOG_TIMEOUT_S}s")
     try:
         log = await kubectl.run("logs", *where, f"--tail={LOG_LINES}", f"pod/{pod.name}")
-    except KubectlError as error:
+    except (Forbidden, NotFound) as error:
         return f"the log of {pod.name} could not be read: {error}"
-    return report_in_log(log.decode(errors="replace"))
+    except KubectlError:
+        return SidecarReport(SILENT)
+    return report_in_log(log.decode(errors="replace"), f"{pod.namespace}/{lease}")

@@ -7,10 +7,11 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Final
 
-from leaderlease.controller.kube.resource import Json, LeaseSpec, Pod
+from leaderlease.controller.kube.conditions import find
+from leaderlease.controller.kube.resource import Json, LeaseSpec, Pod, lease_names
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Explanation, Term
-from leaderlease.diagnosis.facts import PodFacts, SidecarReport
+from leaderlease.diagnosis.facts import PodFacts, SidecarReport, WorkloadFacts
 from leaderlease.parsing.values import split_list
 
 NEXT: Final = ". Next: "
@@ -39,12 +40,30 @@ def pod_facts(
             sidecar=pod.sidecar,
             sidecar_leases=pod.container.leases,
             is_selected=selector.matches(pod.labels) if selector is not None else None,
+            is_ready=pod.is_ready,
             not_running=pod.container.not_running,
             endpoints=tuple(split_list(pod.container.endpoints)),
             report=reports.get(pod.uid),
         )
         for pod in pods
         if not (pod.is_over or pod.is_terminating)
+    )
+
+
+def workload_facts(body: Json, spec: LeaseSpec | None) -> WorkloadFacts:
+    """Return the facts about a Deployment, StatefulSet or DaemonSet."""
+    selector = spec.candidates.pod_selector if spec is not None else None
+    template = body["spec"]["template"].get("metadata") or {}
+    status = body.get("status") or {}
+    failure = find(status, "ReplicaFailure")
+    return WorkloadFacts(
+        name=f"{body['kind'].lower()}/{body['metadata']['name']}",
+        own_leases=frozenset(lease_names(body["metadata"])),
+        leases=frozenset(lease_names(template)),
+        is_selected=selector is not None and selector.matches(template.get("labels") or {}),
+        has_pods=bool(status.get("replicas") or status.get("currentNumberScheduled")) and not failure,
+        is_scaled_to_zero=body["spec"].get("replicas") == 0,
+        failure=failure.get("message", ""),
     )
 
 

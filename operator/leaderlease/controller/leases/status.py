@@ -143,7 +143,8 @@ def _quorum_condition(seen: Observed) -> Condition:
 
 def _elected_condition(seen: Observed) -> Condition:
     if not seen.is_quorum_available:
-        message = "the quorum does not answer, so the leader is unknown"
+        quorum = _quorum_condition(seen)
+        message = f"{quorum.reason}: the leader is unknown; {quorum.message}"
         return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message)
     history = seen.history
     if history.holder is None or seen.is_in_lock_delay:
