@@ -22,7 +22,7 @@ REASONS = {
     "idle": "NoCandidate",
     "paused": "Paused",
     "account": "NotAdmitted",
-    "typo": "LabelTypo",
+    "billing": "LabelTypo",
     "annotated": "InjectAsAnnotation",
     "missed": "InjectionMissed",
     "health": "HealthCheckFailing",
@@ -80,13 +80,14 @@ def mistakes(space: str) -> Iterator[dict[str, Any]]:
     ca = {"ca.crt": quorum["status"]["access"]["ca"]}
     yield {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "ca"}, "data": ca}
     specs = {
+        "sound": {"leaseDuration": "1m"},
         "paused": {"mode": "Paused"},
         "account": {"candidates": {"serviceAccountNames": ["billing"]}},
     }
     yield from (lease(name, **specs.get(name, {})) for name in REASONS)
     yield pod("sound", "sound")
     yield pod("account", "account")
-    yield pod("typo", "tpyo")
+    yield pod("billing", "biling")
     yield pod("annotated", annotations={INJECT: "annotated"})
     yield pod("missed")
     yield deployment(pod("misplaced"), {INJECT: "misplaced"}, replicas=0)
@@ -128,7 +129,9 @@ def why(space: str, name: str, user: plugin.User | None = None) -> dict[str, Any
     return answer
 
 
+@pytest.mark.alone
 def test_why_explains_each_mistake(space: str, tmp_path: Path) -> None:
+    """It runs alone, because its pods and commands would take the processors from scenarios with short leases."""
     with plugin.user("tenant", space, tmp_path, views_namespace=True) as tenant:
         kube.until("the default account exists", lambda: kube.get("serviceaccount", "default", "-n", space))
         apply(space, *mistakes(space))
@@ -136,8 +139,8 @@ def test_why_explains_each_mistake(space: str, tmp_path: Path) -> None:
         until_written(space, REASONS | dict.fromkeys(UNLABELLED, "NoCandidate"))
         for user in (None, tenant):
             assert {name: why(space, name, user)["reason"] for name in REASONS} == REASONS
-            misspelt = why(space, "tpyo", user)
-            assert (misspelt["reason"], f"{space}/typo" in misspelt["message"]) == ("NotDeclared", True)
+            misspelt = why(space, "biling", user)
+            assert (misspelt["reason"], f"{space}/billing" in misspelt["message"]) == ("NotDeclared", True)
         assert "did you mean leaderlease.dev/health-http" in why(space, "refused", tenant)["message"]
         assert "lacks the right" in why(space, "idle", tenant)["notes"][0]
 
