@@ -9,7 +9,7 @@ from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Explanation, Leader
-from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts, SidecarReport, WorkloadFacts
+from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts, PodFacts, SidecarReport, WorkloadFacts
 from leaderlease.diagnosis.sidecars import FORMER, SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.wire.session import Applicant, Spec
@@ -171,6 +171,11 @@ def test_operators_finding_counts_only_where_the_pods_are_silent() -> None:
 def test_lease_without_nodes_and_status_is_unknown() -> None:
     assert explained(lease=None).reason == "Unknown"
     assert explained(lease=None, reported=Cause("NoMajority", "too few nodes answer")).reason == "NoMajority"
+
+
+def test_cause_in_an_old_status_does_not_hide_that_no_node_answers() -> None:
+    nodes = (NodeFacts("node-0", failure="connection refused"),)
+    assert explained(lease=None, nodes=nodes, reported=Cause("NoCandidate", "none is known")).reason == "Unreachable"
 
 
 def test_sidecars_correct_a_status_that_is_out_of_date() -> None:

@@ -42,6 +42,8 @@ CANNOT_CONNECT: Final = "CannotConnect"
 LABEL_ON_WORKLOAD: Final = "LabelOnWorkload"
 NO_PODS: Final = "NoPods"
 
+OUTAGES: Final = (UNREACHABLE, NO_MAJORITY, DISKS_LOST, QUORUM_NOT_FOUND)
+"""The reasons that the operator reports about a quorum."""
 OBSTACLES: Final = (
     NOT_ADMITTED,
     HEALTH_CHECK_FAILING,

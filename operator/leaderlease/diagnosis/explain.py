@@ -80,11 +80,12 @@ def _with_fresher_holder(facts: Facts) -> Facts:
 
 def _unread_cause(facts: Facts) -> Cause:
     """Return the reason why the state of the lease is unknown."""
-    if facts.reported is not None and not any(node.status or node.standing for node in facts.nodes):
+    reported = facts.reported
+    has_answer = any(node.status or node.standing for node in facts.nodes)
+    # Any other reported cause was written before the nodes failed.
+    if reported is not None and reported.reason in causes.OUTAGES and not has_answer:
         command = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
-        return replace(
-            facts.reported, advice="Read the conditions, and tell the quorum's administrator", command=command
-        )
+        return replace(reported, advice="Read the conditions, and tell the quorum's administrator", command=command)
     if facts.nodes:
         return quorum_cause(facts)
     return Cause(
