@@ -1,19 +1,13 @@
 """The entry point of ``kubectl-leaderlease`` and ``python -m leaderlease.plugin``."""
 
-import signal
 import sys
+
+from leaderlease.__main__ import main as run
 
 
 def main() -> int:
-    """Run one command and return its exit code. Ctrl-C exits without a traceback, even during imports."""
-    is_default = signal.getsignal(signal.SIGINT) is signal.default_int_handler
-    if is_default:
-        signal.signal(signal.SIGINT, signal.SIG_DFL)
-    from leaderlease.plugin.commands import main as run
-
-    if is_default:
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-    return run()
+    """Run one command and return its exit code."""
+    return run("leaderlease.plugin.commands")
 
 
 if __name__ == "__main__":
