@@ -20,8 +20,8 @@ from leaderlease.diagnosis.explanation import Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import terms_in
-from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused
-from leaderlease.wire.reasons import NO_MAJORITY
+from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
+from leaderlease.wire.reasons import NO_MAJORITY, reason_at
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, Details, LeaseInfo, NodeStatus
 
 STRAGGLERS_S: Final = 1.5
@@ -110,8 +110,7 @@ async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer
     except (ConfigError, LeaseRefused):
         raise
     except LeaderLeaseError as error:
-        reasons = error.reasons if isinstance(error, ConnectionFailed) else {}
-        return _Answer(endpoint, status, failure=reasons.get(endpoint) or str(error))
+        return _Answer(endpoint, status, failure=reason_at(endpoint, error))
 
 
 async def _details_at_old_node(client: Client, name: str, info: LeaseInfo | None) -> Details:

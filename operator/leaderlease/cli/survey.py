@@ -6,7 +6,8 @@ import time
 import msgspec
 
 from leaderlease.cli.connection import Connection
-from leaderlease.errors import ConnectionFailed, LeaderLeaseError
+from leaderlease.errors import LeaderLeaseError
+from leaderlease.wire.reasons import reason_at
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import Standing
 
@@ -58,5 +59,4 @@ async def _ask_status(connection: Connection, endpoint: str) -> Seen:
             status = await client.status()
             return Seen(endpoint, status, round_trip_ms=round((time.perf_counter() - began_s) * 1000, 3))
     except LeaderLeaseError as error:
-        reasons = error.reasons if isinstance(error, ConnectionFailed) else {}
-        return Seen(endpoint, failure=reasons.get(endpoint) or str(error))
+        return Seen(endpoint, failure=reason_at(endpoint, error))

@@ -49,7 +49,7 @@ def parse_address(text: str, field: str) -> tuple[str, int]:
     """
     host, colon, port = text.strip().rpartition(":")
     host = host[1:-1] if host[:1] == "[" and host[-1:] == "]" else host
-    if not colon or not _is_port(port) or not is_host(host):
+    if not colon or not is_port(port) or not is_host(host):
         refuse_address(field, text, f"host:port, for example {EXAMPLE}")
     return host, int(port)
 
@@ -57,7 +57,7 @@ def parse_address(text: str, field: str) -> tuple[str, int]:
 def parse_listen(text: str, field: str) -> tuple[str, int]:
     """Parse a listen address into a host and a port. An empty host or ``*`` means all local addresses."""
     host, colon, port = text.strip().rpartition(":")
-    if colon and host in ("", "*") and _is_port(port):
+    if colon and host in ("", "*") and is_port(port):
         return "", int(port)
     return parse_address(text, field)
 
@@ -101,5 +101,6 @@ def is_loopback(address: str) -> bool:
         return host == "localhost"
 
 
-def _is_port(text: str) -> bool:
+def is_port(text: str) -> bool:
+    """Return whether ``text`` is a port number. 0 counts as one."""
     return text.isascii() and text.isdigit() and len(text) <= 5 and int(text) <= PORT_MAX

@@ -7,7 +7,8 @@ from contextlib import AbstractAsyncContextManager
 from typing import Final
 
 from leaderlease.client.sdk import Client
-from leaderlease.errors import ConnectionFailed, LeaderLeaseError
+from leaderlease.errors import LeaderLeaseError
+from leaderlease.wire.reasons import reason_at
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import VOTING, Standing
 
@@ -89,8 +90,7 @@ class Probe:
                         await self._ask(self.client)
                         await asyncio.sleep(STATUS_PERIOD_S)
             except LeaderLeaseError as error:
-                reasons = error.reasons if isinstance(error, ConnectionFailed) else {}
-                self._failure = reasons.get(self.endpoint) or str(error)
+                self._failure = reason_at(self.endpoint, error)
                 self.is_tried = True
             finally:
                 self.client = None

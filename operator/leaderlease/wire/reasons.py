@@ -3,7 +3,7 @@
 import errno
 from typing import Final
 
-from leaderlease.errors import ConfigError
+from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError
 
 REFUSED: Final = "connection refused"
 CLOSED: Final = "the other side closed the connection"
@@ -47,6 +47,12 @@ def reason_of(error: BaseException) -> str:
     if isinstance(library_reason, str):
         return f"TLS: {library_reason.replace('_', ' ').lower()}"
     return (isinstance(error, OSError) and error.strerror) or str(error) or type(error).__name__
+
+
+def reason_at(endpoint: str, error: LeaderLeaseError) -> str:
+    """Return why a request to one endpoint failed, without the address if the error has a reason for it."""
+    reasons = error.reasons if isinstance(error, ConnectionFailed) else {}
+    return reasons.get(endpoint) or str(error)
 
 
 def cannot_listen(flag: str, address: object, error: OSError) -> ConfigError:

@@ -3,13 +3,12 @@
 import sys
 from collections.abc import Mapping
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
+from leaderlease.parsing.hosts import is_port
 from leaderlease.parsing.values import split_list
-
-PORT_MAX: Final = 65_535
 
 
 class SidecarContainer(msgspec.Struct, frozen=True):
@@ -36,7 +35,7 @@ def read_sidecar(container: Mapping[str, Any], status: Mapping[str, Any]) -> Sid
         leases=frozenset() if any("$" in name for name in leases) else frozenset(leases),
         # All sidecars of an installation share this string.
         endpoints=sys.intern("".join(_values(container, "endpoints")[-1:])),
-        port=int(port) if port.isdecimal() and len(port) <= 5 and int(port) <= PORT_MAX else 0,
+        port=int(port) if is_port(port) else 0,
         not_running=_why_not_running(container.get("name", ""), status),
     )
 
