@@ -36,7 +36,7 @@ from leaderlease.controller.quorums.installation import Installation
 from leaderlease.controller.quorums.own_quorum import is_of_another, own_quorum_actions
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.writer import Writer
-from leaderlease.diagnosis.candidates import needs_report
+from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
 
@@ -220,8 +220,7 @@ class Reconciler:
         silent: set[str] = set()
         if seen.is_leaderless and seen.spec.mode == "Active":
             seen = self._observer.observe_vacancy(key, seen)
-            facts = facts_of(seen)
-            silent = {pod.uid for pod in facts.pods or () if needs_report(facts, pod)}
+            silent = pods_to_ask(facts_of(seen))
         if not silent:
             self._survey.forget(key)
             return seen

@@ -26,9 +26,9 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
     lease = facts.lease
     found: list[tuple[str, Cause]] = []
     seen = set()
-    if lease is not None and lease.holder is not None and not (lease.is_changing or lease.is_in_lock_delay):
-        found.append((lease.holder.name, Cause(causes.HELD, f"leads, term {lease.term}")))
-        seen.add(lease.holder.pod_uid)
+    if lease is not None and lease.leader is not None:
+        found.append((lease.leader.name, Cause(causes.HELD, f"leads, term {lease.term}")))
+        seen.add(lease.leader.pod_uid)
     others: list[tuple[str, Cause]] = []
     # A client that has moved to another node can have an old refusal at the first one.
     for who in sorted(facts.applicants or (), key=lambda who: bool(who.refusal)):
@@ -45,8 +45,12 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
     return found + sorted(others, key=lambda one: one[0])
 
 
-def needs_report(facts: Facts, pod: PodFacts) -> bool:
-    """Return whether only the pod's sidecar can say what it lacks."""
+def pods_to_ask(facts: Facts) -> set[str]:
+    """Return the UIDs of the pods for which only their sidecar can say what they lack."""
+    return {pod.uid for pod in facts.pods or () if _needs_report(facts, pod)}
+
+
+def _needs_report(facts: Facts, pod: PodFacts) -> bool:
     if not _has_sidecar(facts, pod):
         return False
     lease = facts.lease
@@ -117,6 +121,11 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
         return Cause(causes.NOT_DECLARED, "waits until the lease is declared")
     if spec is not None and spec.mode != "Active":
         return Cause(spec.mode, "waits until the mode is Active")
+    return _without_obstacle(facts, pod)
+
+
+def _without_obstacle(facts: Facts, pod: PodFacts) -> Cause:
+    """Return the state of a pod with a running sidecar, for which no obstacle is known."""
     log = commands.sidecar_log(facts, pod.name)
     if pod.report is None:
         return Cause(causes.UNKNOWN, "has a sidecar whose state is unknown", "Read the sidecar's log", log)

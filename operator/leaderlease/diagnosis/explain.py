@@ -101,8 +101,8 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if era is not None and lease.holder is not None and lease.is_permanent:
         # No permanent lock is granted before the confirmation, so this one is from an earlier era.
         return _locks_waiting(facts, era)
-    if lease.holder is not None and not (lease.is_changing or lease.is_in_lock_delay):
-        return _held(facts, lease, lease.holder, candidates)
+    if lease.leader is not None:
+        return _held(facts, lease, lease.leader, candidates)
     spec = lease.spec
     if spec is None and not lease.is_automatic:
         return _not_declared(facts)
@@ -155,15 +155,19 @@ def _not_declared(facts: Facts) -> Cause:
         )
     message = "there is no such LeaderLease" if facts.has_resource is False else "the lease is not declared"
     if similar := similar_leases(facts.name, facts.names):
-        advice = "Correct the name where it is used, or look at the similar lease"
-        command = commands.own(facts, "why", similar[0])
-        return Cause(causes.NOT_DECLARED, f"{message}; similar names: {', '.join(similar)}", advice, command)
+        return _misspelt(facts, causes.NOT_DECLARED, message, similar)
     if facts.is_kubectl:
         advice = "Create a LeaderLease with this name, or choose one of those that exist"
         return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
     return Cause(
         causes.NOT_DECLARED, message, f"Declare it, {RESTART}", commands.declare(facts, Spec(DURATION_DEFAULT_MS))
     )
+
+
+def _misspelt(facts: Facts, reason: str, message: str, similar: list[str]) -> Cause:
+    advice = "Correct the name where it is used, or look at the similar lease"
+    command = commands.own(facts, "why", similar[0])
+    return Cause(reason, f"{message}; similar names: {', '.join(similar)}", advice, command)
 
 
 def _not_active(facts: Facts, spec: Spec) -> Cause:
@@ -218,9 +222,7 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         how = {"released": "was released", "expired": "expired", "revoked": "was revoked"}.get(ended_by, "ended")
         message = f"term {lease.term} {how}, and no candidate has acquired the lease since"
     if spec is None and not lease.term and (similar := similar_leases(facts.name, facts.names)):
-        advice = "Correct the name where it is used, or look at the similar lease"
-        command = commands.own(facts, "why", similar[0])
-        return Cause(causes.NO_CANDIDATE, f"{message}; similar names: {', '.join(similar)}", advice, command)
+        return _misspelt(facts, causes.NO_CANDIDATE, message, similar)
     if facts.is_kubectl or is_managed(facts):
         advice = f"Check that there are pods with the label {LABEL}={facts.short_name}"
         return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))

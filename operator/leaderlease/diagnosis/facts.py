@@ -49,6 +49,11 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     remaining_ms: int | None = None
     is_copy: bool = False
 
+    @property
+    def leader(self) -> Leader | None:
+        """The holder, unless its grant is unconfirmed or its time has run out."""
+        return None if self.is_changing or self.is_in_lock_delay else self.holder
+
 
 class SidecarReport(msgspec.Struct, frozen=True):
     """What a sidecar says about a lease. The attributes are those of its ``GET /v1/leases/NAME``.

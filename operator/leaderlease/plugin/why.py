@@ -19,7 +19,7 @@ from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM
 from leaderlease.controller.kube.resource import POD, SIDECAR, Json, LeaseSpec, Pod, declaration, lease_spec, pod_of
 from leaderlease.controller.leases.facts import cause_in, pod_facts, terms_of, workload_facts
 from leaderlease.diagnosis import causes
-from leaderlease.diagnosis.candidates import needs_report
+from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Explanation, Leader, Term
@@ -81,18 +81,18 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         quorum="" if quorum == DEFAULT else quorum,
         notes=(*facts.notes, *unread, *_spec_notes(body)),
     )
-    silent = {pod.uid for pod in facts.pods or () if needs_report(facts, pod) and not pod.not_running}
-    if silent:
-        asking = _ask_sidecars(kubectl, short, [pod for pod in pods if pod.uid in silent])
+    uids = pods_to_ask(facts)
+    if running := [pod for pod in pods if pod.uid in uids and not pod.container.not_running]:
+        asking = _ask_sidecars(kubectl, short, running)
         (reports, notes), endpoints = await asyncio.gather(asking, _endpoints(kubectl, quorum))
         facts = replace(facts, pods=pod_facts(pods, spec, reports), endpoints=endpoints, notes=(*facts.notes, *notes))
-    if explain(facts).reason == causes.NO_CANDIDATE:
-        workloads = await _list(kubectl, namespace, WORKLOADS)
-        if isinstance(workloads, Forbidden):
-            facts = replace(facts, notes=(*facts.notes, str(workloads)))
-        else:
-            facts = replace(facts, workloads=tuple(workload_facts(one, spec) for one in workloads))
-    return explain(facts)
+    explanation = explain(facts)
+    if explanation.reason != causes.NO_CANDIDATE:
+        return explanation
+    workloads = await _list(kubectl, namespace, WORKLOADS)
+    if isinstance(workloads, Forbidden):
+        return replace(explanation, notes=(*explanation.notes, str(workloads)))
+    return explain(replace(facts, workloads=tuple(workload_facts(one, spec) for one in workloads)))
 
 
 async def _list(kubectl: Kubectl, namespace: str, resource: str) -> list[Json] | Forbidden:

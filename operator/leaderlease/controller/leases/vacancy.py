@@ -13,7 +13,7 @@ from leaderlease.controller.kube.resource import is_admitted
 from leaderlease.controller.leases.facts import cause_in, condition_message, pod_facts, terms_of
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.diagnosis import causes
-from leaderlease.diagnosis.candidates import needs_report
+from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Leader
 from leaderlease.diagnosis.facts import Facts, LeaseFacts
@@ -44,9 +44,8 @@ def facts_of(seen: Observed) -> Facts:
 def vacant_condition(seen: Observed) -> Condition:
     """Return the condition for a lease that is vacant or in its lock delay."""
     facts = facts_of(seen)
-    pods = facts.pods or ()
-    unasked = [pod for pod in pods if needs_report(facts, pod)] if seen.reports is None else []
-    explanation = explain(replace(facts, pods=tuple(pod for pod in pods if pod not in unasked)))
+    unasked = pods_to_ask(facts) if seen.reports is None else set()
+    explanation = explain(replace(facts, pods=tuple(pod for pod in facts.pods or () if pod.uid not in unasked)))
     message = condition_message(explanation)
     old = find(seen.body.get("status") or {}, LEADER_ELECTED).get("message", "")
     if unasked and explanation.reason == causes.NO_CANDIDATE and (before := cause_in(old)) is not None:
