@@ -7,10 +7,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -35,10 +35,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -61,10 +61,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -83,10 +83,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -108,10 +108,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -132,10 +132,10 @@ metadata:
   name: leaderlease-viewer
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -149,10 +149,10 @@ metadata:
   name: leaderlease-administrator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -165,10 +165,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -181,10 +181,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -197,10 +197,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -213,10 +213,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -229,10 +229,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -249,10 +249,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -264,10 +264,10 @@ data:
     metadata:
       name: "default"
       labels:
-        helm.sh/chart: leaderlease-0.8.0
+        helm.sh/chart: leaderlease-0.9.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.8.0"
+        app.kubernetes.io/version: "0.9.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         leaderlease.dev/operator: leaderlease-system
@@ -299,10 +299,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -333,10 +333,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -402,10 +402,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -422,10 +422,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-view
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -442,10 +442,10 @@ kind: ClusterRole
 metadata:
   name: leaderlease-leaderlease-system-edit
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -461,10 +461,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-rebalance
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -478,10 +478,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-operator
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -495,10 +495,10 @@ kind: ClusterRoleBinding
 metadata:
   name: leaderlease-leaderlease-system-certificates
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -514,10 +514,10 @@ metadata:
   name: leaderlease-viewer
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -552,10 +552,10 @@ metadata:
   name: leaderlease-administrator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: access
@@ -589,10 +589,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -623,10 +623,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -658,10 +658,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -687,10 +687,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -705,10 +705,10 @@ metadata:
   name: leaderlease-operator-nodes
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -723,10 +723,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -741,10 +741,10 @@ metadata:
   name: leaderlease
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: client
@@ -764,10 +764,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -791,10 +791,10 @@ metadata:
   name: leaderlease-webhook
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
@@ -816,10 +816,10 @@ metadata:
   name: leaderlease-rollout
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: rollout
@@ -837,10 +837,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.8.0
+        helm.sh/chart: leaderlease-0.9.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.8.0"
+        app.kubernetes.io/version: "0.9.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: rollout
@@ -860,7 +860,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: wait
-          image: leaderlease/operator:0.8.0
+          image: leaderlease/operator:0.9.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, -c]
           args:
@@ -944,7 +944,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "949d81ff6c17726b"}
+            - {name: ROLLOUT, value: "b360f56a01038565"}
           resources:
             limits:
               memory: 64Mi
@@ -964,7 +964,7 @@ spec:
             - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: done
-          image: leaderlease/operator:0.8.0
+          image: leaderlease/operator:0.9.0
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           resources:
@@ -999,10 +999,10 @@ metadata:
   name: leaderlease-operator
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: operator
@@ -1020,16 +1020,16 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.8.0
+        helm.sh/chart: leaderlease-0.9.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.8.0"
+        app.kubernetes.io/version: "0.9.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        leaderlease.dev/config: "ce7043577d561639"
+        leaderlease.dev/config: "10a4ad3c188ab117"
     spec:
       serviceAccountName: leaderlease-operator
       automountServiceAccountToken: false
@@ -1074,7 +1074,7 @@ spec:
               app.kubernetes.io/component: operator
       containers:
         - name: operator
-          image: leaderlease/operator:0.8.0
+          image: leaderlease/operator:0.9.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1099,7 +1099,7 @@ spec:
             - {name: LEADERLEASE_WEBHOOK_LISTEN, value: "0.0.0.0:9443"}
             - {name: LEADERLEASE_WEBHOOK_CERT, value: /etc/leaderlease/webhook/tls.crt}
             - {name: LEADERLEASE_WEBHOOK_KEY, value: /etc/leaderlease/webhook/tls.key}
-            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.8.0"}
+            - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.9.0"}
             - {name: LEADERLEASE_INJECT_PULL_POLICY, value: IfNotPresent}
             - {name: LEADERLEASE_INJECT_DEFAULTS, value: "{}"}
             - {name: LEADERLEASE_EVICT_MISSED, value: "true"}
@@ -1163,10 +1163,10 @@ metadata:
   name: leaderlease-node
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: node
@@ -1177,7 +1177,7 @@ metadata:
     # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "949d81ff6c17726b"
+    leaderlease.dev/rollout: "b360f56a01038565"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1194,10 +1194,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.8.0
+        helm.sh/chart: leaderlease-0.9.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.8.0"
+        app.kubernetes.io/version: "0.9.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: node
@@ -1248,7 +1248,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: node
-          image: leaderlease/agent:0.8.0
+          image: leaderlease/agent:0.9.0
           imagePullPolicy: IfNotPresent
           args: [node]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1350,13 +1350,13 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job is immutable, so its name changes with its content.
-  name: leaderlease-certificates-df41e581
+  name: leaderlease-certificates-2a3ede8b
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1365,10 +1365,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: leaderlease-0.8.0
+        helm.sh/chart: leaderlease-0.9.0
         app.kubernetes.io/name: leaderlease
         app.kubernetes.io/instance: leaderlease
-        app.kubernetes.io/version: "0.8.0"
+        app.kubernetes.io/version: "0.9.0"
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/part-of: leaderlease
         app.kubernetes.io/component: certificates
@@ -1387,7 +1387,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: certificates
-          image: leaderlease/operator:0.8.0
+          image: leaderlease/operator:0.9.0
           imagePullPolicy: IfNotPresent
           args: [certificates]
           # Show the reason for an exit in `kubectl describe pod`.
@@ -1439,10 +1439,10 @@ metadata:
   name: leaderlease-certificates
   namespace: leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: certificates
@@ -1459,10 +1459,10 @@ spec:
       template:
         metadata:
           labels:
-            helm.sh/chart: leaderlease-0.8.0
+            helm.sh/chart: leaderlease-0.9.0
             app.kubernetes.io/name: leaderlease
             app.kubernetes.io/instance: leaderlease
-            app.kubernetes.io/version: "0.8.0"
+            app.kubernetes.io/version: "0.9.0"
             app.kubernetes.io/managed-by: kustomize
             app.kubernetes.io/part-of: leaderlease
             app.kubernetes.io/component: certificates
@@ -1481,7 +1481,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: certificates
-              image: leaderlease/operator:0.8.0
+              image: leaderlease/operator:0.9.0
               imagePullPolicy: IfNotPresent
               args: [certificates]
               # Show the reason for an exit in `kubectl describe pod`.
@@ -1531,10 +1531,10 @@ kind: MutatingWebhookConfiguration
 metadata:
   name: leaderlease-leaderlease-system
   labels:
-    helm.sh/chart: leaderlease-0.8.0
+    helm.sh/chart: leaderlease-0.9.0
     app.kubernetes.io/name: leaderlease
     app.kubernetes.io/instance: leaderlease
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook

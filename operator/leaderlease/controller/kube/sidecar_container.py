@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from leaderlease.parsing.endpoint import COMMAND
 from leaderlease.parsing.hosts import is_port
 from leaderlease.parsing.values import split_list
 
@@ -19,12 +20,14 @@ class SidecarContainer(msgspec.Struct, frozen=True):
         endpoints: The nodes that it connects to, as written.
         port: The port of its read-only API.
         not_running: Why it is not running.
+        serves: If it is a Lease endpoint, the Lease that it serves, as written.
     """
 
     leases: frozenset[str] = frozenset()
     endpoints: str = ""
     port: int = 0
     not_running: str = ""
+    serves: str = ""
 
 
 def read_sidecar(container: Mapping[str, Any], status: Mapping[str, Any]) -> SidecarContainer:
@@ -37,11 +40,18 @@ def read_sidecar(container: Mapping[str, Any], status: Mapping[str, Any]) -> Sid
         endpoints=sys.intern("".join(_values(container, "endpoints")[-1:])),
         port=int(port) if is_port(port) else 0,
         not_running=_why_not_running(container.get("name", ""), status),
+        serves=_served_lease(container),
     )
 
 
+def _served_lease(container: Mapping[str, Any]) -> str:
+    if COMMAND not in (*(container.get("command") or ()), *(container.get("args") or ())):
+        return ""
+    return "".join((_values(container, "serve-as") or _values(container, "lease"))[-1:])
+
+
 def _values(container: Mapping[str, Any], option: str) -> list[str]:
-    """Return the values of an option of ``leaderlease sidecar``: from its flags, or else from its variable."""
+    """Return the values of an option of the sidecar's command: from its flags, or else from its variable."""
     words: list[str] = [*(container.get("command") or ()), *(container.get("args") or ())]
     found = [value for flag, value in pairwise(words) if flag == f"--{option}"]
     found += [word.partition("=")[2] for word in words if word.startswith(f"--{option}=")]

@@ -1,0 +1,71 @@
+"""Names and limits that the Lease endpoint shares with injection, the operator and ``why``."""
+
+import re
+from enum import StrEnum
+from typing import Final
+
+from leaderlease.parsing.names import is_label
+from leaderlease.parsing.values import refuse
+
+COMMAND: Final = "lease-endpoint"
+PORT_ENDPOINT: Final = 4042
+VARIABLE_KUBECONFIG: Final = "LEADERLEASE_KUBECONFIG"
+PATH_SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
+"""Where every in-cluster client reads ``token``, ``namespace`` and ``ca.crt``."""
+PATH_MOVED_ACCOUNT: Final = "/var/run/secrets/leaderlease.dev-serviceaccount"
+"""Where injection mounts the pod's own service account volume for pass-through (L15)."""
+LEASE_NAME_CHARS_MAX: Final = 253
+LEASE_FORM: Final = (
+    "NAMESPACE/NAME of a coordination.k8s.io Lease, such as kube-system/my-controller; the name has up to "
+    f"{LEASE_NAME_CHARS_MAX} lowercase letters, digits, '-' and '.', and begins and ends with a letter or digit"
+)
+
+_SUBDOMAIN: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*\Z")
+
+
+class Code(StrEnum):
+    """Why the endpoint refused a request. Programs compare these values, so a released one keeps its name."""
+
+    # 409: the election goes on as usual, and the client tries again.
+    HELD_ELSEWHERE = "HeldElsewhere"
+    BUSY = "Busy"
+    OTHER_CLAIMANT = "OtherClaimant"
+    NO_HOLDER = "NoHolder"
+    OUTDATED_VERSION = "OutdatedVersion"
+    ALREADY_EXISTS = "AlreadyExists"
+    # 409: the quorum does not answer.
+    NO_MAJORITY = "NoMajority"
+    # 403
+    NODE_REFUSED = "NodeRefused"
+    NOT_OPEN = "NotOpen"
+    OPEN_FOR_OTHER_LEASE = "OpenForOtherLease"
+    FOREIGN_ORIGIN = "ForeignOrigin"
+    # 422
+    PERMANENT_LOCK = "PermanentLock"
+    DURATION_TOO_SHORT = "DurationTooShort"
+    INVALID_DURATION = "InvalidDuration"
+    INVALID_IDENTITY = "InvalidIdentity"
+    # 400, 404, 405, 413 and 415
+    MALFORMED = "Malformed"
+    DRY_RUN = "DryRun"
+    UNKNOWN_PATH = "UnknownPath"
+    METHOD_NOT_ALLOWED = "MethodNotAllowed"
+    TOO_LARGE = "TooLarge"
+    UNSUPPORTED_MEDIA_TYPE = "UnsupportedMediaType"
+
+
+def is_kubernetes_lease(text: str) -> bool:
+    """Return whether ``text`` is a valid ``NAMESPACE/NAME`` of a ``coordination.k8s.io`` Lease."""
+    namespace, _, name = text.partition("/")
+    return is_label(namespace) and len(name) <= LEASE_NAME_CHARS_MAX and _SUBDOMAIN.match(name) is not None
+
+
+def parse_kubernetes_lease(text: str, field: str) -> str:
+    """Return ``text`` if it is a valid ``NAMESPACE/NAME`` of a ``coordination.k8s.io`` Lease.
+
+    Raises:
+        ConfigError: It is not. The message names ``field``.
+    """
+    if not is_kubernetes_lease(text):
+        refuse(field, text, LEASE_FORM)
+    return text
