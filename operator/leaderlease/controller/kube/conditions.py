@@ -17,6 +17,8 @@ QUORUM_AVAILABLE: Final = "QuorumAvailable"
 RECONCILING: Final = "Reconciling"
 STALLED: Final = "Stalled"
 LEADER_NOT_READY: Final = "LeaderNotReady"
+SEALED: Final = "Sealed"
+"""Appears only on a LeaderLease with ``replaces``."""
 WRITE_FAILED: Final = "WriteFailed"
 """``Reconciling``, ``Stalled``, ``LeaderNotReady`` and ``WriteFailed`` appear in a status only while they are true."""
 OWN_TYPES: Final = frozenset(
@@ -28,6 +30,7 @@ OWN_TYPES: Final = frozenset(
         STALLED,
         LEADER_NOT_READY,
         WRITE_FAILED,
+        SEALED,
         "Available",
         "MembershipSettled",
         "UnknownMember",

@@ -395,6 +395,7 @@ class LeaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     preference: Preference = Preference()
     leader_service: LeaderService | None = None
     ready_when: str = "LeaderElected"
+    replaces: str = ""
 
 
 class QuorumSpec(msgspec.Struct, frozen=True, rename="camel"):

@@ -30,6 +30,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
             compaction is disabled.
         is_injecting: Whether the webhook is enabled, so that every labeled pod is expected to have a sidecar.
         evict_missed: Whether to evict labeled pods that were created without a sidecar.
+        allow_replace: The pairs of a LeaderLease and a Lease in another namespace that it may replace, each as
+            ``namespace/name``.
     """
 
     quorums: dict[str, tuple[str, ...]]
@@ -49,3 +51,4 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     compact_threshold: int = 0
     is_injecting: bool = False
     evict_missed: bool = False
+    allow_replace: frozenset[tuple[str, str]] = frozenset()
