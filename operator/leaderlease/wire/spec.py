@@ -9,6 +9,7 @@ import msgspec
 
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.parsing.endpoint import parse_kubernetes_lease
 from leaderlease.parsing.fields import ChoiceField, Field, TimeField
 from leaderlease.parsing.names import plain_identity
 from leaderlease.parsing.times import format_duration, format_range
@@ -85,6 +86,9 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
             ``renew_deadline_ms`` take effect with the next grant.
         preference: One of ``PREFERENCES``.
         no_failback_ms: How long a holder keeps the lease before a preferred candidate can replace it.
+        replaces: ``NAMESPACE/NAME`` of the Kubernetes Lease that the operator has sealed for this lease, or empty. If
+            it is set, the declaration is *open*: Lease endpoints may elect here (L21). Only the operator sets it, so
+            any other declaration closes the lease to them.
     """
 
     duration_ms: int | None
@@ -98,6 +102,7 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
     retry_period_ms: int = 0
     preference: str = PREFERENCE.default
     no_failback_ms: int = 0
+    replaces: str = ""
 
 
 def check_spec(spec: Spec) -> None:
@@ -121,11 +126,32 @@ def check_spec(spec: Spec) -> None:
             f"no_failback: invalid value {spec.no_failback_ms}ms: must be 0s or unset when preference is "
             f"'{PREFERENCE.default}', because it would have no effect"
         )
+    _check_replaces(spec)
+
+
+def closed(spec: Spec) -> Spec:
+    """Return the declaration without ``replaces``, for a copy that may be older than the removal of the seal (L21)."""
+    return msgspec.structs.replace(spec, replaces="")
 
 
 def can_retry(*, period_ms: int, deadline_ms: int) -> bool:
     """Return whether the renew deadline exceeds 1.2 retry periods, which leaves time to retry a failed renewal."""
     return period_ms * 6 < deadline_ms * 5
+
+
+def _check_replaces(spec: Spec) -> None:
+    if not spec.replaces:
+        return
+    parse_kubernetes_lease(spec.replaces, "replaces")
+    # The clients of a Lease endpoint cannot be asked to step down, and expect a lease that expires (L7, L12).
+    conflicts = {
+        "a permanent lock (duration 'never')": spec.duration_ms is None,
+        f"the preference '{spec.preference}'": spec.preference != PREFERENCE.default,
+        f"a lock_delay of {format_duration(spec.lock_delay_ms)}": spec.lock_delay_ms != 0,
+    }
+    for conflict, is_set in conflicts.items():
+        if is_set:
+            raise ConfigError(f"replaces: invalid value {spec.replaces!r}: must be unset for a lease with {conflict}")
 
 
 def _check_renewal(spec: Spec) -> None:

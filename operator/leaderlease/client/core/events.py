@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.confirmations import Confirmation
 from leaderlease.client.core.requests import Request, Watch
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.wire.session import Denied, Hello
@@ -71,6 +72,14 @@ class StepDown:
 
 
 @dataclass(frozen=True, slots=True)
+class Decided:
+    """A call that waited for a renewal has its answer."""
+
+    confirmation: Confirmation
+    is_confirmed: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Replied:
     """A response to ``request`` has arrived. The type of ``message`` depends on the request."""
 
@@ -94,4 +103,6 @@ class Observed:
     error: LeaderLeaseError | None = None
 
 
-Event = Ready | Announced | Ended | Won | Rejected | Blocked | Lapsed | StepDown | Replied | Failure | Observed
+Event = (
+    Ready | Announced | Ended | Won | Rejected | Blocked | Lapsed | StepDown | Decided | Replied | Failure | Observed
+)

@@ -1,6 +1,6 @@
 """Checks a node's hello message to determine whether the node is compatible and which requests it supports."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -10,7 +10,9 @@ from leaderlease.wire.session import (
     LOCKS_LEVEL,
     PROTOCOL_MAX,
     PROTOCOL_MIN,
+    REPLACES_LEVEL,
     ConfirmLocksRequest,
+    DeclareRequest,
     DetailsRequest,
     Hello,
     ReleaseRequest,
@@ -21,9 +23,20 @@ REFUSES: Final = "the node refuses this client"
 NO_HELLO: Final = "the node did not start with a hello message"
 SENT_AWAY: Final = "the node asked its clients to use another node"
 """Reasons for closing a connection, used for both the active connection and standby connections."""
+UPGRADE_NODE: Final = "upgrade the node"
 
 
-def why_unusable(hello: Hello, known: Hello | None) -> str:
+class Requirement(NamedTuple):
+    """The lowest protocol level that a session accepts from a node, and the feature that needs it (P3)."""
+
+    level: int
+    feature: str
+
+
+ANY_LEVEL: Final = Requirement(0, "")
+
+
+def why_unusable(hello: Hello, known: Hello | None, required: Requirement = ANY_LEVEL) -> str:
     """Return the reason that the session cannot use a node, or an empty string if the node is usable.
 
     Args:
@@ -34,6 +47,11 @@ def why_unusable(hello: Hello, known: Hello | None) -> str:
         return (
             f"the node supports protocol versions {hello.version_min} to {hello.version_max}, but this client "
             f"supports {PROTOCOL_MIN} to {PROTOCOL_MAX}: upgrade the older of the two"
+        )
+    if hello.level < required.level:
+        return (
+            f"the node has protocol level {hello.level}, but {required.feature} needs level {required.level}: "
+            f"{UPGRADE_NODE}"
         )
     if known is None or hello.cluster in ("", known.cluster) or not known.cluster:
         return ""
@@ -92,6 +110,9 @@ def unsendable(message: object, hello: Hello | None) -> str:
         return "the connected node runs a version that does not support raising terms; upgrade it first"
     if isinstance(message, DetailsRequest) and hello is not None and hello.level < DETAILS_LEVEL:
         return "the connected node runs a version before 0.8.0, which does not report the details of a lease"
+    is_open = isinstance(message, DeclareRequest) and message.spec is not None and message.spec.replaces
+    if is_open and hello is not None and hello.level < REPLACES_LEVEL:
+        return "replaces: the connected node runs a version before 0.9.0, which would drop this field; upgrade it first"
     if isinstance(message, ConfirmLocksRequest) and hello is not None and hello.level < LOCKS_LEVEL:
         return (
             "the connected node runs a version that does not support confirming locks; connect to a newer node, or "

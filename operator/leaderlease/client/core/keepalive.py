@@ -1,5 +1,6 @@
 """Schedules a session's keepalives, records when messages were sent, and tracks keepalives awaiting a response."""
 
+import math
 from collections import Counter, deque
 from functools import lru_cache, reduce
 from itertools import islice
@@ -132,6 +133,10 @@ class KeepAlives:
         self._dropped[nonce] = None
         self._sent = None
 
+    def hurry(self) -> None:
+        """Schedule an immediate keepalive."""
+        self._sent = None
+
     def renew_from(self, basis: Instant) -> None:
         """Ensure that the next keepalive is sent within one keepalive interval of the timestamp ``basis``."""
         if self._sent is not None:
@@ -165,6 +170,10 @@ class KeepAlives:
     def due_ms(self, pace: Pace, now: Instant) -> float:
         """Return the milliseconds until the next keepalive is due."""
         return 0.0 if self._sent is None else pace.period_ms - elapsed_ms(self._sent, now)
+
+    def retry_ms(self, pause_ms: float, now: Instant) -> float:
+        """Return the milliseconds until ``pause_ms`` after the last keepalive, or infinity while one is unanswered."""
+        return math.inf if self._unanswered or self._sent is None else pause_ms - elapsed_ms(self._sent, now)
 
     @property
     def waiting_since(self) -> Instant | None:

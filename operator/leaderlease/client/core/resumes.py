@@ -18,6 +18,8 @@ REQUEST_BYTES_MAX: Final = 1_000_000
 """The size limit that keeps a request within one frame. It allows over 10,000 leases with 50-character names."""
 LEASE_BYTES: Final = 46
 """The maximum size of one lease in a request, excluding its name."""
+HURRIED_MAX: Final = 16
+"""With this many unanswered requests on a connection, a call that waits for a renewal sends no further one."""
 
 
 class Asked(NamedTuple):
@@ -47,6 +49,7 @@ class Resumes:
         self.failed = 0
         self._asked: dict[int, Asked] = {}
         self._sent: Instant | None = None
+        self._seq = 0
 
     def __contains__(self, request: int) -> bool:
         return request in self._asked
@@ -74,11 +77,21 @@ class Resumes:
         """Return the milliseconds until the resume requests must be resent, or infinity if there are none."""
         return math.inf if self._sent is None else period_ms - elapsed_ms(self._sent, now)
 
+    def hurried_ms(self, after: int, pause_ms: float, now: Instant) -> float:
+        """Return the milliseconds until a request is due for a caller who needs a sequence number above ``after``.
+
+        If such a request was already sent and has failed, the next one is due ``pause_ms`` after it.
+        """
+        if self._sent is None or self._seq <= after:
+            return 0.0 if len(self._asked) < HURRIED_MAX else math.inf
+        return math.inf if self._asked else pause_ms - elapsed_ms(self._sent, now)
+
     def requests(
         self, campaigns: Sequence[Campaign], seq: int, now: Instant, next_request: Callable[[], int]
     ) -> list[ResumeRequest]:
         """Build the resume requests that renew the given leases, splitting them into batches to fit the size limit."""
         self._sent = now if campaigns else None
+        self._seq = seq
         self.renewed = None
         self.failed = 0
         requests = []

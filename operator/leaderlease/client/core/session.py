@@ -20,6 +20,7 @@ chooses the connection. After each method call, the caller must drain ``outgoing
 to run after ``due_ms``.
 """
 
+import math
 from collections import deque
 from collections.abc import Iterator
 from typing import Any, Final
@@ -28,9 +29,11 @@ import msgspec
 
 from leaderlease.client.core.campaign import Campaign, Do, Phase
 from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.core.confirmations import HURRY_MS, SEARCH_MS, Confirmation, Confirmations
 from leaderlease.client.core.events import (
     Announced,
     Blocked,
+    Decided,
     Ended,
     Failure,
     Lapsed,
@@ -41,13 +44,13 @@ from leaderlease.client.core.events import (
     Won,
 )
 from leaderlease.client.core.exchange import Exchange
-from leaderlease.client.core.greeting import NO_HELLO, REFUSES, remembered, why_unusable
+from leaderlease.client.core.greeting import ANY_LEVEL, NO_HELLO, REFUSES, remembered, why_unusable
 from leaderlease.client.core.keepalive import KeepAlives, Pace, Paces
 from leaderlease.client.core.requests import Request, error_of
 from leaderlease.client.core.resumes import Resumes
 from leaderlease.client.core.tenures import Tenures
 from leaderlease.client.core.trust import Trust
-from leaderlease.errors import ConfigError, LeaderLeaseError, OutcomeUnknown
+from leaderlease.errors import ConfigError, LeaderLeaseError, OutcomeUnknown, invariant
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.reasons import NO_MAJORITY, NOT_DECLARED
@@ -104,6 +107,8 @@ class SessionCore(Exchange):
         """Why the last connection was closed."""
         self.idle_hello_timeout_ms = HELLO_TIMEOUT_MS
         """The handshake timeout while no lease is held. A client behind a slow tunnel raises it."""
+        self.required = ANY_LEVEL
+        """The session treats nodes below this protocol level as unreachable (P3)."""
         self.trust = Trust()
         self._hello = wire.own_hello("client", name=name, token=token, software=software)
         self._known: wire.Hello | None = None
@@ -116,6 +121,7 @@ class SessionCore(Exchange):
         """The currently held leases by nonce, excluding permanent locks."""
         self._asks: dict[int, Campaign] = {}
         self._paces = Paces()
+        self._confirmations = Confirmations()
         self._cancelled: dict[str, None] = {}
         # State of the current connection.
         self._tenures = Tenures()
@@ -143,7 +149,7 @@ class SessionCore(Exchange):
 
     def why_unusable(self, hello: wire.Hello) -> str:
         """Return why the node that sent ``hello`` is unusable, or an empty string if it is usable."""
-        return why_unusable(hello, self._known)
+        return why_unusable(hello, self._known, self.required)
 
     def open(self, now: Instant, *, sends_token: bool = True) -> None:
         """Start using a new connection, and queue the client's hello message.
@@ -281,6 +287,8 @@ class SessionCore(Exchange):
             self._resume(now)
         if self._keepalives.due_ms(pace, now) <= 0:
             self.outgoing.append(self._keepalives.message(now))
+        if self._confirmations.waiting:
+            self._hurry(now)
 
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until ``tick`` must be called, or infinity if nothing is scheduled."""
@@ -288,6 +296,8 @@ class SessionCore(Exchange):
         if self.is_ready:
             pace = self.pace
             due = min(due, self._keepalives.due_ms(pace, now), self._resumes.due_ms(pace.period_ms, now))
+            if self._confirmations.waiting:
+                due = min(due, self._keepalives.retry_ms(HURRY_MS, now), self._hurried_resume_ms(now))
             if not self.is_holder and self.trust.sent_away:
                 return 0.0
             if not self.is_holder and (waited_ms := self._waited_ms(now)) is not None:
@@ -317,7 +327,11 @@ class SessionCore(Exchange):
         """Return the milliseconds until the client should start sending its lease renewals to other nodes as well."""
         if not self.is_ready or self.has_gaps:
             return 0.0
-        return self.trust.doubt_ms(self._waited_ms(now), self.pace, now)
+        waited_ms = self._waited_ms(now)
+        doubt_ms = self.trust.doubt_ms(waited_ms, self.pace, now)
+        if self._confirmations.waiting and waited_ms is not None:
+            return min(doubt_ms, max(0.0, HURRY_MS - waited_ms))
+        return doubt_ms
 
     @property
     def has_gaps(self) -> bool:
@@ -346,6 +360,17 @@ class SessionCore(Exchange):
     def spare_ms(self, now: Instant) -> float:
         """Estimate how many milliseconds the session can go without a renewal before it loses its shortest lease."""
         return self.trust.spare_ms(self.pace, now)
+
+    def search_ms(self, now: Instant) -> float:
+        """Return the milliseconds within which a holder that doubts its node should have tried every other node."""
+        return min(self.spare_ms(now), SEARCH_MS) if self._confirmations.waiting else self.spare_ms(now)
+
+    def resume_due_ms(self, resumes: Resumes, now: Instant) -> float:
+        """Return the milliseconds until the renewals through another connection must be repeated."""
+        due_ms = resumes.due_ms(self.pace.period_ms, now)
+        if self._confirmations.waiting:
+            return min(due_ms, resumes.hurried_ms(self._confirmations.newest, HURRY_MS, now))
+        return due_ms
 
     def resume_all(self, resumes: Resumes, now: Instant) -> list[wire.ResumeRequest]:
         """Return the requests that renew all held leases through another connection."""
@@ -379,6 +404,20 @@ class SessionCore(Exchange):
         others = [campaign for nonce, campaign in self._held.items() if nonce not in self._tenures]
         seq = self._keepalives.number(now) if others else 0
         self.outgoing += self._resumes.requests(others, seq, now, self._next_request)
+
+    def _hurry(self, now: Instant) -> None:
+        """Send the renewals that are due because a call waits for one (see ``confirmations``)."""
+        if self._keepalives.retry_ms(HURRY_MS, now) <= 0:
+            self.outgoing.append(self._keepalives.message(now))
+        if self._hurried_resume_ms(now) <= 0:
+            self._resume(now)
+
+    def _hurried_resume_ms(self, now: Instant) -> float:
+        """Return the milliseconds until a waiting call needs a resume request, because its lease is still moving."""
+        is_moving = any(campaign.holder.nonce not in self._tenures for campaign in self._confirmations.waiting)
+        if not is_moving or self.hello is None or self.hello.level < wire.RESUME_LEVEL:
+            return math.inf
+        return self._resumes.hurried_ms(self._confirmations.newest, HURRY_MS, now)
 
     def _on_resumed(self, message: wire.Resumed, now: Instant) -> None:
         if message.request not in self._resumes:
@@ -468,6 +507,24 @@ class SessionCore(Exchange):
             return None
         message = wire.ReleaseRequest(request=0, name=campaign.name, nonce=campaign.holder.nonce, successor=successor)
         return self.ask(message, is_repeatable=True)
+
+    def confirm(self, campaign: Campaign) -> Confirmation:
+        """Make a renewal due at once. ``Decided`` later reports whether a message from now on confirmed the lease.
+
+        Not applicable to permanent locks, which most keepalives skip.
+        """
+        invariant(campaign.duration_ms is not None, "a keepalive does not confirm a permanent lock")
+        confirmation = self._confirmations.add(campaign, self._keepalives.last)
+        self._keepalives.hurry()
+        self._decide(campaign)
+        return confirmation
+
+    def stop_waiting(self, confirmation: Confirmation) -> None:
+        """Stop hurrying for a call to ``confirm``. Do nothing if it was already answered."""
+        self._confirmations.remove(confirmation)
+
+    def _decide(self, campaign: Campaign) -> None:
+        self.events += [Decided(*decided) for decided in self._confirmations.take_decided(campaign)]
 
     def let_expire(self, campaign: Campaign, now: Instant) -> None:
         """Stop renewing a lease and let it expire instead of releasing it. Not applicable to permanent locks."""
@@ -607,6 +664,8 @@ class SessionCore(Exchange):
     def _extend(self, campaign: Campaign, seq: int, basis: Instant, now: Instant) -> None:
         if steps := campaign.renewed(seq, basis, now):
             self._carry_out(campaign, steps, now)
+        elif self._confirmations.waiting:
+            self._decide(campaign)
 
     # --- leases: actions -------------------------------------------------------------------------------------
 
@@ -640,6 +699,8 @@ class SessionCore(Exchange):
             self._campaigns.pop(nonce, None)
         self._paces.set(campaign, campaign.pace if campaign.phase in (Phase.WANTED, Phase.HELD) else None)
         self._alarms.set(campaign, now, campaign.due_ms(now))
+        if self._confirmations.waiting:
+            self._decide(campaign)
 
     def _record_grant(self, campaign: Campaign) -> None:
         if campaign.duration_ms is not None and campaign.belief is not None:

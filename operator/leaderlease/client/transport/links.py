@@ -272,11 +272,10 @@ class Links:
         Keep connecting to more nodes until one node renews all of the session's leases.
         """
         self._doubted = now
-        period_ms = self.core.pace.period_ms
         for link in self.spares:
-            if link.can_resume and (not link.resumes.is_repeating or link.resumes.due_ms(period_ms, now) <= 0):
+            if link.can_resume and (not link.resumes.is_repeating or self.core.resume_due_ms(link.resumes, now) <= 0):
                 link.outgoing += self.core.resume_all(link.resumes, now)
-        self._search(self.core.spare_ms(now), now)
+        self._search(self.core.search_ms(now), now)
 
     def _close_idle_spares(self, now: Instant) -> None:
         """Close the spare connections once the current node has been healthy for ``SPARE_KEPT_MS``.
@@ -388,7 +387,7 @@ class Links:
         times = list(self.core.patience_ms(now))
         for link in self.spares:
             if link.can_resume:
-                times.append(link.resumes.due_ms(pace.period_ms, now))
+                times.append(self.core.resume_due_ms(link.resumes, now))
             elif link.stage is Stage.GREETED:
                 times.append(pace.answer_ms / GRACE_SHARE - elapsed_ms(link.since, now))
         return min((time_ms for time_ms in times if time_ms > 0), default=math.inf)

@@ -15,6 +15,7 @@ from leaderlease.client import arguments
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import Clock, Instant, elapsed_ms
 from leaderlease.client.core.events import Announced, Ended, Event, Failure, Ready, Replied
+from leaderlease.client.core.greeting import UPGRADE_NODE
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.connection import Connection, Refresh
 from leaderlease.client.transport.endpoints import Endpoint
@@ -194,7 +195,7 @@ class Session:
             why = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in reasons.items())
         if learned := {str(route): self._reasons[route] for route in self.routes.learned if route in self._reasons}:
             why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
-        if any("refuses" in reason or "versions" in reason for reason in reasons.values()):
+        if any("refuses" in reason or "versions" in reason or UPGRADE_NODE in reason for reason in reasons.values()):
             return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons)
         return ConnectionFailed(
             f"could not connect to {names}: {why}; check the address and make sure that the node is running", reasons

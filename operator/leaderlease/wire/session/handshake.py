@@ -10,7 +10,7 @@ from leaderlease.wire.standing import CarriedPart, Inquiry, Standing
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """The range of session and peer protocol versions that this release supports."""
-LEVEL = 5
+LEVEL = 6
 """This release's protocol feature level. Increment it whenever a message changes (see ``docs/protocol.md``)."""
 LOCKS_LEVEL = 3
 """The first protocol level that supports ``ConfirmLocksRequest`` and ``Waits``."""
@@ -20,6 +20,8 @@ STEP_DOWN_TERM_LEVEL = 4
 """The first protocol level at which a node checks ``StepDownRequest.term``."""
 DETAILS_LEVEL = 5
 """The first protocol level that supports ``DetailsRequest``."""
+REPLACES_LEVEL = 6
+"""The first protocol level that keeps ``Spec.replaces``, and reports only chosen declarations in an exact read."""
 
 
 class Hello(SessionMessage, frozen=True, tag="hello"):

@@ -48,6 +48,11 @@ def own_prefix(pod: Principal, message: wire.ListRequest | wire.WatchRequest) ->
     return _check_namespace(pod, message.prefix)
 
 
+def own_declaration(pod: Principal, message: wire.SpecsRequest) -> str:
+    """Allow a pod to read one declaration of its own namespace from a majority, but not to list declarations (P2)."""
+    return _check_namespace(pod, message.prefix) if message.is_exact else administrators(pod, message)
+
+
 def own_pod(pod: Principal, message: wire.AcquireRequest) -> str:
     """Allow a pod to request a lease only in its own namespace and under its own UID.
 

@@ -144,7 +144,7 @@ class Sessions:
                 self._on_confirm_locks, permissions.administrators, viewers.denied("confirm locks")
             ),
             KeysRequest: Route(self._on_keys, permissions.administrators, viewers.denied("distribute keys")),
-            SpecsRequest: Route(self.queries.on_specs, permissions.administrators, viewers.allowed),
+            SpecsRequest: Route(self.queries.on_specs, permissions.own_declaration, viewers.allowed),
             StatusRequest: Route(self._on_status, permissions.status_without_report, viewers.status_only),
             MembersRequest: Route(on_members, permissions.administrators, viewers.list_only),
         }
