@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 import yaml
 
+from leaderlease.errors import ConnectionFailed
+from leaderlease.plugin.access import connect
 from leaderlease.plugin.kubectl import Kubectl, Unavailable
 from leaderlease.plugin.quorums import choose_quorum
 from support.apiserver import ApiServer, binary
@@ -137,3 +139,58 @@ def test_prompt_of_a_credential_plugin_is_shown_while_kubectl_waits(kubeconfig: 
             fifo.unlink()
         assert b"credentials" in process.stderr.read()
     assert process.returncode == 69
+
+
+def add_nodes(api: ApiServer, namespace: str, *pods: str, **changes: str) -> None:
+    """Add a LeaderQuorum with the ``status.access`` of the chart, its accounts, and running pods."""
+    core = f"/api/v1/namespaces/{namespace}"
+    access = {"namespace": namespace, "statefulSet": "ll-node", "podSelector": "a=b", "port": 7400}
+    access |= {"audience": "leaderlease", "viewer": "ll-viewer", "administrator": "ll-administrator", **changes}
+    for account in (access["viewer"], access["administrator"]):
+        api.request("POST", f"{core}/serviceaccounts", {"metadata": {"name": account}})
+    for name in pods:
+        spec = {"containers": [{"name": "node", "image": "node"}]}
+        api.request("POST", f"{core}/pods", {"metadata": {"name": name, "labels": {"a": "b"}}, "spec": spec})
+        running = {"status": {"phase": "Running"}}
+        api.request("PATCH", f"{core}/pods/{name}/status", running, content="application/merge-patch+json")
+    add_quorum(api, "default", access)
+
+
+def requested(api: ApiServer, namespace: str, subresource: str) -> set[str]:
+    """Return the names of the objects whose subresource was requested."""
+    objects = (entry.get("objectRef") or {} for entry in api.audit())
+    return {
+        one["name"] for one in objects if (one.get("namespace"), one.get("subresource")) == (namespace, subresource)
+    }
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("viewer", "deployer"), ("viewer", "ll-administrator-x"), ("administrator", "argo-administrator")],
+)
+def test_account_that_the_chart_cannot_produce_gets_no_token(
+    api: ApiServer, plugin: Cli, namespace: str, field: str, value: str
+) -> None:
+    add_nodes(api, namespace, "ll-node-0", **{field: value})
+    refused(plugin("status"), 69, (f"status.access.{field}", value, f"ll-{field}"))
+    assert requested(api, namespace, "token") == set()
+
+
+@pytest.mark.parametrize("audience", ["", "https://kubernetes.default.svc.cluster.local"])
+def test_no_pod_gets_a_token_that_the_api_server_accepts(
+    api: ApiServer, plugin: Cli, namespace: str, audience: str
+) -> None:
+    add_nodes(api, namespace, "ll-node-0", audience=audience)
+    refused(plugin("status"), 69, ("status.access.audience", audience, "auth.audience"))
+    assert requested(api, namespace, "portforward") == set()
+
+
+async def test_only_pods_of_the_nodes_get_a_token_with_any_other_audience(
+    api: ApiServer, kubeconfig: Path, namespace: str
+) -> None:
+    add_nodes(api, namespace, "ll-node-0", "ll-node-0-copy", "web", audience="https://leases.example.com")
+    with pytest.raises(ConnectionFailed) as failure:  # These pods have no host.
+        async with connect(Kubectl(), "default"):
+            pass
+    assert set(failure.value.reasons) == {"ll-node-0"}
+    assert requested(api, namespace, "token") == {"ll-viewer"}

@@ -10,6 +10,8 @@ import yaml
 import leaderlease
 from chart.test_certificates import Site, running
 from chart.test_render import pods
+from leaderlease.plugin.quorums import Access
+from leaderlease.plugin.trust import account_name
 from support.apiserver import ApiServer
 from support.helm import NAMESPACE, VALUES, Helm, kubectl, pick, read
 from support.issuer import Authority
@@ -42,6 +44,8 @@ def test_nodes_accept_the_two_accounts_which_no_pod_or_binding_uses(helm: Helm, 
     names = [one["metadata"]["name"] for one in accounts]
     is_open = VALUES[title].get("auth") == {"mode": "open"}
     assert named_to_nodes(objects) == ([] if is_open else [f"{NAMESPACE}/{name}" for name in names])
+    access = Access(NAMESPACE, pick(objects, "StatefulSet")["metadata"]["name"], "", 0)
+    assert names == [account_name(access, "viewer"), account_name(access, "administrator")], "the plugin refuses others"
     used = {spec.get("serviceAccountName") for _, spec in pods(objects)}
     for binding in (one for one in objects if one["kind"].endswith("RoleBinding")):
         used |= {one["name"] for one in (binding["roleRef"], *binding["subjects"])}

@@ -20,10 +20,9 @@ from leaderlease.plugin.connection import ForwardedConnection
 from leaderlease.plugin.forward import Forward
 from leaderlease.plugin.kubectl import Forbidden, Kubectl, KubectlError, Unavailable
 from leaderlease.plugin.quorums import Access, Quorum, read_quorum
+from leaderlease.plugin.trust import TOKEN_DURATION, account_name, check_token, is_node_pod
 
 TIMEOUT_S: Final = 5.0
-TOKEN_DURATION: Final = "10m"
-"""The shortest lifetime that the API server grants."""
 TOKEN_RENEWAL_S: Final = 240.0
 """The age at which a token is replaced."""
 TOKEN_CHECK_S: Final = 10.0
@@ -47,15 +46,16 @@ async def connect(
 
     Raises:
         Forbidden: The user lacks a right. The message has the command that grants it.
-        KubectlError, ConnectionFailed: The quorum cannot be found, or no port can be forwarded.
+        KubectlError, ConnectionFailed: The quorum cannot be found or trusted, or no port can be forwarded.
     """
     with _granted_by(QUORUM_READER):
         found = await read_quorum(kubectl, quorum)
     access = found.access
     token = Token(kubectl, access, access.administrator if is_administrator else access.viewer)
-    role = token.account or f"{access.stateful_set.removesuffix('-node')}-viewer"
+    role = token.account or account_name(access, "viewer")
     async with contextlib.AsyncExitStack() as stack:
         with _granted_by(role, access.namespace):
+            await check_token(kubectl, found, token.account)
             await token.renew()
             forwards = {
                 pod: Forward(kubectl, namespace=access.namespace, pod=pod, port=access.port, timeout_s=timeout_s)
@@ -128,7 +128,8 @@ async def _find_pods(kubectl: Kubectl, quorum: Quorum) -> list[str]:
         ConnectionFailed: No pod is running.
     """
     where = (f"--namespace={quorum.access.namespace}", f"--selector={quorum.access.pod_selector}")
-    pods = (await kubectl.json("get", *where, "pods"))["items"]
+    selected = (await kubectl.json("get", *where, "pods"))["items"]
+    pods = [pod for pod in selected if is_node_pod(quorum.access, pod["metadata"]["name"])]
     if not any(pod.get("status", {}).get("phase") == "Running" for pod in pods):
         raise ConnectionFailed(
             f"no node pod of the quorum {quorum.name} is running; see `kubectl get pods {shlex.join(where)}`"
