@@ -33,7 +33,7 @@ from leaderlease.http.router import GET, POST, Route, Router, split_path
 from leaderlease.http.server import Server
 from leaderlease.log_fields import about
 from leaderlease.parsing.names import parse_identity, parse_term
-from leaderlease.sidecar.api import metrics
+from leaderlease.sidecar.api import exposition, metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
 from leaderlease.sidecar.candidate import Candidate
 from leaderlease.sidecar.health import Gate
@@ -166,7 +166,7 @@ class Api:
             responses=responses,
             streams=sum(server.streams for server in parts.servers),
         )
-        return Response(200, body, metrics.CONTENT_TYPE)
+        return Response(200, body, exposition.CONTENT_TYPE)
 
     def _on_verify(self, request: Request, name: str) -> Awaitable[Answer]:
         return self._verify(self._named(name).view, _term(request))
