@@ -17,6 +17,7 @@ STATUS: Final = {
     Code.OUTDATED_VERSION: 409,
     Code.ALREADY_EXISTS: 409,
     Code.NO_MAJORITY: 409,
+    Code.INTERNAL_ERROR: 409,
     Code.NODE_REFUSED: 403,
     Code.NOT_OPEN: 403,
     Code.OPEN_FOR_OTHER_LEASE: 403,
@@ -83,6 +84,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
         trouble: Why the quorum does not answer, or empty.
         elected: How often a claim was granted.
         lost: How often a claimed lease was lost.
+        is_connected: Whether the endpoint has a session with a node.
     """
 
     phase: str
@@ -93,6 +95,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     trouble: str = ""
     elected: int = 0
     lost: int = 0
+    is_connected: bool = False
 
 
 class Election(Protocol):

@@ -35,6 +35,8 @@ class Code(StrEnum):
     ALREADY_EXISTS = "AlreadyExists"
     # 409: the quorum does not answer.
     NO_MAJORITY = "NoMajority"
+    # 409: a bug in the endpoint.
+    INTERNAL_ERROR = "InternalError"
     # 403
     NODE_REFUSED = "NodeRefused"
     NOT_OPEN = "NotOpen"

@@ -1,0 +1,94 @@
+"""What the program has asked of the endpoint, for the log, the metrics and ``why``."""
+
+import logging
+from collections import Counter
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from leaderlease.endpoint.messages import STATUS, Refusal
+from leaderlease.log_fields import about
+from leaderlease.parsing.endpoint import Code
+
+OTHER_LEASES_MAX: Final = 8
+WARNING_REPEAT_S: Final = 60.0
+"""The shortest time between two equal warnings, if only ordinary refusals lie between them."""
+ORDINARY: Final = frozenset(
+    {Code.HELD_ELSEWHERE, Code.BUSY, Code.OTHER_CLAIMANT, Code.NO_HOLDER, Code.OUTDATED_VERSION, Code.ALREADY_EXISTS}
+)
+"""The refusals that occur in a healthy election."""
+
+log = logging.getLogger("leaderlease.endpoint.api")
+
+
+class Refused(NamedTuple):
+    """A refusal and its time."""
+
+    refusal: Refusal
+    at_s: float
+
+
+class Activity:
+    """Counts and logs requests.
+
+    Args:
+        clock: Returns a monotonic time in seconds.
+
+    Attributes:
+        requests: The number of requests for the served Lease.
+        requested_s: The time of the latest one.
+        refused: The latest refusal, unless a write was accepted after it.
+        other_leases: The other Leases that the program has named most recently.
+        answers: The number of answers, by HTTP status and the code of the refusal, which is empty for 200.
+    """
+
+    def __init__(self, lease: str, clock: Callable[[], float]) -> None:
+        self.requests = 0
+        self.requested_s: float | None = None
+        self.refused: Refused | None = None
+        self.other_leases: list[str] = []
+        self.answers: Counter[tuple[int, str]] = Counter()
+        self._lease = lease
+        self._clock = clock
+        self._warned: Refused | None = None
+
+    def age_ms(self, at_s: float) -> int:
+        """Return how long ago a recorded time was."""
+        return round((self._clock() - at_s) * 1000)
+
+    def note_request(self) -> None:
+        """Record the arrival of a request for the served Lease."""
+        self.requests += 1
+        self.requested_s = self._clock()
+
+    def note_other_lease(self, name: str) -> None:
+        """Record a request for another Lease."""
+        if name not in self.other_leases:
+            self.other_leases = [*self.other_leases, name][-OTHER_LEASES_MAX:]
+
+    def note_success(self, *, is_write: bool) -> None:
+        """Record an answer with status 200."""
+        self.answers[200, ""] += 1
+        if not is_write:
+            return
+        if self._warned is not None:
+            log.info("%s: accepted a write", self._lease, extra=about(self._lease))
+        self.refused = self._warned = None
+
+    def note_refusal(self, refusal: Refusal) -> None:
+        """Record a refusal, and log it unless it repeats the previous one."""
+        self.answers[STATUS[refusal.code], refusal.code.value] += 1
+        previous, self.refused = self.refused, Refused(refusal, self._clock())
+        if previous is not None and previous.refusal == refusal:
+            return
+        level = logging.DEBUG
+        if refusal.code not in ORDINARY and not self._has_just_warned(self.refused):
+            level, self._warned = logging.WARNING, self.refused
+        text = "%s: refused a request (%s): %s"
+        log.log(level, text, self._lease, refusal.code, refusal.message, extra=about(self._lease))
+
+    def _has_just_warned(self, refused: Refused) -> bool:
+        # A client that names another Lease alternates between a GET and a POST for as long as it runs.
+        warned = self._warned
+        return (
+            warned is not None and warned.refusal == refused.refusal and refused.at_s - warned.at_s < WARNING_REPEAT_S
+        )
