@@ -1,6 +1,7 @@
 """Renders what is made from the chart's sources: schema, table of values, copies of the definitions, manifests/.
 
-``make manifests`` runs it; a test compares. Sources are values.yaml with its comments, manifests/crd and the templates.
+``make manifests`` runs it; a test compares. Sources are values.yaml with its comments, manifests/crd,
+manifests/seal-policy.yaml and the templates.
 """
 
 import json
@@ -87,7 +88,16 @@ VARIABLE: Final = _object("name", name=TEXT, value={"type": [*SCALARS, "null"]},
 MOUNT: Final = _object("name", "mountPath", name=TEXT, mountPath=TEXT)
 PORT: Final = _object("containerPort", name={"type": "string"}, containerPort={"type": "integer"})
 REFERENCE: Final = _object("name", name=TEXT)
+_NAME: Final = "[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
+_WORD: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+REPLACEMENT: Final = _object(
+    "leaderLease",
+    "lease",
+    leaderLease={"type": "string", "pattern": f"^{_NAME}/[a-z0-9]([-a-z0-9]{{0,50}}[a-z0-9])?$"},
+    lease={"type": "string", "pattern": f"^{_NAME}/{_WORD}([.]{_WORD})*$"},
+)
 ITEMS: Final = {
+    r"leaseEndpoint\.allow": REPLACEMENT | CLOSED,
     r"extraObjects": {"type": ["object", "string"]},
     r".*\.extraArgs": {"type": SCALARS},
     r".*\.extraEnv": VARIABLE | CLOSED,
@@ -254,6 +264,7 @@ def outputs() -> dict[Path, str]:
     copies = {CHART / "files" / "crds" / path.name: path.read_text() for path in (MANIFESTS / "crd").glob("*.yaml")}
     return {
         **copies,
+        CHART / "files" / "seal-policy.yaml": (MANIFESTS / "seal-policy.yaml").read_text(),
         CHART / "values.schema.json": render_schema(),
         CHART / "files" / "values.yaml": render_defaults(),
         **{page: render_page(page) for page in (ROOT / "docs" / "chart.md", CHART / "README.md")},

@@ -365,7 +365,8 @@ rules:
     verbs: [get]
   - apiGroups: [leaderlease.dev]
     resources: [leaderleases]
-    verbs: [get, list, watch]
+    # With patch, the operator sets the finalizer of a LeaderLease that replaces a Lease.
+    verbs: [get, list, watch, patch]
   - apiGroups: [leaderlease.dev]
     resources: [leaderleases/status]
     verbs: [patch]
@@ -381,10 +382,10 @@ rules:
   - apiGroups: [""]
     resources: [limitranges, resourcequotas]
     verbs: [list]
-  # Children of LeaderLeases: the hint Lease, the leader Service and its EndpointSlice.
+  # Children of LeaderLeases: the hint Lease, the leader Service and its EndpointSlice. Also the Leases that they replace.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    verbs: [get, list, watch, create, patch, delete]
+    verbs: [get, list, watch, create, update, patch, delete]
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list, watch, create, patch, delete]

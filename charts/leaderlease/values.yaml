@@ -295,6 +295,10 @@ webhook:
   # -- Additional annotations of the MutatingWebhookConfiguration.
   annotations: {}
 
+leaseEndpoint:
+  # -- LeaderLeases that may replace a Lease of another namespace, [{leaderLease: NAMESPACE/NAME, lease: NAMESPACE/NAME}]. Whoever can create that LeaderLease can stop the program that elects on the Lease.
+  allow: []
+
 auth:
   # -- tokens: clients need a ServiceAccount token or a certificate. open: every client has all permissions; for tests only.
   mode: tokens
@@ -350,9 +354,9 @@ tls:
     webhookCABundle: ""
 
 crds:
-  # -- Install the CustomResourceDefinitions.
+  # -- Install the CustomResourceDefinitions and, since Kubernetes 1.30, the admission policies for sealed Leases.
   enabled: true
-  # -- Keep the CustomResourceDefinitions and all LeaderLeases when the release is uninstalled.
+  # -- Keep the CustomResourceDefinitions, the admission policies and all LeaderLeases when the release is uninstalled.
   keep: true
   # -- Additional annotations of the CustomResourceDefinitions.
   annotations: {}

@@ -50,6 +50,10 @@ def _write_manifests(release: Release, tree: Path, folder: Path) -> None:
     (folder / "install.yaml").write_text(heading + "---\n".join(texts))
     patch = (tree / source.FIX_OWNER).read_text()
     (folder / "fix-owner.yaml").write_text(patch.replace(source.FIX_OWNER, "fix-owner.yaml"))
+    # Not a part of install.yaml, which also installs on Kubernetes 1.29.
+    policy = (tree / "manifests" / "seal-policy.yaml").read_text()
+    heading = f"# LeaderLease {release.version}: kubectl apply -f seal-policy.yaml\n"
+    (folder / "seal-policy.yaml").write_text(heading + re.sub(r"\A(#.*\n)*", "", policy))
 
 
 def _write_examples(tree: Path, folder: Path) -> None:

@@ -118,6 +118,18 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
     (port(name="HTTP"), '"HTTP"'),
     (service(ports=[{"name": "a", "port": 80}, {"name": "a", "port": 81}]), "Duplicate value"),
     (service(ports=[{"name": "a", "port": 80}, {"name": "b", "port": 80}]), "ports"),
+    ({"replaces": "controller"}, ("replaces", '"controller"', "NAMESPACE/NAME")),
+    ({"replaces": ""}, ("replaces", '""', "NAMESPACE/NAME")),
+    ({"replaces": "a.b/controller"}, ("replaces", '"a.b/controller"')),
+    ({"replaces": "shop/a..b"}, ("replaces", '"shop/a..b"')),
+    ({"replaces": "shop/a/b"}, ("replaces", '"shop/a/b"')),
+    ({"replaces": "shop/" + "a" * 254}, ("replaces", "253")),
+    ({"replaces": "kube-node-lease/host"}, ("replaces", "heartbeat")),
+    ({"replaces": "shop/a", "leaseDuration": "never"}, ("leaseDuration", '"never"')),
+    ({"replaces": "shop/a", "leaseDuration": "1500ms"}, ("leaseDuration 1500ms", "replaces", "16s")),
+    ({"replaces": "shop/a", "leaseDuration": "62s", "renewDeadline": "2s"}, ("renewDeadline 2s", "half", "62s")),
+    ({"replaces": "shop/a", "lockDelay": "1s"}, ("lockDelay 1s", "replaces")),
+    ({"replaces": "shop/a", "preference": {"policy": "Ordinal"}}, ("preference", "replaces")),
 ]  # fmt: skip
 
 BAD_NAMES = [
@@ -374,3 +386,34 @@ def test_every_field_has_a_description(api: ApiServer) -> None:
     for crd in found:
         schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
         assert bare(crd["spec"]["names"]["kind"], schema) == []
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"replaces": "kube-system/cert-manager-controller", "leaseDuration": "62s"},
+        {"replaces": "shop/1a2b.example.com", "leaseDuration": "16s", "renewDeadline": "10s", "retryPeriod": "2s"},
+        {"replaces": f"{'n' * 63}/{'a' * 253}", "lockDelay": "0ms", "preference": {"policy": "None"}},
+    ],
+    ids=["only a duration", "the timers of client-go", "longest name and explicit defaults"],
+)
+def test_lease_that_replaces_a_kubernetes_lease_is_accepted(api: ApiServer, namespace: str, spec: Any) -> None:
+    path = f"{GROUP}/namespaces/{namespace}/leaderleases?fieldValidation=Strict"
+    stored = api.request("POST", path, lease(spec))["spec"]
+    assert spec.items() <= stored.items()
+    assert stored.get("renewDeadline") == spec.get("renewDeadline"), "the operator derives it from the duration"
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [({}, {"replaces": "shop/a"}), ({"replaces": "shop/a"}, {"replaces": "shop/b"}), ({"replaces": "shop/a"}, None)],
+    ids=["added", "changed", "removed with the whole spec"],
+)
+def test_l24_replaces_is_immutable(api: ApiServer, namespace: str, before: Any, after: Any) -> None:
+    path = f"{GROUP}/namespaces/{namespace}/leaderleases"
+    stored = api.request("POST", path, lease(before))
+    with pytest.raises(ApiError) as caught:
+        api.request("PUT", f"{path}/billing", {**stored, "spec": after})
+    refused(caught.value, 422, ("replaces cannot be added, changed or removed", "create it again"))
+    changed = api.request("PUT", f"{path}/billing", {**stored, "spec": {**before, "leaseDuration": "20s"}})
+    assert changed["spec"]["leaseDuration"] == "20s"

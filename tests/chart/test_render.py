@@ -20,7 +20,7 @@ assert _spec.loader is not None
 render = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(render)
 
-CLUSTER_WIDE = re.compile("Cluster.*|CustomResourceDefinition|MutatingWebhookConfiguration")
+CLUSTER_WIDE = re.compile("Cluster.*|CustomResourceDefinition|MutatingWebhookConfiguration|ValidatingAdmission.*")
 """Matches the cluster-scoped kinds, whose object names can be up to 253 characters long."""
 EVERY = pytest.mark.parametrize("title", VALUES)
 

@@ -47,7 +47,7 @@ def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def test_the_folder_holds_the_whole_release_and_no_earlier_one(dist: Path) -> None:
     assert {path.name for path in dist.iterdir()} == {
-        *(WHEEL, "leaderlease-9.8.7rc1.tar.gz", CHART, "install.yaml", "fix-owner.yaml"),
+        *(WHEEL, "leaderlease-9.8.7rc1.tar.gz", CHART, "install.yaml", "fix-owner.yaml", "seal-policy.yaml"),
         *(f"leaderlease-agent-{VERSION}.cdx.json", f"leaderlease-operator-{VERSION}.cdx.json"),
         *("examples", "examples.tar.gz", "release-notes.md", "SHA256SUMS"),
     }

@@ -51,6 +51,10 @@ VALUES: Mapping[str, dict[str, Any]] = {
     "nodes only": {"operator": {"replicas": 0}},
     "one operator": {"operator": {"replicas": 1}},
     "two namespaces": {"operator": {"watchNamespaces": ["shop", "billing"]}},
+    "replaced Leases": {
+        "operator": {"watchNamespaces": ["shop"]},
+        "leaseEndpoint": {"allow": [{"leaderLease": "shop/web", "lease": "billing/web.example.com"}]},
+    },
     "no disks": {"node": {"persistence": {"enabled": False}}},
     "root disks": {"node": {"persistence": {"fixOwner": True, "size": "10Gi", "storageClassName": "fast"}}},
     "claims go": {"node": {"persistence": {"retention": {"whenDeleted": "Delete", "whenScaled": "Delete"}}}},
@@ -157,6 +161,9 @@ class Helm:
         """Run Helm and wait for it to exit."""
         path = self._home / "values.json"
         path.write_text(json.dumps(values or {}))
+        return self._run(*arguments, "--values", str(path))
+
+    def _run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         # Give Helm separate directories, so that it does not read or write the user's files.
         environ = {
             "PATH": "",
@@ -164,7 +171,7 @@ class Helm:
             "HELM_CACHE_HOME": str(self._home),
             "HELM_CONFIG_HOME": str(self._home),
         }
-        command = [str(shutil.which("helm")), *arguments, "--values", str(path)]
+        command = [str(shutil.which("helm")), *arguments]
         return subprocess.run(command, capture_output=True, text=True, timeout=120, env=environ)
 
     def upgrade(self, api: ApiServer, name: str, namespace: str, values: Mapping[str, Any]) -> str:
@@ -173,6 +180,11 @@ class Helm:
         found = self.run("upgrade", "--install", name, str(CHART), *where, values=values)
         assert found.returncode == 0, found.stderr
         return found.stdout
+
+    def uninstall(self, api: ApiServer, name: str, namespace: str) -> None:
+        """Uninstall a Helm release from an API server."""
+        found = self._run("uninstall", name, "--namespace", namespace, "--kubeconfig", str(api.kubeconfig))
+        assert found.returncode == 0, found.stderr
 
     def _template(
         self, values: Mapping[str, Any], *options: str, release: str = "leaderlease"

@@ -47,6 +47,7 @@ operator:
     kubeconfig: the operator must run in the cluster of its nodes; use operator.serviceAccount for other credentials
     context: the operator must run in the cluster of its nodes; use `helm install --kube-context`
     watch-namespace: use operator.watchNamespaces
+    allow-replace: use leaseEndpoint.allow
     audience: use auth.audience
     evict-missed: use webhook.evictMissed
     listen-http: use operator.listenAddress

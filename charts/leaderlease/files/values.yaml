@@ -172,6 +172,8 @@ webhook:
   timeoutSeconds: 5
   namespaceSelector: {}
   annotations: {}
+leaseEndpoint:
+  allow: []
 auth:
   mode: tokens
   audience: leaderlease

@@ -91,6 +91,11 @@ spec:
             {{- with .watchNamespaces }}
             - {name: LEADERLEASE_WATCH_NAMESPACE, value: {{ join " " . | quote }}}
             {{- end }}
+            {{- with $.Values.leaseEndpoint.allow }}
+            {{- $pairs := list }}
+            {{- range . }}{{ $pairs = append $pairs (printf "%s=%s" .leaderLease .lease) }}{{ end }}
+            - {name: LEADERLEASE_ALLOW_REPLACE, value: {{ join " " $pairs | quote }}}
+            {{- end }}
             - {name: LEADERLEASE_POD_SELECTOR, value: {{ .podSelector | quote }}}
             - {name: LEADERLEASE_LISTEN_HTTP, value: {{ include "leaderlease.listen" (dict "host" .listenAddress "port" 7403) | quote }}}
             - {name: LEADERLEASE_RESYNC, value: {{ .resyncSeconds | quote }}}

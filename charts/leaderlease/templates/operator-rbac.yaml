@@ -101,11 +101,48 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ include "leaderlease.operatorAccount" $ }}, namespace: {{ $.Release.Namespace }}}
 {{- end }}
+{{- $unwatched := dict }}
+{{- range .Values.leaseEndpoint.allow }}
+{{- $lease := split "/" .lease }}
+{{- if and $.Values.operator.watchNamespaces (not (has $lease._0 $.Values.operator.watchNamespaces)) }}
+{{- $_ := set $unwatched $lease._0 (append (get $unwatched $lease._0 | default list) $lease._1 | uniq) }}
+{{- end }}
+{{- end }}
+{{- range $namespace, $leases := $unwatched }}
+---
+# Lets the operator seal the Leases of leaseEndpoint.allow in a namespace that it does not watch.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ include "leaderlease.clusterName" $ }}-seal
+  namespace: {{ $namespace | quote }}
+  labels: {{- $labels | nindent 4 }}
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: {{ toJson $leases }}
+    verbs: [get, update, patch]
+  # Kubernetes cannot restrict this verb to names.
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ include "leaderlease.clusterName" $ }}-seal
+  namespace: {{ $namespace | quote }}
+  labels: {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "leaderlease.clusterName" $ }}-seal}
+subjects:
+  - {kind: ServiceAccount, name: {{ include "leaderlease.operatorAccount" $ }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}
 {{- end }}
 {{- define "leaderlease.operatorRules" -}}
 - apiGroups: [leaderlease.dev]
   resources: [leaderleases]
-  verbs: [get, list, watch]
+  # With patch, the operator sets the finalizer of a LeaderLease that replaces a Lease.
+  verbs: [get, list, watch, patch]
 - apiGroups: [leaderlease.dev]
   resources: [leaderleases/status]
   verbs: [patch]
@@ -123,10 +160,10 @@ subjects:
 - apiGroups: [""]
   resources: [limitranges, resourcequotas]
   verbs: [list]
-# Children of LeaderLeases: the hint Lease, the leader Service and its EndpointSlice.
+# Children of LeaderLeases: the hint Lease, the leader Service and its EndpointSlice. Also the Leases that they replace.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  verbs: [get, list, watch, create, patch, delete]
+  verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]

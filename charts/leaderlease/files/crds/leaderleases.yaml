@@ -78,6 +78,32 @@ spec:
                   messageExpression: >-
                     'retryPeriod ' + self.retryPeriod + ' times 1.2 must be shorter than renewDeadline, which is two thirds of leaseDuration ' + self.leaseDuration +
                     ', so that a failed renewal can be tried again: lower retryPeriod (a sixth of leaseDuration works well) or raise renewDeadline'
+                # A rule of the field itself would not run when the field is added or removed.
+                - rule: "(has(self.replaces) ? self.replaces : '') == (has(oldSelf.replaces) ? oldSelf.replaces : '')"
+                  message: >-
+                    replaces cannot be added, changed or removed, because the old and the new Lease could each have a leader:
+                    create a LeaderLease with another name, or take this one out of its pods, delete it and create it again
+                - rule: "!has(self.replaces) || self.preference.policy == 'None'"
+                  message: 'preference cannot be used with replaces, because a program that elects on a Lease cannot be asked to step down: remove preference'
+                - rule: >-
+                    !has(self.replaces) || !self.lockDelay.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') ||
+                    self.lockDelay == '' || duration(self.lockDelay) == duration('0s')
+                  messageExpression: >-
+                    'lockDelay ' + self.lockDelay + ' cannot be used with replaces: remove lockDelay, and raise leaseDuration for a longer wait'
+                - rule: >-
+                    !has(self.replaces) || !self.leaseDuration.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') ||
+                    self.leaseDuration == '' || duration(self.leaseDuration) > duration('1500ms')
+                  messageExpression: >-
+                    'leaseDuration ' + self.leaseDuration + ' is too short for replaces: it must be longer than the lease duration of the program, for example 16s for 15 seconds, or 62s for 60'
+                - rule: >-
+                    !has(self.replaces) || !has(self.renewDeadline) ||
+                    !self.leaseDuration.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') ||
+                    !self.renewDeadline.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') ||
+                    self.leaseDuration == '' || self.renewDeadline == '' ||
+                    duration(self.renewDeadline).getMilliseconds() * 2 >= duration(self.leaseDuration).getMilliseconds()
+                  messageExpression: >-
+                    'renewDeadline ' + self.renewDeadline + ' must be at least half of leaseDuration ' + self.leaseDuration +
+                    ' with replaces, or a short outage would end a leader that could continue: remove renewDeadline, because the program has its own'
               properties:
                 quorum:
                   type: string
@@ -158,6 +184,19 @@ spec:
                   default: Active
                   enum: [Active, Paused, ObserveOnly]
                   description: Active elects leaders. Paused keeps the current holder and admits no new one. ObserveOnly also freezes the Service, EndpointSlice and pod labels.
+                replaces:
+                  type: string
+                  maxLength: 317
+                  description: 'The coordination.k8s.io Lease of an unmodified program, as NAMESPACE/NAME. Pods with the annotation leaderlease.dev/lease-endpoint elect at the quorum instead, and the operator seals that Lease while such pods exist. leaseDuration must be longer than the program''s own, and renewDeadline at least half of it. Excludes preference and lockDelay. Needs Kubernetes 1.30, and the chart''s leaseEndpoint.allow for another namespace. Cannot be added, changed or removed.'
+                  x-kubernetes-validations:
+                    - rule: >-
+                        self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$') &&
+                        self.size() - self.indexOf('/') <= 254
+                      messageExpression: >-
+                        'replaces "' + self + '" is not NAMESPACE/NAME of a Lease: write for example kube-system/my-controller, with a name of up to 253 lower-case letters, digits, "-" and "."'
+                    - rule: "!self.startsWith('kube-node-lease/')"
+                      messageExpression: >-
+                        'replaces "' + self + '" is the heartbeat of a host, not an election: name the Lease on which your program elects its leader'
                 readyWhen:
                   type: string
                   enum: [LeaderElected, Declared]
