@@ -29,13 +29,14 @@ _networks = itertools.count(os.getpid())
 _versions = itertools.count(1)
 
 
-def _namespaces() -> list[str]:
+def in_mount_namespace() -> list[str]:
+    """Return the prefix that gives a command its own mounts."""
     return ["unshare", "--mount", *(() if os.geteuid() == 0 else ("--user", "--map-root-user"))]
 
 
 def can_have_hosts() -> bool:
     """Return whether a process on this machine can be given its own hosts file."""
-    return subprocess.run([*_namespaces(), "true"], capture_output=True, check=False).returncode == 0
+    return subprocess.run([*in_mount_namespace(), "true"], capture_output=True, check=False).returncode == 0
 
 
 class Volume:
@@ -113,7 +114,7 @@ class Installation:
         self._mounts: dict[str, Volume] = {}
         home.mkdir(parents=True, exist_ok=True)
         self.hosts = home / "hosts"
-        self._wrap = [*_namespaces(), "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts)]
+        self._wrap = [*in_mount_namespace(), "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts)]
         nodes = pick(self._objects, "StatefulSet")
         self.nodes = [self._node(nodes, i) for i in range(nodes["spec"]["replicas"])]
         service = nodes["spec"]["serviceName"]
