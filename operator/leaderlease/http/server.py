@@ -266,8 +266,7 @@ class _Connection(asyncio.BufferedProtocol):
                 # A client that disconnected in the middle of a request needs no answer.
                 self.close()
             else:
-                reason = _QUOTED_BYTES.sub("", str(error))
-                self._refuse(HttpError(error.error_status_hint, f"not a valid HTTP/1.1 request: {reason}"))
+                self._refuse(HttpError(error.error_status_hint, describe_malformed(error)))
 
     def _take_event(self) -> bool:
         """Handle the next h11 event, and return whether parsing should continue in this event loop iteration."""
@@ -349,7 +348,8 @@ class _Connection(asyncio.BufferedProtocol):
             (b"cache-control", b"no-store"),
             *answer.headers,
         ]
-        events: list[Any] = [h11.Response(status_code=answer.status, headers=headers, reason=_reason(answer.status))]
+        reason = reason_phrase(answer.status)
+        events: list[Any] = [h11.Response(status_code=answer.status, headers=headers, reason=reason)]
         if not is_head:
             events.append(h11.Data(data=answer.body))
         self._send(*events, h11.EndOfMessage())
@@ -415,17 +415,28 @@ class _Connection(asyncio.BufferedProtocol):
         self._transport.write(b"".join(parts))
 
 
-def _reason(status: int) -> bytes:
+def reason_phrase(status: int) -> bytes:
+    """Return the text that follows the status code in a response."""
     return HTTPStatus(status).phrase.encode()
 
 
-def _request(head: h11.Request, body: bytes) -> Request:
-    target = head.target.decode("ascii")
+def describe_malformed(error: h11.RemoteProtocolError) -> str:
+    """Return what is wrong with a request, without quoting it (rule 6)."""
+    reason = _QUOTED_BYTES.sub("", str(error))
+    return f"not a valid HTTP/1.1 request: {reason}"
+
+
+def origin_form(target: str) -> str:
+    """Return the path and the query of a request's target."""
     if target.lower().startswith(("http://", "https://")):
         # The absolute form, meant for proxies, which every server must accept (RFC 9112, 3.2.2).
         authority, slash, rest = target.partition("://")[2].partition("/")
         target = slash + rest if slash else "/" + "".join(authority.partition("?")[1:])
-    path, _, query = target.partition("?")
+    return target
+
+
+def _request(head: h11.Request, body: bytes) -> Request:
+    path, _, query = origin_form(head.target.decode("ascii")).partition("?")
     try:
         fields = parse_qsl(query, keep_blank_values=True, max_num_fields=QUERY_FIELDS_MAX)
     except ValueError:

@@ -1,0 +1,145 @@
+"""The directory that programs take for their service account, and the way to the API server behind it (L15, L16)."""
+
+import logging
+import os
+import ssl
+from pathlib import Path
+from typing import Final, NoReturn
+
+import h11
+
+from leaderlease.background.hangup import repeat
+from leaderlease.background.worker import Worker
+from leaderlease.endpoint.http.certificate import OP_IGNORE_UNEXPECTED_EOF, load_or_issue
+from leaderlease.endpoint.http.peer import Peer
+from leaderlease.endpoint.http.relay import relay
+from leaderlease.endpoint.http.upstream import Upstream, read_address
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
+from leaderlease.parsing.files import read_bytes
+from leaderlease.sidecar.identity import write_atomically
+from leaderlease.wire.tls import PEM_BYTES_MAX
+
+VARIABLE_ACCOUNT: Final = "LEADERLEASE_SERVICE_ACCOUNT_DIR"
+FILE_CA: Final = "ca.crt"
+FILE_CERTIFICATE: Final = "endpoint.crt"
+LINKS: Final = ("token", "namespace")
+CHECK_S: Final = 5.0
+"""How often the cluster's CA is read."""
+
+log = logging.getLogger("leaderlease.endpoint")
+
+
+class PassThrough:
+    """Reads the environment, and prepares ``directory``.
+
+    Args:
+        host: The host that the endpoint listens on.
+
+    Attributes:
+        certificate: The file with the endpoint's own certificate.
+        context: The TLS context of the endpoint's port.
+
+    Raises:
+        ConfigError: The API server's address or the cluster's CA is missing or invalid, or a directory cannot be used.
+    """
+
+    def __init__(self, directory: Path, state_dir: Path | None, host: str) -> None:
+        address = read_address(os.environ)
+        self._directory = directory.absolute()
+        self._account = _find_account()
+        self._ca = self._read_ca()
+        self.upstream = Upstream(*address, self._trusting(self._ca))
+        self.context, self._own = load_or_issue(state_dir, host)
+        self.certificate = self._directory / FILE_CERTIFICATE
+        self._trouble = ""
+        try:
+            self._prepare()
+        except OSError as error:
+            raise self._unwritable(error) from error
+
+    async def run(self) -> NoReturn:
+        """Keep ``ca.crt``, and the CA that verifies the API server, equal to the cluster's CA."""
+        worker = Worker("cluster-ca")
+        await repeat(lambda: self._check(worker), CHECK_S)
+
+    async def relay(self, client: Peer, head: h11.Request, target: str) -> None:
+        """Pass one request to the API server. See ``relay.relay``."""
+        await relay(self.upstream, client, head, target)
+
+    def _prepare(self) -> None:
+        if not self._directory.is_dir():
+            self._directory.mkdir(parents=True)
+            self._directory.chmod(0o755)
+        if self._directory.samefile(self._account):
+            raise ConfigError(
+                f"--pass-through {self._directory} is the directory of the service account itself; "
+                f"use another directory, or set {VARIABLE_ACCOUNT} to the real service account"
+            )
+        for name in LINKS:
+            # The kubelet replaces the token, so a copy would expire.
+            fresh = self._directory / f".{name}.tmp"
+            fresh.unlink(missing_ok=True)
+            fresh.symlink_to(self._account / name)
+            fresh.replace(self._directory / name)
+        write_atomically(self.certificate, self._own, 0o644)
+        self._publish(self._ca)
+
+    def _publish(self, ca: bytes) -> None:
+        # A client that reads only the first certificate needs the endpoint's.
+        write_atomically(self._directory / FILE_CA, self._own + ca, 0o644)
+
+    async def _check(self, worker: Worker) -> None:
+        try:
+            await worker.call(self._follow)
+        except (ConfigError, OSError) as error:
+            if str(error) != self._trouble:
+                log.warning("%s; trying again every %g s", error, CHECK_S)
+            self._trouble = str(error)
+        else:
+            self._trouble = ""
+
+    def _follow(self) -> None:
+        ca = self._read_ca()
+        if ca == self._ca:
+            return
+        self.upstream.context = self._trusting(ca)
+        try:
+            self._publish(ca)
+        except OSError as error:
+            raise self._unwritable(error) from error
+        self._ca = ca
+        log.info("loaded the cluster's new CA from %s", self._account / FILE_CA)
+
+    def _read_ca(self) -> bytes:
+        try:
+            return read_bytes(self._account / FILE_CA, "the cluster's CA", PEM_BYTES_MAX, waits=False)
+        except ConfigError as error:
+            raise ConfigError(
+                f"{error}; --pass-through needs the pod's service account, or its directory in {VARIABLE_ACCOUNT}"
+            ) from error
+
+    def _trusting(self, ca: bytes) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.set_alpn_protocols(["http/1.1"])
+        # As in Go, the cluster's CA may be an intermediate one.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        # A body that ends with its connection is complete only if TLS says so.
+        context.options &= ~OP_IGNORE_UNEXPECTED_EOF
+        try:
+            context.load_verify_locations(cadata=ca.decode("ascii", "ignore"))
+        except (ssl.SSLError, ValueError) as error:
+            raise ConfigError(
+                f"the cluster's CA {self._account / FILE_CA} must contain certificates in PEM format"
+            ) from error
+        return context
+
+    def _unwritable(self, error: OSError) -> ConfigError:
+        return ConfigError(f"could not write to --pass-through {self._directory}: {error.strerror}")
+
+
+def _find_account() -> Path:
+    if named := os.environ.get(VARIABLE_ACCOUNT):
+        return Path(named).absolute()
+    return Path(PATH_MOVED_ACCOUNT if Path(PATH_MOVED_ACCOUNT).exists() else PATH_SERVICE_ACCOUNT)

@@ -1,0 +1,209 @@
+"""Passes one request to the API server, and its response to the client (L17).
+
+Rule 1: request and response flow at the same time, because the API server may answer before it has read the body.
+Rule 2: if a client closes its sending half, so does the endpoint. The API server decides whether it still answers.
+Rule 3: a response that breaks off ends the client's connection, so that it does not look complete.
+Rule 4: nothing is retried. If the API server closes a reused connection instead of answering, the client's connection
+        is closed too. Clients know that race, and repeat the requests that are safe to repeat.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Coroutine
+from typing import Final
+
+import h11
+
+from leaderlease.endpoint.http import headers
+from leaderlease.endpoint.http.channel import READ_BYTES_MAX, Channel
+from leaderlease.endpoint.http.peer import Peer
+from leaderlease.endpoint.http.turns import Turns
+from leaderlease.endpoint.http.upstream import Unavailable, Upstream, describe
+from leaderlease.http.messages import Response, json_response
+
+HALF_CLOSED_S: Final = 5.0
+"""How long one side may be silent after the other side has closed its sending half."""
+CHUNKS_PER_TURN: Final = 32
+REASONS: Final = {502: "InternalError", 503: "ServiceUnavailable"}
+"""The reason that Kubernetes clients give each status."""
+
+
+async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str) -> None:
+    """Pass on the request that begins with ``head``, or answer it with 502 or 503.
+
+    Raises:
+        OSError: The client's connection must be closed.
+        h11.RemoteProtocolError: The client's body is malformed.
+    """
+    try:
+        reused = upstream.reuse(client)
+        server = reused or await upstream.connect(client)
+        request = headers.for_upstream(head, target=target, authority=upstream.authority.encode())
+        await _Exchange(client, server, upstream, is_reused=reused is not None).run(request)
+    except Unavailable as error:
+        upstream.drop(client)
+        # If the whole request has arrived, the connection stays open for the next one, which may be for the Lease.
+        while client.http.their_state is h11.SEND_BODY and client.http.next_event() is not h11.NEED_DATA:
+            pass
+        await client.respond(_status(error), method=head.method)
+    except BaseException:
+        upstream.drop(client)
+        raise
+    else:
+        upstream.release(client)
+
+
+def _status(error: Unavailable) -> Response:
+    status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
+    return json_response(
+        error.status, status | {"message": str(error), "reason": REASONS[error.status], "code": error.status}
+    )
+
+
+class _Exchange:
+    """One request and its response."""
+
+    def __init__(self, client: Peer, server: Peer, upstream: Upstream, *, is_reused: bool) -> None:
+        self._client = client
+        self._server = server
+        self._turns = upstream.turns
+        self._authority = upstream.authority
+        self._is_reused = is_reused
+        self._is_sent = False
+        self._client_failure: Exception | None = None
+
+    async def run(self, request: h11.Request) -> None:
+        client, server = self._client, self._server
+        async with _beside(self._upload(request)):
+            try:
+                response = await self._read_head()
+                if isinstance(response, h11.Response):
+                    await self._download(response)
+            except (OSError, Unavailable):
+                if self._client_failure is not None:
+                    raise self._client_failure from None
+                raise
+        if not self._is_sent:
+            server.channel.close()
+        if isinstance(response, h11.InformationalResponse):
+            if not self._is_sent:
+                raise self._bad_gateway("it switched protocols before the request was complete")
+            await client.channel.write(client.encode(headers.interim_for_client(response)))
+            await _tunnel(client, server, self._turns)
+
+    async def _upload(self, request: h11.Request) -> None:
+        """Send the request, and then watch for the end of the client's connection."""
+        client, server = self._client, self._server
+        try:
+            await _copy_body(client, server, self._turns, head=server.encode(request))
+            self._is_sent = True
+            # What else arrives is the next request, or belongs to the protocol after a 101.
+            while len(client.http.trailing_data[0]) < READ_BYTES_MAX and not client.http.trailing_data[1]:
+                client.http.receive_data(await client.channel.read(self._turns))
+            unsent, has_ended = client.http.trailing_data
+            if has_ended:
+                server.channel.limit_silence(HALF_CLOSED_S)
+                if not unsent:
+                    server.channel.end_output()
+        except _NotTaken:
+            pass  # The API server may have answered before it closed the connection (rule 1).
+        except (OSError, h11.RemoteProtocolError) as error:
+            self._client_failure = error
+            server.channel.close()
+
+    async def _read_head(self) -> h11.Response | h11.InformationalResponse:
+        """Return the final response or a 101. Other interim responses are passed on."""
+        client, server = self._client, self._server
+        while True:
+            try:
+                event = await server.next_event(self._turns)
+            except (OSError, h11.RemoteProtocolError) as error:
+                raise self._no_head(error) from error
+            assert isinstance(event, h11.Response | h11.InformationalResponse)
+            if isinstance(event, h11.Response) or event.status_code == 101:
+                return event
+            if client.http.their_http_version == b"1.1":
+                await client.channel.write(client.encode(headers.interim_for_client(event)))
+            await self._turns.take()
+
+    def _no_head(self, error: OSError | h11.RemoteProtocolError) -> Exception:
+        received, has_ended = self._server.http.trailing_data
+        if not isinstance(error, OSError) and not has_ended:
+            return self._bad_gateway("its answer is not valid HTTP/1.1")
+        if self._is_reused and not received and not isinstance(error, TimeoutError):
+            return ConnectionResetError()  # rule 4
+        return self._bad_gateway(describe(error) if isinstance(error, OSError) else "it closed the connection")
+
+    def _bad_gateway(self, why: str) -> Unavailable:
+        return Unavailable(502, f"the Lease endpoint got no answer from the API server at {self._authority}: {why}")
+
+    async def _download(self, response: h11.Response) -> None:
+        client = self._client
+        head = headers.for_client(response, closes=client.http.their_state is h11.SEND_BODY)
+        try:
+            await _copy_body(self._server, client, self._turns, head=client.encode(head))
+        except (OSError, h11.ProtocolError, _NotTaken) as error:
+            if client.http.their_http_version == b"1.0":
+                # For such a client, an ordinary close would be the end of the body (rule 3).
+                client.channel.reset()
+            raise ConnectionAbortedError from error
+
+
+class _NotTaken(Exception):
+    """The receiver of a message has closed its connection."""
+
+
+async def _copy_body(source: Peer, target: Peer, turns: Turns, *, head: bytes) -> None:
+    """Send ``head``, and then the body and trailers that ``source`` sends. What arrives together is sent together."""
+    parts = [head]
+    while True:
+        event = source.http.next_event()
+        if isinstance(event, h11.Data):
+            parts.append(target.encode(event))
+            if len(parts) < CHUNKS_PER_TURN:
+                continue
+        elif isinstance(event, h11.EndOfMessage):
+            has_trailers = target.http.their_http_version != b"1.0"
+            parts.append(target.encode(event if has_trailers else h11.EndOfMessage()))
+        try:
+            await target.channel.write(b"".join(parts))
+        except OSError as error:
+            raise _NotTaken from error
+        parts.clear()
+        if isinstance(event, h11.EndOfMessage):
+            return
+        if event is h11.NEED_DATA:
+            source.http.receive_data(await source.channel.read(turns))
+        else:
+            await turns.take()
+
+
+async def _tunnel(client: Peer, server: Peer, turns: Turns) -> None:
+    """Copy bytes both ways, beginning with those that arrived right behind the request and the 101."""
+    async with asyncio.TaskGroup() as copies:
+        for source, target in ((client, server), (server, client)):
+            copies.create_task(_copy_bytes(source.channel, target.channel, turns, first=source.http.trailing_data[0]))
+
+
+async def _copy_bytes(source: Channel, target: Channel, turns: Turns, *, first: bytes) -> None:
+    # After a failure too, the opposite direction still delivers what it has received.
+    with contextlib.suppress(OSError):
+        await target.write(first)
+        while data := await source.read(turns):
+            await target.write(data)
+            del data
+    target.end_output()
+    target.limit_silence(HALF_CLOSED_S)
+
+
+@contextlib.asynccontextmanager
+async def _beside(work: Coroutine[None, None, None]) -> AsyncIterator[None]:
+    """Run ``work`` during the block, and end it afterwards."""
+    task = asyncio.create_task(work)
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+        if not task.cancelled():
+            task.result()

@@ -1,0 +1,263 @@
+"""The port that the program connects to: answers requests for the Lease, and hands the others to the pass-through.
+
+Rule 1: a request for the Lease waits for no other connection. Handshakes and passed requests take turns (L18).
+Rule 2: the server itself never answers it with 5xx or 429 (L11). At the limit of connections, it closes an unused one.
+Rule 3: an idle connection has no time limit, because the election takes it as a sign that the program runs.
+Rule 4: a request that has arrived completely is handled to its end, even if its client disconnects.
+Rule 5: no message quotes a header line or a query, because these can contain tokens.
+"""
+
+import asyncio
+import contextlib
+import logging
+import socket
+import ssl
+from typing import TYPE_CHECKING, Final
+from urllib.parse import parse_qsl, unquote
+
+import h11
+
+from leaderlease.endpoint.http.channel import Channel
+from leaderlease.endpoint.http.limits import CLIENTS_MAX, raise_descriptor_limit
+from leaderlease.endpoint.http.local import BODY_BYTES_MAX, Local
+from leaderlease.endpoint.http.peer import Peer
+from leaderlease.endpoint.http.sender import check_sender
+from leaderlease.endpoint.http.turns import Turns
+from leaderlease.endpoint.messages import Refusal
+from leaderlease.http.messages import Request, Response
+from leaderlease.http.server import describe_malformed, origin_form
+from leaderlease.parsing.endpoint import Code
+
+if TYPE_CHECKING:
+    from leaderlease.endpoint.http.pass_through import PassThrough
+
+ARRIVAL_MAX_S: Final = 30.0
+"""The longest time for a handshake, for the headers of a request, and for a body that is not passed on."""
+ACCEPT_PAUSE_S: Final = 0.05
+"""The pause after the kernel could not accept a connection."""
+HANDSHAKES_PER_ITERATION: Final = 2
+QUERY_FIELDS_MAX: Final = 64
+
+log = logging.getLogger("leaderlease.endpoint")
+
+
+class Server:
+    """Serves plain HTTP, or TLS if there is a pass-through."""
+
+    def __init__(self, local: Local, pass_through: "PassThrough | None" = None) -> None:
+        self._local = local
+        self._pass_through = pass_through
+        self._clients_max = CLIENTS_MAX
+        self._listeners: list[socket.socket] = []
+        self._tasks: dict[Peer, asyncio.Task[None]] = {}
+        self._unused: dict[Peer, None] = {}
+        """The connections that have no complete request in progress. The first one has waited for the longest time."""
+        self._electors: set[Peer] = set()
+        """The connections that have carried a request for the Lease."""
+        self._answering: set[Peer] = set()
+        self._turns = Turns(HANDSHAKES_PER_ITERATION)
+        self._handshake_failure = ""
+
+    async def listen(self, host: str, port: int) -> int:
+        """Start listening on a loopback address or ``localhost``, and return the port.
+
+        Raises:
+            OSError: The address cannot be used.
+            ConfigError: The pass-through would send its requests to this very address.
+        """
+        limits = raise_descriptor_limit()
+        self._clients_max = limits.clients
+        address = "127.0.0.1" if host == "localhost" else host
+        if self._pass_through is not None:
+            self._pass_through.upstream.refuse_loop(address, port)
+            self._pass_through.upstream.connections_max = limits.upstream
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        listener = socket.create_server((address, port), family=family, backlog=CLIENTS_MAX)
+        listener.setblocking(False)
+        # Accepted connections inherit this option.
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._listeners.append(listener)
+        self._watch(listener)
+        bound: int = listener.getsockname()[1]
+        return bound
+
+    def upstream_connections(self) -> int:
+        """Return the number of open connections to the API server."""
+        return 0 if self._pass_through is None else self._pass_through.upstream.count()
+
+    def close(self) -> None:
+        """Stop listening and close all connections. A call of the election that has begun continues (rule 4)."""
+        while self._listeners:
+            listener = self._listeners.pop()
+            asyncio.get_running_loop().remove_reader(listener)
+            listener.close()
+        for client, task in self._tasks.items():
+            client.channel.close()
+            if client not in self._answering:
+                task.cancel()
+        if self._pass_through is not None:
+            self._pass_through.upstream.close()
+
+    # --- connections -----------------------------------------------------------------------------------------
+
+    def _watch(self, listener: socket.socket) -> None:
+        if listener in self._listeners:
+            asyncio.get_running_loop().add_reader(listener, self._accept, listener)
+
+    def _accept(self, listener: socket.socket) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            accepted, _ = listener.accept()
+        except (BlockingIOError, ConnectionAbortedError):
+            return
+        except OSError as error:
+            log.debug("could not accept a connection: %s", error)
+            self._make_room()
+            loop.remove_reader(listener)
+            loop.call_later(ACCEPT_PAUSE_S, self._watch, listener)
+            return
+        if len(self._tasks) >= self._clients_max:
+            self._make_room()
+        client = Peer(Channel(accepted), h11.SERVER)
+        self._unused[client] = None
+        self._tasks[client] = loop.create_task(self._serve(client))
+
+    def _make_room(self) -> None:
+        """Close the connection that has been unused for the longest time, if possible not an elector's (rule 2)."""
+        others = (client for client in self._unused if client not in self._electors)
+        if (oldest := next(others, None) or next(iter(self._unused), None)) is not None:
+            del self._unused[oldest]
+            oldest.channel.close()
+
+    async def _serve(self, client: Peer) -> None:
+        try:
+            if self._pass_through is not None:
+                await self._start_tls(client, self._pass_through.context)
+            await self._serve_requests(client)
+            self._unused[client] = None
+            await client.channel.finish(self._turns)
+        except OSError:
+            pass  # The client has left, or a passed answer broke off.
+        except Exception:
+            # A bug must not end the process, and must not become a 500 (rule 2).
+            log.exception("a request failed")
+        finally:
+            client.channel.close()
+            del self._tasks[client]
+            self._unused.pop(client, None)
+            self._electors.discard(client)
+            if self._pass_through is not None:
+                self._pass_through.upstream.drop(client)
+
+    async def _start_tls(self, client: Peer, context: ssl.SSLContext) -> None:
+        try:
+            async with asyncio.timeout(ARRIVAL_MAX_S):
+                await client.channel.start_tls(context, self._turns)
+        except ssl.SSLError as error:
+            # A probe of the port closes without a handshake.
+            is_probe = isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError | ssl.SSLSyscallError)
+            if not is_probe and error.reason != self._handshake_failure:
+                self._handshake_failure = error.reason
+                log.warning(
+                    "a client's TLS handshake failed (%s); clients must use HTTPS, "
+                    "and trust the ca.crt in the directory of --pass-through",
+                    error.reason,
+                )
+            raise
+
+    # --- requests --------------------------------------------------------------------------------------------
+
+    async def _serve_requests(self, client: Peer) -> None:
+        while True:
+            method = b""
+            try:
+                if (head := await _read_head(client)) is None:
+                    return
+                method = head.method
+                await self._route(client, head)
+            except h11.RemoteProtocolError as error:
+                has_left = client.http.trailing_data[1]
+                if not has_left and client.http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
+                    refusal = Refusal(Code.MALFORMED, describe_malformed(error))
+                    await client.respond(self._local.refuse(refusal), method=method)
+                return
+            if not client.is_reusable:
+                return
+            client.http.start_next_cycle()
+            self._unused[client] = None
+            # The next request may have arrived already.
+            await asyncio.sleep(0)
+
+    async def _route(self, client: Peer, head: h11.Request) -> None:
+        target = origin_form(head.target.decode("ascii"))
+        path, _, query = target.partition("?")
+        method, path = head.method.decode("ascii"), unquote(path)
+        headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
+        if refusal := _refuse_protocol(head):
+            response = self._local.refuse(refusal)
+        elif self._local.serves(method, path) or self._pass_through is None:
+            self._electors.add(client)
+            response = await self._answer(client, method=method, path=path, query=query, headers=headers)
+        elif refusal := check_sender(headers):
+            response = self._local.refuse(refusal)
+        else:
+            self._unused.pop(client, None)
+            await self._pass_through.relay(client, head, target)
+            return
+        await client.respond(response, method=head.method)
+
+    async def _answer(self, client: Peer, *, method: str, path: str, query: str, headers: dict[str, str]) -> Response:
+        body = await _read_body(client, int(headers.get("content-length", 0)))
+        if body is None:
+            return self._local.refuse(Refusal(Code.TOO_LARGE, f"the request body exceeds {BODY_BYTES_MAX} bytes"))
+        try:
+            fields = parse_qsl(query, keep_blank_values=True, max_num_fields=QUERY_FIELDS_MAX)
+        except ValueError:
+            message = f"the query string must have at most {QUERY_FIELDS_MAX} parameters"
+            return self._local.refuse(Refusal(Code.MALFORMED, message))
+        # Of a repeated parameter, a value counts more than none: `dryRun=All&dryRun=` is a dry run.
+        values = dict(sorted(fields, key=lambda field: bool(field[1])))
+        request = Request(method=method, path=path, query=values, headers=headers, body=body)
+        self._unused.pop(client, None)
+        self._answering.add(client)
+        try:
+            return await self._local.handle(request, client.channel.is_connected)
+        finally:
+            self._answering.discard(client)
+            self._unused[client] = None
+
+
+def _refuse_protocol(head: h11.Request) -> Refusal | None:
+    if head.http_version not in (b"1.0", b"1.1"):
+        return Refusal(Code.MALFORMED, f"HTTP/{head.http_version.decode()} is not supported; use HTTP/1.1")
+    if head.method == b"CONNECT":
+        return Refusal(Code.METHOD_NOT_ALLOWED, "CONNECT is not allowed; the Lease endpoint is not a general proxy")
+    return None
+
+
+async def _read_head(client: Peer) -> h11.Request | None:
+    """Return the first line and the headers of the next request, or None if the client has closed the connection."""
+    if client.http.trailing_data == (b"", False):
+        client.http.receive_data(await client.channel.read())
+    event: object = client.http.next_event()
+    if event is h11.NEED_DATA:
+        async with asyncio.timeout(ARRIVAL_MAX_S):
+            event = await client.next_event()
+    return event if isinstance(event, h11.Request) else None
+
+
+async def _read_body(client: Peer, announced_bytes: int) -> bytes | None:
+    """Return the body of a request, or None if it is too large (L13)."""
+    if announced_bytes > BODY_BYTES_MAX:
+        return None
+    if client.http.they_are_waiting_for_100_continue:
+        # The body may have arrived, and the client may have left (rule 4).
+        with contextlib.suppress(OSError):
+            await client.channel.write(client.encode(h11.InformationalResponse(status_code=100, headers=[])))
+    body = bytearray()
+    async with asyncio.timeout(ARRIVAL_MAX_S):
+        while isinstance(event := await client.next_event(), h11.Data):
+            body += event.data
+            if len(body) > BODY_BYTES_MAX:
+                return None
+    return bytes(body)

@@ -1,0 +1,202 @@
+"""The connections to the API server: at most one for each client connection, opened when needed (L17, L18).
+
+If the API server closes an idle connection, the client's connection stays open, because it may carry the next request
+for the Lease. Its next passed request gets a new connection.
+"""
+
+import asyncio
+import ipaddress
+import logging
+import os
+import socket
+import ssl
+from collections.abc import Mapping
+from typing import Final
+
+import h11
+
+from leaderlease.endpoint.http.channel import Channel
+from leaderlease.endpoint.http.limits import UPSTREAM_MAX
+from leaderlease.endpoint.http.peer import Peer
+from leaderlease.endpoint.http.turns import Turns
+from leaderlease.errors import ConfigError
+from leaderlease.parsing import hosts
+from leaderlease.parsing.values import refuse
+from leaderlease.wire.names import Names
+
+VARIABLE_HOST: Final = "KUBERNETES_SERVICE_HOST"
+VARIABLE_PORT: Final = "KUBERNETES_SERVICE_PORT"
+CONNECT_MAX_S: Final = 4.5
+"""The time for name lookup, connection and handshake together, so that the 502 comes within 5 s."""
+KEEPALIVE_IDLE_S: Final = 15
+KEEPALIVE_INTERVAL_S: Final = 5
+UNACKNOWLEDGED_MAX_S: Final = 30
+"""The kernel ends a connection whose peer has acknowledged neither data nor keepalives for that long."""
+TURNS_PER_ITERATION: Final = 4
+"""How many reads or steps of a handshake all passed requests together may do in one iteration of the event loop."""
+
+log = logging.getLogger("leaderlease.endpoint")
+
+
+class Unavailable(Exception):
+    """A request cannot be passed on. ``status`` is 502 or 503."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+def read_address(environment: Mapping[str, str]) -> tuple[str, int]:
+    """Return the host and the port of the API server.
+
+    Raises:
+        ConfigError: A variable is missing or invalid.
+    """
+    for name in (VARIABLE_HOST, VARIABLE_PORT):
+        if not environment.get(name):
+            raise ConfigError(
+                f"--pass-through needs the address of the API server, but {name} is not set; "
+                f"outside a pod, set {VARIABLE_HOST} and {VARIABLE_PORT}"
+            )
+    host, port = environment[VARIABLE_HOST].removeprefix("[").removesuffix("]"), environment[VARIABLE_PORT]
+    if not hosts.is_host(host) or not host.isascii() or not all(0 < len(one) < 64 for one in _labels(host)):
+        hosts.refuse_address(VARIABLE_HOST, environment[VARIABLE_HOST], "an IP address or a host name, without a port")
+    if not hosts.is_port(port) or not int(port):
+        refuse(VARIABLE_PORT, port, f"a port from 1 to {hosts.PORT_MAX}")
+    return host, int(port)
+
+
+def _labels(host: str) -> list[str]:
+    return host.removesuffix(".").split(".")
+
+
+class Upstream:
+    """The API server.
+
+    Attributes:
+        context: Verifies new connections. It is replaced when the cluster's CA changes.
+        authority: ``HOST:PORT``.
+        turns: Shared by all passed requests.
+    """
+
+    def __init__(self, host: str, port: int, context: ssl.SSLContext) -> None:
+        self.context = context
+        self.authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        self.turns = Turns(TURNS_PER_ITERATION)
+        self.connections_max = UPSTREAM_MAX
+        self._host = host
+        self._port = port
+        self._names = Names()
+        self._busy: dict[Peer, Peer | None] = {}
+        """The connection of each client that has a request in progress, or None while it is being opened."""
+        self._idle: dict[Peer, Peer] = {}
+        self._trouble = ""
+
+    def refuse_loop(self, address: str, port: int) -> None:
+        """Raise ``ConfigError`` if the endpoint, listening there, would be its own upstream.
+
+        Another name for the same address fails at the handshake, because only the cluster's CA is trusted.
+        """
+        try:
+            named = ipaddress.ip_address("127.0.0.1" if self._host == "localhost" else self._host)
+        except ValueError:
+            return
+        if port == self._port and named == ipaddress.ip_address(address):
+            raise ConfigError(
+                f"{VARIABLE_HOST} and {VARIABLE_PORT} name the endpoint itself ({self.authority}); "
+                "in the endpoint's own container, they must name the API server"
+            )
+
+    def count(self) -> int:
+        """Return the number of connections that are open, or being opened."""
+        return len(self._busy) + sum(not server.channel.is_closed for server in self._idle.values())
+
+    def reuse(self, client: Peer) -> Peer | None:
+        """Return the client's idle connection for a new request, unless the API server has closed it."""
+        server = self._idle.pop(client, None)
+        if server is None or not server.channel.end_idle():
+            return None
+        self._busy[client] = server
+        return server
+
+    async def connect(self, client: Peer) -> Peer:
+        """Open a connection for the client's request.
+
+        Raises:
+            Unavailable: There are too many connections, or the API server cannot be reached.
+        """
+        if len(self._busy) >= self.connections_max:
+            raise self._unavailable(503, f"already has {self.connections_max} requests in progress at")
+        if len(self._busy) + len(self._idle) >= self.connections_max:
+            self.drop(next(iter(self._idle)))
+        self._busy[client] = None
+        try:
+            async with asyncio.timeout(CONNECT_MAX_S):
+                await self.turns.take()
+                connected = await self._names.connect(self._host, self._port, CONNECT_MAX_S)
+                server = self._busy[client] = Peer(Channel(connected), h11.CLIENT)
+                _detect_death(connected)
+                await server.channel.start_tls(self.context, self.turns, server_name=self._host.removesuffix("."))
+        except OSError as error:
+            self.drop(client)
+            raise self._unavailable(502, "could not connect to", describe(error)) from error
+        if self._trouble:
+            self._trouble = ""
+            log.info("connected to the API server at %s again", self.authority)
+        return server
+
+    def release(self, client: Peer) -> None:
+        """Keep the client's connection for its next request if that is possible, and otherwise close it."""
+        server = self._busy.get(client)
+        if server is None or not server.is_reusable or server.http.trailing_data != (b"", False):
+            self.drop(client)
+            return
+        server.http.start_next_cycle()
+        self._idle[client] = server
+        del self._busy[client]
+        server.channel.begin_idle()
+
+    def drop(self, client: Peer) -> None:
+        """Close the client's connection, if it has one."""
+        if (server := self._busy.pop(client, None) or self._idle.pop(client, None)) is not None:
+            server.channel.close()
+
+    def close(self) -> None:
+        """Close all connections."""
+        for client in [*self._busy, *self._idle]:
+            self.drop(client)
+
+    def _unavailable(self, status: int, what: str, why: str = "") -> Unavailable:
+        message = f"the Lease endpoint {what} the API server at {self.authority}{why and ': '}{why}"
+        if message != self._trouble:
+            self._trouble = message
+            log.warning("%s; passed requests get %d, and the election is not affected", message, status)
+        return Unavailable(status, message)
+
+
+def describe(error: OSError) -> str:
+    """Return why a connection to the API server failed."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"its certificate was not accepted ({error.verify_message})"
+    if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
+        return "it closed the connection"
+    if isinstance(error, ssl.SSLError):
+        return f"TLS failed ({error.reason})"
+    if isinstance(error, socket.gaierror):
+        return f"its name could not be resolved ({error.strerror})"
+    if isinstance(error, TimeoutError):
+        return "it did not answer in time"
+    return os.strerror(error.errno) if error.errno else str(error)
+
+
+def _detect_death(connected: socket.socket) -> None:
+    """Let the kernel end a dead connection. A watch can be silent for minutes, and HTTP/1.1 has no ping (L18)."""
+    connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option, value in (
+        (socket.TCP_NODELAY, 1),
+        (socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S),
+        (socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S),
+        (socket.TCP_KEEPCNT, (UNACKNOWLEDGED_MAX_S - KEEPALIVE_IDLE_S) // KEEPALIVE_INTERVAL_S),
+        (socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_S * 1000),
+    ):
+        connected.setsockopt(socket.IPPROTO_TCP, option, value)
