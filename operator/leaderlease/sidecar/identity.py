@@ -30,6 +30,7 @@ import msgspec
 
 from leaderlease.background.worker import Job, Worker
 from leaderlease.client.core.clock import Clock, Instant
+from leaderlease.client.lease import Lease
 from leaderlease.errors import ConfigError
 from leaderlease.log_fields import about
 from leaderlease.paxos.lease import NONCE_HEX
@@ -69,6 +70,8 @@ class Record(msgspec.Struct, frozen=True):
         is_locked: Whether the application held the file lock.
         horizon_ms: How far past the sidecar's exit a deadline reported to the application can extend. None if the
             lease's validity is the only limit.
+        claimant: In the record of a Lease endpoint, the client's ``holderIdentity``.
+        asked_s: In the record of a Lease endpoint, the client's ``leaseDurationSeconds``.
     """
 
     lease: str
@@ -86,6 +89,8 @@ class Record(msgspec.Struct, frozen=True):
     is_listening: bool = False
     is_locked: bool = False
     horizon_ms: float | None = None
+    claimant: str = ""
+    asked_s: int = 0
 
     @property
     def is_permanent(self) -> bool:
@@ -264,23 +269,43 @@ class StateDir:
             now: A clock reading taken before ``remaining_ms`` was computed, so that a delay between the two can only
                 make the record expire earlier.
         """
-        left_ms = min(remaining_ms, FOREVER_MS)
-        record = Record(
-            lease=lease,
-            identity=identity,
-            nonce=term.nonce,
-            term=term.number,
-            until_boot_ms=now.boot_ms + left_ms,
-            until_raw_ms=now.raw_ms + left_ms,
-            boot_id=self._boot_id,
-            machine=self._machine,
-            place=self._place,
+        record = msgspec.structs.replace(
+            self._new_record(lease, identity, nonce=term.nonce, term=term.number, remaining_ms=remaining_ms, now=now),
             kind="permanent" if term.is_permanent else "delayed" if term.has_lock_delay else "timed",
             is_listening=application.is_listening,
             is_locked=application.is_locked,
             horizon_ms=None if math.isinf(horizon_ms) else horizon_ms,
         )
         self._write(record)
+
+    def save_claim(self, lease: Lease, *, claimant: str, asked_s: int) -> None:
+        """Save a record for a lease that a Lease endpoint holds for ``claimant`` (L8)."""
+        now = self._clock()
+        record = self._new_record(
+            lease.name,
+            lease.identity,
+            nonce=lease.nonce,
+            term=lease.term,
+            remaining_ms=lease.remaining() * 1000,
+            now=now,
+        )
+        self._write(msgspec.structs.replace(record, claimant=claimant, asked_s=asked_s))
+
+    def _new_record(
+        self, lease: str, identity: str, *, nonce: str, term: int, remaining_ms: float, now: Instant
+    ) -> Record:
+        left_ms = min(remaining_ms, FOREVER_MS)
+        return Record(
+            lease=lease,
+            identity=identity,
+            nonce=nonce,
+            term=term,
+            until_boot_ms=now.boot_ms + left_ms,
+            until_raw_ms=now.raw_ms + left_ms,
+            boot_id=self._boot_id,
+            machine=self._machine,
+            place=self._place,
+        )
 
     def extend_horizon(self, lease: str, horizon_ms: float) -> None:
         """Increase the ``horizon_ms`` field in a lease's saved record, if it is lower than the given value.

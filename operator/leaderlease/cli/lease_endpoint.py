@@ -1,0 +1,128 @@
+"""``leaderlease lease-endpoint``: serves a Kubernetes Lease to the unmodified program in the same pod."""
+
+import asyncio
+import gc
+import socket
+from pathlib import Path
+
+import click
+
+from leaderlease.cli import log_to_stderr, pod_options, types
+from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.endpoint.config import EndpointConfig
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.endpoint import COMMAND, PORT_ENDPOINT, parse_kubernetes_lease
+from leaderlease.parsing.hosts import is_loopback, refuse_address
+from leaderlease.parsing.names import parse_identity, parse_leases
+from leaderlease.parsing.sidecar import SECONDS_MAX
+from leaderlease.parsing.values import plain_line
+from leaderlease.sidecar.config import parse_listen
+
+
+def _parse_loopback(text: str, flag: str) -> Endpoint:
+    """Parse the address for the program. Whoever reaches it can claim and release the lease (L14)."""
+    address = parse_listen(flag, text)
+    if not is_loopback(str(address)):
+        refuse_address(flag, text, f"a loopback address with a port, such as 127.0.0.1:{PORT_ENDPOINT}")
+    return address
+
+
+@click.command(COMMAND)
+@types.option("--lease", "leases", multiple=True, help="Lease at the quorum: NAMESPACE/NAME, or a name in --namespace.")
+@types.option(
+    "--serve-as",
+    type=types.Parsed("lease", lambda text, flag: text and parse_kubernetes_lease(text.strip(), flag)),
+    default="",
+    help="Kubernetes Lease that the program uses: NAMESPACE/NAME.  [default: the value of --lease]",
+)
+@types.option("--namespace", default="default", downward="POD_NAMESPACE", help="Namespace of --lease.")
+@pod_options.candidate
+@types.option(
+    "--listen",
+    type=types.Parsed("address", _parse_loopback),
+    default=f"127.0.0.1:{PORT_ENDPOINT}",
+    help="Loopback host:port for the program. It serves plain HTTP, or HTTPS with --pass-through.",
+)
+@pod_options.listen_pod
+@types.option("--write-kubeconfig", type=pod_options.PATH, help="Path of a kubeconfig to write for the program.")
+@types.option(
+    "--pass-through",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Pass all other requests to the API server. The program uses this directory as its service account.",
+)
+@types.option("--sealed", is_flag=True, help="Claim the lease only while the operator has sealed the real Lease.")
+@types.option(
+    "--release-on-exit", is_flag=True, help="Release the lease at SIGTERM, because the program has ended before."
+)
+@types.option(
+    "--step-down-grace",
+    type=types.seconds(0, SECONDS_MAX),
+    default=2.0,
+    help="Time from the program's release until another pod may lead.",
+)
+@types.option(
+    "--state-dir",
+    type=pod_options.PATH,
+    help="Directory that keeps the claim and the certificate, so that the program survives a restart of the endpoint.",
+)
+@pod_options.credentials
+@pod_options.log
+def lease_endpoint(
+    *,
+    leases: tuple[str, ...],
+    serve_as: str,
+    namespace: str,
+    identity: str,
+    pod_uid: str,
+    endpoints: str,
+    listen: Endpoint,
+    listen_pod: str,
+    write_kubeconfig: Path | None,
+    pass_through: Path | None,
+    sealed: bool,
+    release_on_exit: bool,
+    step_down_grace: float,
+    state_dir: Path | None,
+    token_file: Path | None,
+    tls_ca: Path | None,
+    tls_cert: Path | None,
+    tls_key: Path | None,
+    log_level: str,
+) -> None:
+    """Let an unmodified controller elect at the quorum, through a Kubernetes Lease on localhost.
+
+    The controller keeps its leader while the API server is away. It gets no fencing, and no faster failover than its
+    own timers allow. See `leaderlease help lease-endpoint`.
+    """
+    log_to_stderr(log_level)
+    names = parse_leases(leases, namespace)
+    if len(names) != 1:
+        raise ConfigError(f"--lease: specify exactly one lease, for example --lease shop/billing; got {len(names)}")
+    config = EndpointConfig(
+        lease=names[0],
+        serve_as=serve_as or names[0],
+        identity=parse_identity(identity or socket.gethostname(), "--identity"),
+        pod_uid=plain_line(pod_uid),
+        endpoints=endpoints or None,
+        listen=listen,
+        listen_pod=parse_listen("--listen-pod", listen_pod) if listen_pod else None,
+        kubeconfig=write_kubeconfig,
+        pass_through=pass_through,
+        state_dir=state_dir,
+        token_file=token_file,
+        tls=pod_options.tls_files(cert=tls_cert, key=tls_key, ca=tls_ca),
+        grace_s=step_down_grace,
+        is_sealed=sealed,
+        releases_on_exit=release_on_exit,
+        is_idle=pod_options.is_idle(),
+    )
+    # The objects that exist now live until exit, so the garbage collector need not scan them.
+    gc.collect()
+    gc.freeze()
+    asyncio.run(_serve(config))
+
+
+async def _serve(config: EndpointConfig) -> None:
+    from leaderlease.endpoint.agent import LeaseEndpoint
+
+    await LeaseEndpoint(config).run()

@@ -1,0 +1,32 @@
+"""The settings of ``leaderlease lease-endpoint``."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from leaderlease.client.transport.endpoints import Endpoint
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndpointConfig:
+    """The validated settings. The command's ``--help`` describes them.
+
+    Attributes:
+        is_idle: Whether the pod lacks the injection label, so that the endpoint must not claim the lease.
+    """
+
+    lease: str
+    serve_as: str
+    identity: str
+    pod_uid: str
+    endpoints: str | None
+    listen: Endpoint
+    listen_pod: Endpoint | None
+    kubeconfig: Path | None
+    pass_through: Path | None
+    state_dir: Path | None
+    token_file: Path | None
+    tls: tuple[str | None, str | None, str] | None
+    grace_s: float
+    is_sealed: bool
+    releases_on_exit: bool
+    is_idle: bool
