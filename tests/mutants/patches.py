@@ -12,6 +12,7 @@ from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
 from mutants.behind import BEHIND
 from mutants.disk_timeout import DISK_TIMEOUT
+from mutants.endpoint_election import ENDPOINT_ELECTION
 from mutants.epochs import EPOCHS
 from mutants.first_renewal import FIRST_RENEWAL
 from mutants.first_start import LIFECYCLE
@@ -446,6 +447,7 @@ MUTANTS = (
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in BEHIND),
     *(Mutant(*one) for one in FIRST_RENEWAL),
+    *(Mutant(*one) for one in ENDPOINT_ELECTION),
     *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING, *LIFECYCLE)),
     *(Mutant(*one) for one in BLOCKING),

@@ -158,7 +158,7 @@ class LeaseEndpoint:
                 election,
                 lease=config.lease,
                 identity=config.identity,
-                upstream_connections=None if pass_through is None else lambda: server.upstream_connections,
+                upstream_connections=None if pass_through is None else server.upstream_connections,
             )
             address = await self._open("--listen-pod", PodServer(status.handle), config.listen_pod)
             log.info("listening on %s:%d (--listen-pod)", address.host or "*", address.port)
