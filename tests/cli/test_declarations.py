@@ -1,5 +1,6 @@
 """Backing up and restoring lease declarations with ``leaderlease declarations``, against real nodes."""
 
+import asyncio
 import io
 import json
 from pathlib import Path
@@ -7,8 +8,10 @@ from typing import Any
 
 import pytest
 
-from leaderlease import blocking
+from leaderlease import blocking, connect
 from leaderlease.cli.declarations import REQUESTS_MAX
+from leaderlease.client.queries import declare_spec
+from leaderlease.wire.spec import Spec
 from support.commands import Cli
 
 EVERYTHING: dict[str, Any] = {
@@ -45,6 +48,28 @@ def test_applying_exported_declarations_restores_every_field(
         assert ask("declarations", "--apply", file).code == 0
         assert [client.declaration(name).spec for name in names] == before
         assert client.declaration(f"{prefix}later").spec is not None
+
+
+def test_l21_backup_shows_replaces_but_applying_it_closes_the_declaration(
+    ask: Cli, endpoints: str, tmp_path: Path
+) -> None:
+    async def declare_both() -> None:
+        async with connect(endpoints) as client:
+            await declare_spec(client, "sealed/open", Spec(16_000, replaces="kube-system/my.controller"))
+            await declare_spec(client, "sealed/closed", Spec(16_000))
+
+    asyncio.run(declare_both())
+    header, *rows = ask("declarations").out.splitlines()
+    assert "REPLACES" in header
+    assert ["kube-system/my.controller" in row for row in rows if row.startswith("sealed/")] == [False, True]
+    items = [item for item in json.loads(ask("declarations", "-o", "json").out)["items"] if "sealed/" in item["name"]]
+    assert [item.get("replaces") for item in items] == [None, "kube-system/my.controller"]
+    (tmp_path / "backup").write_text(json.dumps({"items": items}))
+    applied = ask("declarations", "--apply", tmp_path / "backup")
+    assert (applied.code, "sealed/open" in applied.err, "sealed/closed" in applied.err) == (0, True, False)
+    with blocking.connect(endpoints) as client:
+        assert client.declaration("sealed/open") == (Spec(16_000), 2)
+    assert "REPLACES" not in ask("declarations").out
 
 
 def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

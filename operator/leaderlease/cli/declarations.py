@@ -15,7 +15,7 @@ from leaderlease.client import arguments
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.parsing.files import decode, read_text
 from leaderlease.parsing.times import format_duration
-from leaderlease.wire.spec import Spec, check_spec
+from leaderlease.wire.spec import Spec, check_spec, closed
 
 if TYPE_CHECKING:
     from leaderlease.client.sdk import Client
@@ -30,6 +30,10 @@ EXPORT: Final = "leaderlease declarations -o yaml"
 OUT_OF_DATE: Final = (
     "warning: {} of these come from before a recovery, and may be out of date. Apply a backup with --apply, or check "
     "each one and declare or withdraw it"
+)
+CLOSED: Final = (
+    "warning: 'replaces' was not restored for {}. Their Lease endpoints elect nobody until the operator has checked "
+    "the seal and set the field again"
 )
 
 
@@ -53,22 +57,42 @@ def declarations(file: Path | None, connection: Connection, output: str) -> None
     leaderlease declarations --apply declarations.yaml
     """
     if file is not None:
-        wanted = _read_export(file)
+        exported = _read_export(file)
+        # L21: the backup may be older than the removal of a seal.
+        wanted = {name: closed(spec) for name, spec in exported.items()}
         connection.run(lambda client: _apply(client, wanted))
         show(output, _export_document(wanted, set()), f"declarations applied: {len(wanted)}", wanted)
+        if names := [name for name, spec in exported.items() if spec.replaces]:
+            click.echo(CLOSED.format(", ".join(names)), err=True)
         return
     found, carried = connection.run(lambda client: _export(connection, client))
     if not found and output == "table":
         click.echo("no leases are declared", err=True)
         return
-    rows = [_table_row(name, spec, name in carried) for name, spec in found.items()]
-    show(output, _export_document(found, carried), Table(COLUMNS, rows, shrinking=("IDENTITIES",), together=3), found)
+    show(output, _export_document(found, carried), _table(found, carried), found)
     if carried:
         click.echo(OUT_OF_DATE.format(len(carried)), err=True)
 
 
 def _export_document(specs: dict[str, Spec], carried: set[str]) -> dict[str, Any]:
-    return {"items": [{"name": name, **plain(spec), "is_carried": name in carried} for name, spec in specs.items()]}
+    return {"items": [_export_item(name, spec, name in carried) for name, spec in specs.items()]}
+
+
+def _export_item(name: str, spec: Spec, is_carried: bool) -> dict[str, Any]:
+    item = {"name": name, **plain(spec), "is_carried": is_carried}
+    if not spec.replaces:
+        # Earlier versions refuse a backup with a field that they do not know.
+        del item["replaces"]
+    return item
+
+
+def _table(specs: dict[str, Spec], carried: set[str]) -> Table:
+    columns: tuple[str, ...] = COLUMNS
+    rows = [_table_row(name, spec, name in carried) for name, spec in specs.items()]
+    if any(spec.replaces for spec in specs.values()):
+        columns = (*columns, "REPLACES")
+        rows = [(*row, spec.replaces or "-") for row, spec in zip(rows, specs.values(), strict=True)]
+    return Table(columns, rows, shrinking=("IDENTITIES",), together=3)
 
 
 def _table_row(name: str, spec: Spec, is_carried: bool) -> tuple[str, ...]:

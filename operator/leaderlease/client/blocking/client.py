@@ -29,6 +29,7 @@ from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.client.queries import Declaration, Duration
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError
+from leaderlease.parsing.values import refuse
 from leaderlease.wire import session as wire
 from leaderlease.wire.spec import MODE, PREFERENCE
 
@@ -174,6 +175,19 @@ class Client:
             return self._request_lease(ticket, ask, on_lost)
         except BaseException:
             ticket.void()
+            raise
+
+    def renew(self, lease: Lease, *, timeout: float | None = None) -> bool:
+        """Renew a lease at once, and return whether a majority has confirmed it. See ``leaderlease.Client.renew``."""
+        if not isinstance(lease, Lease):
+            refuse("lease", lease, "a Lease")
+        if lease._client is not self:
+            return lease.renew(timeout=timeout)
+        try:
+            return self._call(self._inner.renew(lease._inner, timeout=timeout))
+        except ConnectionFailed:
+            if self._loop is None or lease.remaining() <= 0:
+                return False
             raise
 
     def release(

@@ -22,7 +22,10 @@ logger = logging.getLogger("leaderlease.lease")
 
 
 class Releases(Protocol):
-    """The client interface that ``Lease.release`` delegates to."""
+    """The client interface that ``Lease.renew`` and ``Lease.release`` delegate to."""
+
+    def renew(self, lease: "Lease", *, timeout: float | None = None) -> bool:
+        """Renew a lease at once. See ``leaderlease.Client.renew``."""
 
     def release(self, lease: "Lease", *, successor: str = "") -> bool:
         """Release a lease. See ``leaderlease.Client.release``."""
@@ -120,6 +123,10 @@ class Lease:
     def check(self, need: float = 0.0) -> None:
         """Raise ``LeaseLost`` unless the lease is valid for at least ``need`` more seconds. Never blocks."""
         self._inner.check(need)
+
+    def renew(self, *, timeout: float | None = None) -> bool:
+        """Renew the lease at once, and return whether a majority has confirmed it. See ``leaderlease.Lease.renew``."""
+        return self._client.renew(self, timeout=timeout)
 
     def release(self, successor: str = "") -> bool:
         """Release the lease. See ``leaderlease.Lease.release``."""

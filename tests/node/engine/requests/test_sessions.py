@@ -213,9 +213,8 @@ def test_r3_concurrent_declaration_of_same_lease_is_rejected() -> None:
         )
     for body in (b"x", b"y"):
         cluster[1].sessions.declarations.write("a/other", body, lambda term, code, text: ends.append((term, code)))
-    assert ends == [(0, "unknown"), (0, "unknown")]
     cluster.run(1_000)
-    assert ends[2:] == [(1, ""), (1, "")]
+    assert ends == [(0, "unknown"), (0, "unknown"), (1, ""), (1, "")]
     for member in "23":
         cluster[1].driver.peer_changed(member, False)
     assert _declare(cluster, Spec(2_000)) == [(0, "quorum")]

@@ -9,6 +9,10 @@ Rule 4: if a node cannot decode a declaration, it grants that lease to no new ho
         registers are unaffected.
 Rule 5: every write, including a retry, specifies the generation that it replaces, so it cannot overwrite a later
         declaration. If the same content has already been stored, the write counts as successful.
+Rule 6: an exact read reports the chosen declaration, never the local copy, which may hold a value that only this node
+        has accepted (see ``exact_reads``).
+Rule 7: a declaration from an earlier era is closed (L21). Its bytes stay as they are, because the founders of an era
+        must store equal values whatever their versions.
 """
 
 import logging
@@ -23,11 +27,13 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.sorted_names import SortedNames
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
+from leaderlease.node.engine.grants.exact_reads import read_chosen
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Value
 from leaderlease.paxos.proposer import Attempt, Outcome, Write
 from leaderlease.wire.session import Spec
+from leaderlease.wire.spec import closed
 
 UNDECLARED_TTL_MS: Final = 5_000
 """How long a node caches that a lease is undeclared before it asks a majority again."""
@@ -56,6 +62,14 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Spec)
 
 
+class Exact(NamedTuple):
+    """The chosen declaration of a lease. ``spec`` is None if the lease is not declared."""
+
+    spec: Spec | None
+    generation: int
+    is_carried: bool
+
+
 class _WriteRequest(NamedTuple):
     """A register write in progress. ``is_named`` is true if the client specified which generation to replace."""
 
@@ -71,7 +85,7 @@ class _PendingWrite(NamedTuple):
     """A value that is being written to a register, and the callbacks waiting for the write to finish."""
 
     body: bytes
-    after: int | None
+    after: int
     on_ends: list[OnEnd]
 
 
@@ -118,6 +132,24 @@ class Declarations:
         else:
             self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
 
+    def read_exact(self, name: str, on_read: Callable[[Exact | None, str], None]) -> None:
+        """Read the chosen declaration (rule 6). If the read fails, ``on_read`` gets None and the reason."""
+
+        def on_reading(reading: Reading) -> None:
+            value = reading.value
+            if reading.state is ReadState.UNAVAILABLE:
+                on_read(None, self._driver.quorum.missing(reading.answered))
+            elif reading.state is ReadState.IN_TRANSITION:
+                on_read(None, f"{name}: the declaration is being written, and no majority has stored it yet; try again")
+            elif value is None:
+                on_read(Exact(None, 0, is_carried=False), "")
+            else:
+                self._store_declaration(SPEC + name, reading.ballot, value)
+                spec = _decode_spec(name, value) if value.body else None
+                on_read(Exact(spec, value.term, is_carried=is_carried_declaration(value)), "")
+
+        read_chosen(self._driver, self._reads, SPEC + name, on_reading)
+
     def page(self, prefix: str, after: str) -> tuple[tuple[tuple[str, Spec], ...], str]:
         """Return a page of this node's lease declarations, sorted by name, and the cursor for the next page."""
         found: list[tuple[str, Spec]] = []
@@ -136,7 +168,7 @@ class Declarations:
 
     def declare(self, name: str, spec: Spec | None, on_end: OnEnd, after: int | None = None) -> None:
         """Write a declaration, or withdraw it if ``spec`` is None. ``on_end`` is called with the new generation."""
-        self.write(SPEC + name, _encoder.encode(spec) if spec is not None else b"", on_end, after)
+        self.write(SPEC + name, _encode_spec(spec) if spec is not None else b"", on_end, after)
 
     def write(self, key: str, body: bytes, on_end: OnEnd, after: int | None = None) -> None:
         """Write ``body`` to a non-lease register, and call ``on_end`` with the new generation or an error.
@@ -148,31 +180,38 @@ class Declarations:
         if not driver.is_quorum_connected():
             on_end(0, "quorum", driver.quorum.missing(driver.connected))
             return
-        if (writing := self._writing.get(key)) is not None:
-            if (writing.body, writing.after) == (body, after) and len(writing.on_ends) < ASKED_MAX:
-                writing.on_ends.append(on_end)
-            else:
-                on_end(0, "unknown", f"{key[len(SPEC) :]}: another declaration is being written; try again")
+        until_ms = driver.ports.now_ms() + WRITE_MAX_MS
+        if after is not None:
+            self._begin_write(_WriteRequest(key, body, after=after, is_named=True, until_ms=until_ms, on_end=on_end))
             return
-        self._writing[key] = _PendingWrite(body, after, [on_end])
+
+        def on_read(reading: Reading) -> None:
+            if reading.state is ReadState.UNAVAILABLE:
+                on_end(0, "quorum", driver.quorum.missing(reading.answered))
+            else:
+                term = reading.value.term if reading.value is not None else 0
+                request = _WriteRequest(key, body, after=term, is_named=False, until_ms=until_ms, on_end=on_end)
+                self._begin_write(request)
+
+        # Each caller reads for itself. The value of an equal write that began earlier may already have been replaced.
+        self._reads.read(key, on_read)
+
+    def _begin_write(self, request: _WriteRequest) -> None:
+        """Start a write, or share the result of an equal write that replaces the same generation."""
+        key = request.key
+        if (writing := self._writing.get(key)) is not None:
+            if (writing.body, writing.after) == (request.body, request.after) and len(writing.on_ends) < ASKED_MAX:
+                writing.on_ends.append(request.on_end)
+            else:
+                request.on_end(0, "unknown", f"{key[len(SPEC) :]}: another declaration is being written; try again")
+            return
+        self._writing[key] = _PendingWrite(request.body, request.after, [request.on_end])
 
         def end(term: int, code: str, text: str) -> None:
             for tell in self._writing.pop(key).on_ends:
                 tell(term, code, text)
 
-        until_ms = driver.ports.now_ms() + WRITE_MAX_MS
-        if after is not None:
-            self._propose_write(_WriteRequest(key, body, after=after, is_named=True, until_ms=until_ms, on_end=end))
-            return
-
-        def on_read(reading: Reading) -> None:
-            if reading.state is ReadState.UNAVAILABLE:
-                end(0, "quorum", driver.quorum.missing(reading.answered))
-            else:
-                term = reading.value.term if reading.value is not None else 0
-                self._propose_write(_WriteRequest(key, body, after=term, is_named=False, until_ms=until_ms, on_end=end))
-
-        self._reads.read(key, on_read)
+        self._propose_write(request._replace(on_end=end))
 
     def _propose_write(self, writing: _WriteRequest) -> None:
         driver = self._driver
@@ -258,7 +297,7 @@ class Declarations:
         self._undeclared_until_ms.pop(name, None)
         before = self.declared.get(name)
         if value.body:
-            spec = self.declared[name] = _decode_spec(name, value.body)
+            spec = self.declared[name] = _decode_spec(name, value)
             self.longest_grant_ms = max(self.longest_grant_ms, (spec.duration_ms or 0) + spec.lock_delay_ms)
             if before is None:
                 self._names.added(name)
@@ -272,9 +311,18 @@ class Declarations:
             self.on_change(name)
 
 
-def _decode_spec(name: str, body: bytes) -> Spec:
+def _encode_spec(spec: Spec) -> bytes:
+    """Encode a declaration, without ``replaces`` if that is empty.
+
+    The bytes then equal those of earlier versions, so a retry at a node of another version finds its write (rule 5).
+    """
+    fields = msgspec.structs.astuple(spec)
+    return _encoder.encode(fields if spec.replaces else fields[:-1])
+
+
+def _decode_spec(name: str, value: Value) -> Spec:
     try:
-        return _decoder.decode(body)
+        spec = _decoder.decode(value.body)
     except msgspec.DecodeError as error:
         logger.error(
             "could not decode the declaration of %s, which was written by a different version (%s); this node will "
@@ -284,3 +332,4 @@ def _decode_spec(name: str, body: bytes) -> Spec:
             extra=about(name),
         )
         return UNREADABLE
+    return closed(spec) if is_carried_declaration(value) else spec

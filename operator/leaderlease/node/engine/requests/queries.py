@@ -13,7 +13,7 @@ from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_holder
-from leaderlease.node.engine.grants.declarations import Declarations
+from leaderlease.node.engine.grants.declarations import Declarations, Exact
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.lease.state import Candidate
@@ -166,25 +166,21 @@ class Queries:
             return
         items, after = self._declarations.page(message.prefix, message.after)
         generations = tuple(self._declarations.generation(name) for name, _ in items)
-        carried = self._carried_names(items)
+        carried = tuple(name for name, _ in items if name in self._declarations.carried)
         session.push(DeclaredSpecs(message.request, items, after=after, generations=generations, carried=carried))
-
-    def _carried_names(self, items: tuple[tuple[str, Spec], ...]) -> tuple[str, ...]:
-        return tuple(name for name, _ in items if name in self._declarations.carried)
 
     def _read_declaration(self, session: Session, request: int, name: str) -> None:
         parse_name(name)
 
-        def on_spec(_: Spec | None, text: str) -> None:
-            if text:
+        def on_read(found: Exact | None, text: str) -> None:
+            if found is None:
                 session.push(Failed(request, "quorum", text))
                 return
-            spec = self._declarations.declared.get(name)
-            items = ((name, spec),) if spec is not None else ()
-            generations = (self._declarations.generation(name),)
-            session.push(DeclaredSpecs(request, items, generations=generations, carried=self._carried_names(items)))
+            items = ((name, found.spec),) if found.spec is not None else ()
+            carried = (name,) if items and found.is_carried else ()
+            session.push(DeclaredSpecs(request, items, generations=(found.generation,), carried=carried))
 
-        self._declarations.look_up(name, on_spec, is_sure=True)
+        self._declarations.read_exact(name, on_read)
 
     def on_details(self, session: Session, message: DetailsRequest) -> None:
         """Respond with the declaration of a lease, and with the transitions and refusals that this node remembers."""

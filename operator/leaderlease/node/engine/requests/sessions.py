@@ -30,6 +30,7 @@ from leaderlease.node.engine.lease.events import AcquireCancelled, LeaseAbandone
 from leaderlease.node.engine.requests import permissions, viewers
 from leaderlease.node.engine.requests.admission import Admission
 from leaderlease.node.engine.requests.auth import ADMIN, KEYS_KEY, Principal, encode_keys, with_previous_issuers
+from leaderlease.node.engine.requests.openings import Openings
 from leaderlease.node.engine.requests.queries import Queries
 from leaderlease.node.engine.requests.status import node_status
 from leaderlease.parsing.names import parse_name
@@ -116,6 +117,7 @@ class Sessions:
             readiness=readiness,
             preferences=preferences,
         )
+        self.openings = Openings(driver, declarations)
         self.queries = Queries(
             driver=driver,
             reads=reads,
@@ -269,9 +271,14 @@ class Sessions:
 
     def _on_declare(self, session: Session, message: DeclareRequest) -> None:
         parse_name(message.name)
-        if message.spec is not None:
-            check_spec(message.spec)
-        self.declarations.declare(message.name, message.spec, _reply_callback(session, message.request), message.after)
+        spec = message.spec
+        on_end = _reply_callback(session, message.request)
+        if spec is not None:
+            check_spec(spec)
+        if spec is not None and spec.replaces:
+            self.openings.declare(message.name, spec, on_end, message.after)
+        else:
+            self.declarations.declare(message.name, spec, on_end, message.after)
 
     def _on_confirm_locks(self, session: Session, message: ConfirmLocksRequest) -> None:
         self.locks.confirm(message.era, _reply_callback(session, message.request))
