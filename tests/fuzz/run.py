@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Protocol
 
 TESTS = Path(__file__).resolve().parent.parent
-TARGETS = ("codec", "messages", "http_node", "http_sidecar", "settings", "disk")
+TARGETS = ("codec", "messages", "http_node", "http_sidecar", "lease_bodies", "settings", "disk")
 INPUT_BYTES_MAX = 4_096
 HANG_S = 60
 """The timeout for one input. Even on a slow machine, an input that takes a minute indicates a hang."""

@@ -12,6 +12,7 @@ from mutants.administration import ADMINISTRATION
 from mutants.around import AROUND
 from mutants.behind import BEHIND
 from mutants.disk_timeout import DISK_TIMEOUT
+from mutants.endpoint_api import ENDPOINT_API
 from mutants.endpoint_election import ENDPOINT_ELECTION
 from mutants.endpoint_node import ENDPOINT_NODE
 from mutants.epochs import EPOCHS
@@ -452,6 +453,7 @@ MUTANTS = (
     *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING, *LIFECYCLE)),
     *(Mutant(*one) for one in BLOCKING),
+    *(Mutant(*one) for one in ENDPOINT_API),
     *(Mutant(*one) for one in ENDPOINT_NODE),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *OTHER_WORK, *REACHING, *RECOVERY, *STANDBY)),
 )  # fmt: skip

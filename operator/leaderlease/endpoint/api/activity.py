@@ -10,6 +10,8 @@ from leaderlease.log_fields import about
 from leaderlease.parsing.endpoint import Code
 
 OTHER_LEASES_MAX: Final = 8
+NODE_LEASES: Final = "kube-node-lease/"
+"""These Leases are the heartbeats of kubelets, and hold no election."""
 WARNING_REPEAT_S: Final = 60.0
 """The shortest time between two equal warnings, if only ordinary refusals lie between them."""
 ORDINARY: Final = frozenset(
@@ -57,13 +59,18 @@ class Activity:
 
     def note_request(self) -> None:
         """Record the arrival of a request for the served Lease."""
+        if not self.requests:
+            log.info("%s: received the first request for its Lease", self._lease, extra=about(self._lease))
         self.requests += 1
         self.requested_s = self._clock()
 
     def note_other_lease(self, name: str) -> None:
-        """Record a request for another Lease."""
-        if name not in self.other_leases:
-            self.other_leases = [*self.other_leases, name][-OTHER_LEASES_MAX:]
+        """Record a request for another Lease, and warn while the program may be electing there instead."""
+        if name in self.other_leases or name.startswith(NODE_LEASES):
+            return
+        if not self.requests and len(self.other_leases) < OTHER_LEASES_MAX:
+            log.warning("%s: the program asked for another Lease: %s", self._lease, name, extra=about(self._lease))
+        self.other_leases = [*self.other_leases, name][-OTHER_LEASES_MAX:]
 
     def note_success(self, *, is_write: bool) -> None:
         """Record an answer with status 200."""
