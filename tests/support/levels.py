@@ -27,6 +27,7 @@ HOW_TO_ENABLE: Mapping[str, str] = {
     "apiserver": "needs Helm, kube-apiserver and etcd on PATH, which make apiserver installs with micromamba",
     "e2e": "needs a disposable Kubernetes cluster, which make e2e starts as root",
     "certmanager": "needs a kube-apiserver and cert-manager's controllers, which make certmanager builds with Go",
+    "electors": "needs a kube-apiserver and programs with election libraries, which make electors builds with Go",
     "model": "needs the TLA+ model checker: install a Java runtime and run spec/fetch-tla2tools",
     "browser": "needs Chromium on PATH (Debian: chromium), and axe-core, which make browser downloads",
     "compat": "needs git and the commits of the earlier releases: use a full clone, or run git fetch --unshallow",

@@ -1,0 +1,24 @@
+"""The fixture ``world``, and the summary of what the tests measured."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from electors.world import World
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> Iterator[World]:
+    """A quorum without pods. Afterwards, no two electors may have believed at the same time."""
+    with World(tmp_path) as made:
+        yield made
+        made.print_logs()  # shown if the test fails
+        made.check_beliefs()
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Print the times that ``test_figures.py`` has recorded."""
+    reports = [one for one in terminalreporter.getreports("passed") if "electors/test_figures.py" in one.nodeid]
+    for name, seconds in sorted(figure for one in reports for figure in one.user_properties):
+        terminalreporter.write_line(f"{name}: {', '.join(f'{one:.1f}' for one in seconds)} s")
