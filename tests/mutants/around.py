@@ -74,7 +74,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      (f"{T_SESSIONS}::test_h19_holder_nonce_is_hidden_from_other_pods",)),
     # --- outside the numbered rules -------------------------------------------------------------------------------
     ("listing declarations needs no administrator", NO_RULE, "Sessions.__init__",
-     "Route(self.queries.on_specs, permissions.administrators,",
+     "Route(self.queries.on_specs, permissions.own_declaration,",
      "Route(self.queries.on_specs, permissions.own_prefix,",
      ("node/engine/requests/test_permissions.py::test_pod_may_send_requests_only_about_itself_or_its_own_namespace",)),
     ("a silent client stays connected", NO_RULE, "Server._check_clients",
