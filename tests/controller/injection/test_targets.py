@@ -37,7 +37,7 @@ def manager() -> Manager:
 
 def find(manager: Manager, label: str, **annotations: str) -> Any:
     """Look up the quorum for a pod with this label and these annotations."""
-    told = {f"leaderlease.dev/{key}": value for key, value in annotations.items()}
+    told = {f"leaderlease.dev/{key.replace('_', '-')}": value for key, value in annotations.items()}
     pod = {"metadata": {"labels": {"leaderlease.dev/inject": label}, "annotations": told}}
     return targets(manager.settings, manager.cache, manager.links, lambda: manager.is_synced)(
         "shop", read_parameters(pod)
@@ -56,3 +56,33 @@ def test_unknown_quorum_is_rejected_and_named_in_error(manager: Manager) -> None
     with pytest.raises(ConfigError) as error:
         find(manager, "not-there-yet", quorum="nowhere")
     refused(error.value, "invalid", ("'nowhere'", "default"))
+
+
+@pytest.mark.parametrize(
+    ("label", "served", "told"),
+    [
+        ("replacing", None, ("ordinary sidecar", "leaderlease.dev/lease-endpoint: shop/old")),
+        ("replacing", "shop/other", ("'shop/other'", "replaces 'shop/old'")),
+        ("of-default", "shop/old", ("no spec.replaces", "replaces: shop/old")),
+    ],
+    ids=["ordinary sidecar", "another Lease", "nothing replaced"],
+)
+def test_l7_pod_must_serve_the_lease_that_its_leaderlease_replaces(
+    manager: Manager, label: str, served: str | None, told: tuple[str, ...]
+) -> None:
+    put(manager.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old", leaseDuration="16s")
+    with pytest.raises(ConfigError) as error:
+        find(manager, label, **({"lease_endpoint": served} if served else {}))
+    refused(error.value, "invalid", (f"shop/{label}", *told))
+    assert find(manager, "replacing", lease_endpoint="shop/old").warnings == ()
+    assert find(manager, "not-there-yet", lease_endpoint="shop/old").missing == ("not-there-yet",)
+    assert find(manager, "of-other", lease_endpoint="shop/old") is None
+
+
+def test_endpoint_is_warned_about_a_leaderlease_that_keeps_it_from_leading(manager: Manager) -> None:
+    metadata = {"name": "replacing", "namespace": "shop", "uid": "1", "resourceVersion": "1"}
+    status = {"conditions": [{"type": "Sealed", "reason": "PolicyMissing", "message": "needs 1.30"}]}
+    manager.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {"replaces": "shop/old"}, "status": status})
+    sealing, duration = find(manager, "replacing", lease_endpoint="shop/old").warnings
+    assert "needs 1.30" in sealing
+    assert "default leaseDuration 3s" in duration

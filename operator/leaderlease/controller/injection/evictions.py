@@ -156,6 +156,8 @@ class Evictions:
         if not obstacle:
             self._progress[workload] = evicted(pods, progress, time.monotonic())
             note = "the pod had no sidecar, so it could never lead: it was evicted, and its replacement gets one"
+            if pod.annotated_lease:
+                note = "the pod had no Lease endpoint: it was evicted, and its replacement gets one"
             await self._post_event(pod, reason="EvictedForInjection", note=note, key="evicted")
             return
         self._progress[workload] = progress = postponed(progress, time.monotonic())

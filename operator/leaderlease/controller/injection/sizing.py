@@ -30,13 +30,8 @@ AMOUNT_MAX: Final = 2**63 - 1
 """The largest quantity that Kubernetes supports."""
 UNITS: Final = {"cpu": 1_000, "memory": 1}
 """Factors that convert quantities to integer millicores or bytes, the units used throughout this module."""
-LIMITS_USUAL: Final = {"cpu": 100, "memory": 64 * MIB}
-"""The sidecar's default limits when a policy requires a limit."""
-LIMITS_MIN: Final = {"cpu": 50, "memory": 48 * MIB}
-"""The lowest usable resource limits. Below these limits, the sidecar renews leases too late or is OOM-killed."""
 QUANTITY_CHARS_MAX: Final = 4_300
 """Maximum length of a quantity. Python refuses to convert a number with more digits."""
-ALLOW_MORE: Final = "let the LimitRange allow it 100m of CPU and 64Mi of memory"
 LOST_CLASS: Final = "the sidecar makes this Guaranteed pod Burstable"
 
 _QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(m|k|M|G|T|Ki|Mi|Gi|Ti)?\Z")
@@ -54,6 +49,29 @@ _FACTORS: Final = {
     "Gi": Fraction(2**30),
     "Ti": Fraction(2**40),
 }
+
+
+class Needs(msgspec.Struct, frozen=True, kw_only=True):
+    """The limits that a kind of sidecar needs, for ``cpu`` and ``memory``.
+
+    Attributes:
+        usual: Its default limits when a policy requires a limit.
+        lowest: Its lowest usable limits. Below them, it renews leases too late or is OOM-killed.
+    """
+
+    usual: Mapping[str, int]
+    lowest: Mapping[str, int]
+
+    @property
+    def advice(self) -> str:
+        """What to do if a LimitRange allows less than the lowest limits."""
+        cpu, memory = (_text(name, self.usual[name]) for name in NAMES)
+        return f"let the LimitRange allow it {cpu} of CPU and {memory} of memory"
+
+
+OF_SIDECAR: Final = Needs(usual={"cpu": 100, "memory": 64 * MIB}, lowest={"cpu": 50, "memory": 48 * MIB})
+OF_ENDPOINT: Final = Needs(usual={"cpu": 500, "memory": 256 * MIB}, lowest={"cpu": 100, "memory": 64 * MIB})
+"""All requests of the program to the API server pass through a Lease endpoint (L19)."""
 
 
 class Policies(msgspec.Struct, frozen=True):
@@ -85,13 +103,13 @@ class _Bounds(msgspec.Struct, frozen=True, kw_only=True):
         # Use floating point, to match the API server's calculation.
         return self.ratio is not None and (not request or not limit or limit / request * 1_000 > self.ratio)
 
-    def usual_limit(self, name: str) -> int | None:
+    def usual_limit(self, name: str, needs: Needs) -> int | None:
         """Return the sidecar's standard limit for the resource ``name``, clamped to the allowed range.
 
         Return None if the clamped limit is too low to run the sidecar.
         """
-        limit = int(min(max(LIMITS_USUAL[name], self.least), self.limit_most))
-        return limit if limit >= LIMITS_MIN[name] else None
+        limit = int(min(max(needs.usual[name], self.least), self.limit_most))
+        return limit if limit >= needs.lowest[name] else None
 
     def accepts(self, request: int, limit: int | None) -> bool:
         if not self.least <= request <= min(self.request_most, self.share):
@@ -107,7 +125,9 @@ def quantity(text: str) -> Fraction | None:
     return Fraction(found[1]) * _FACTORS[found[2] or ""] if found else None
 
 
-def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) -> tuple[Json, list[str]]:
+def fit(
+    spec: Json, wanted: Json, fixed: Collection[str], policies: Policies, needs: Needs = OF_SIDECAR
+) -> tuple[Json, list[str]]:
     """Adjust the sidecar's requests and limits to the pod and its namespace, and return them with any warnings.
 
     Args:
@@ -115,6 +135,7 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
         wanted: The desired requests and limits, from the annotations and defaults.
         fixed: The names of the pod's annotations, without the prefix. Values set by these annotations are not adjusted.
         policies: The LimitRanges and ResourceQuotas in the pod's namespace.
+        needs: The limits that this kind of sidecar needs.
 
     Raises:
         ConfigError: No values satisfy all constraints (rule 3).
@@ -132,35 +153,37 @@ def fit(spec: Json, wanted: Json, fixed: Collection[str], policies: Policies) ->
     usual = {}
     for name in NAMES:
         bounds = _bounds(spec, name, policies, is_demanded=f"limits.{name}" in demanded)
-        usual[name] = bounds.usual_limit(name)
+        usual[name] = bounds.usual_limit(name, needs)
         request, limit = _amount(found, "requests", name) or 0, _amount(found, "limits", name)
         limit = bounds.default if limit is None else limit
         if not bounds.accepts(request, limit):
-            request, limit = _nearest(name, bounds, request, limit, fixed)
+            request, limit = _nearest(name, bounds, request, limit, fixed=fixed, needs=needs)
             found["requests"][name] = _text(name, request)
             found["limits"] |= {} if limit is None else {name: _text(name, limit)}
         if name == "cpu" and request == bounds.share == 0:
             warnings.append("the sidecar requests no CPU and can lose leases: raise spec.resources.requests.cpu by 10m")
-        if name == "cpu" and limit and limit < LIMITS_MIN[name]:
-            advice = f"set the annotation {GROUP}/resources-limits-cpu to {usual[name]}m" if usual[name] else ALLOW_MORE
+        if name == "cpu" and limit and limit < needs.lowest[name]:
+            advice = (
+                f"set the annotation {GROUP}/resources-limits-cpu to {usual[name]}m" if usual[name] else needs.advice
+            )
             warnings.append(f"the sidecar's CPU limit is {limit}m, so it can lose leases: {advice}")
-    return found, [*warnings, *_warn_if_burstable(spec, found, usual)]
+    return found, [*warnings, *_warn_if_burstable(spec, found, usual, needs)]
 
 
 def _nearest(
-    name: str, bounds: _Bounds, request: int, limit: int | None, fixed: Collection[str]
+    name: str, bounds: _Bounds, request: int, limit: int | None, *, fixed: Collection[str], needs: Needs
 ) -> tuple[int, int | None]:
     """Return the values closest to ``request`` and ``limit`` that satisfy ``bounds`` (rules 2 and 3)."""
     keys = [f"resources-{kind}-{name}" for kind in ("requests", "limits")]
     is_request_free, is_limit_free = (key not in fixed for key in keys)
-    lowest = min(LIMITS_MIN[name], LIMITS_MIN[name] if limit is None else limit)
+    lowest = min(needs.lowest[name], needs.lowest[name] if limit is None else limit)
     if is_request_free:
         request = int(min(max(request, bounds.least), bounds.request_most, bounds.share))
     if limit is None and bounds.needs_limit:
-        limit = LIMITS_USUAL[name]
+        limit = needs.usual[name]
     if limit is not None and is_limit_free:
         if bounds.ratio:
-            limit = min(limit, max(LIMITS_USUAL[name], request * bounds.ratio // 1_000))
+            limit = min(limit, max(needs.usual[name], request * bounds.ratio // 1_000))
         limit = int(min(max(limit, request), bounds.limit_most))
     if limit is not None and is_request_free:
         if bounds.ratio:
@@ -171,7 +194,7 @@ def _nearest(
         raise ConfigError(
             f"annotations {GROUP}/{keys[0]} and {keys[1]}: the sidecar's {name} resources do not satisfy the "
             f"constraints ({', '.join(_allowed(name, bounds))}). The limit must be unset or at least "
-            f"{_text(name, LIMITS_MIN[name])}; set both annotations to allowed values, or relax the constraints"
+            f"{_text(name, needs.lowest[name])}; set both annotations to allowed values, or relax the constraints"
         )
     return request, limit
 
@@ -233,7 +256,7 @@ def _required_by_quotas(spec: Json, quotas: tuple[Json, ...], quality: str) -> s
     return found
 
 
-def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None]) -> Iterator[str]:
+def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None], needs: Needs) -> Iterator[str]:
     """Yield a warning if the sidecar changes the pod's QoS class from Guaranteed to Burstable (rule 4).
 
     ``usual`` contains the limits to recommend in the warning.
@@ -247,7 +270,7 @@ def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None]) 
     elif all(_is_guaranteed(one.get("resources")) for one in containers_of(spec)) and not _is_guaranteed(ours):
         cpu, memory = usual["cpu"], usual["memory"]
         if cpu is None or memory is None:
-            yield f"{LOST_CLASS}: {ALLOW_MORE}"
+            yield f"{LOST_CLASS}: {needs.advice}"
         else:
             yield (
                 f"{LOST_CLASS}: set the annotations {GROUP}/resources-requests-cpu and resources-limits-cpu to "

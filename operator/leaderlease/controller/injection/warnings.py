@@ -47,6 +47,11 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
             why = "the webhook was unavailable when the pod was created, or another webhook removed the sidecar"
             why += "; delete the pod, so that its replacement gets one"
         note = f"the pod has the label {LABEL_INJECT} but no sidecar, so it can never lead: {why}"
+        if pod.annotated_lease:
+            note = (
+                f"the pod has the label {LABEL_INJECT} but no Lease endpoint, so it elects at the API server, and "
+                f"cannot lead while the Lease is sealed: {why}"
+            )
         found.append(pod_event(pod, reason="InjectionMissed", action="Inject", note=note, key="missed", now=now))
     if pod.sidecar == "injected" and pod.warning:
         found.append(
