@@ -74,6 +74,7 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         applicants=tuple(who for one in details for who in one.applicants),
         names=await _other_names(connection, latest.endpoint, name) if is_unknown else frozenset(),
         terms=tuple(terms),
+        now_ms=round(time.time() * 1_000),
         notes=_notes(confirmed, unasked),
     )
 

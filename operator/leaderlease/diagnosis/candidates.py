@@ -5,12 +5,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from leaderlease.diagnosis import causes, commands
+from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.diagnosis.similar import similar_leases, similar_words
-from leaderlease.wire.session import Applicant, Spec
+from leaderlease.wire.session import Applicant
 
 LABEL: Final = "leaderlease.dev/inject"
 OTHER_LABELS: Final = ("leaderlease.dev/role", "leaderlease.dev/lease")
@@ -55,14 +55,14 @@ def _needs_report(facts: Facts, pod: PodFacts) -> bool:
         return False
     lease = facts.lease
     if lease is not None and lease.holder is not None and lease.holder.pod_uid == pod.uid:
-        return lease.is_copy or lease.is_in_lock_delay
+        return lease.is_copy or lease.is_in_lock_delay or bool(pod.serves)
     is_queued = any(who.pod_uid == pod.uid and not who.refusal for who in facts.applicants or ())
     return not is_queued and _exclusion(facts, pod) is None
 
 
 def is_managed(facts: Facts) -> bool:
     """Return whether the declaration comes from a LeaderLease, so that the operator would undo ``declare``."""
-    spec = _spec(facts)
+    spec = facts.spec
     return bool(facts.has_resource) or (spec is not None and spec.source == "kubernetes")
 
 
@@ -71,16 +71,12 @@ def _has_sidecar(facts: Facts, pod: PodFacts) -> bool:
     return pod.sidecar in SIDECARS and facts.short_name in (pod.sidecar_leases or pod.leases)
 
 
-def _spec(facts: Facts) -> Spec | None:
-    return facts.lease.spec if facts.lease is not None else None
-
-
 def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
     """Return the state of a client that has asked a node, or None if its refusal no longer applies."""
     if not who.refusal:
         ranks = "; it is not ready, so others come first" if who.is_unready else ""
         return Cause(causes.WAITING, f"waits for the lease{ranks}")
-    spec = _spec(facts)
+    spec = facts.spec
     pod = next((pod for pod in facts.pods or () if pod.uid == who.pod_uid), None)
     if pod is None and who.pod_uid and facts.pods is not None:
         return None  # The pod is gone.
@@ -105,23 +101,32 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
 def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return the state of a pod that waits at no node, or None if the pod has nothing to do with this lease."""
     if facts.short_name not in pod.leases | pod.sidecar_leases:
-        return next(_labelling_mistakes(facts, pod), None)
+        mistake = next(_labelling_mistakes(facts, pod), None)
+        is_plain = mistake is None or mistake.reason == causes.NOT_COMPETING
+        return (endpoints.left_behind(facts, pod) if is_plain else None) or mistake
     if (excluded := _exclusion(facts, pod)) is not None:
         return excluded
     if not _has_sidecar(facts, pod):
-        return _missing_sidecar(facts, pod)
+        missing = _missing_sidecar(facts, pod)
+        return missing if pod.serves else replace(missing, message=missing.message + endpoints.at_the_api_server(facts))
+    if (mismatch := endpoints.wrong_lease(facts, pod) or endpoints.without_endpoint(facts, pod)) is not None:
+        return mismatch
     if pod.not_running:
         describe = commands.kubectl(facts, "describe", "pod", pod.name)
         message = f"has a sidecar that is not running: {pod.not_running}"
         return Cause(causes.SIDECAR_NOT_RUNNING, message, "Read the pod's Events", describe)
-    if pod.report is not None and (obstacle := sidecar_cause(facts, pod, pod.report)) is not None:
+    if pod.serves:
+        obstacle = endpoints.endpoint_obstacle(facts, pod)
+    else:
+        obstacle = sidecar_cause(facts, pod, pod.report) if pod.report is not None else None
+    if obstacle is not None:
         return obstacle
-    spec = _spec(facts)
+    spec = facts.spec
     if facts.lease is not None and spec is None and not facts.lease.is_automatic:
         return Cause(causes.NOT_DECLARED, "waits until the lease is declared")
     if spec is not None and spec.mode != "Active":
         return Cause(spec.mode, "waits until the mode is Active")
-    return _without_obstacle(facts, pod)
+    return endpoints.standby(facts, pod) or _without_obstacle(facts, pod)
 
 
 def _without_obstacle(facts: Facts, pod: PodFacts) -> Cause:
@@ -147,7 +152,7 @@ def _without_obstacle(facts: Facts, pod: PodFacts) -> Cause:
 
 def _exclusion(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return the field of the LeaderLease that excludes a pod, or None if the pod is admitted."""
-    spec = _spec(facts)
+    spec = facts.spec
     edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name)
     if pod.is_selected is False:
         message = "has labels that candidates.podSelector does not match"
@@ -162,7 +167,8 @@ def _exclusion(facts: Facts, pod: PodFacts) -> Cause | None:
 
 def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
     if pod.sidecar == "windows":
-        return Cause(causes.INJECTION_MISSED, "has no sidecar, because it runs on Windows", "Use the SDK in this pod")
+        advice = "Run this pod on Linux" if facts.replaces else "Use the SDK in this pod"
+        return Cause(causes.INJECTION_MISSED, "has no sidecar, because it runs on Windows", advice)
     if pod.sidecar == "host network":
         advice = "Set the annotation leaderlease.dev/host-network: 'true' in the pod template"
         return Cause(
@@ -208,10 +214,12 @@ def _labelling_mistakes(facts: Facts, pod: PodFacts) -> Iterator[Cause]:
 
 def _is_closest(facts: Facts, missing: str) -> bool:
     """Return whether this lease is the one that a name without a lease resembles most."""
-    if _spec(facts) is None or not similar_words(missing, [facts.short_name]):
+    if facts.spec is None or not similar_words(missing, [facts.short_name]):
         return False
     return similar_leases(f"{facts.namespace}/{missing}", (facts.name, *facts.names))[0] == facts.name
 
 
 def _label_advice(facts: Facts) -> str:
+    if facts.replaces:
+        return f"To give it an endpoint, {endpoints.template_advice(facts)}"
     return f"Set the label {LABEL}={facts.short_name} in the pod template"

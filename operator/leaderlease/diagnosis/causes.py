@@ -23,6 +23,15 @@ LOCKS_WAITING: Final = "LocksWaiting"
 ELECTING: Final = "Electing"
 NO_CANDIDATE: Final = "NoCandidate"
 
+# A lease that replaces a Kubernetes Lease.
+API_SERVER_ELECTS: Final = "ApiServerElects"
+WAITING_FOR_HOLDER: Final = "WaitingForHolder"
+SEAL_NOT_ALLOWED: Final = "SealNotAllowed"
+LEASE_TAKEN: Final = "LeaseTaken"
+POLICY_MISSING: Final = "PolicyMissing"
+NOT_SEALED: Final = "NotSealed"
+DELETING: Final = "Deleting"
+
 # A candidate.
 WAITING: Final = "Waiting"
 NOT_COMPETING: Final = "NotCompeting"
@@ -38,6 +47,15 @@ OTHER_CLUSTER: Final = "OtherCluster"
 TOKEN_REFUSED: Final = "TokenRefused"
 CANNOT_CONNECT: Final = "CannotConnect"
 
+# A candidate that has a Lease endpoint, or should have one.
+REPLACES_MISMATCH: Final = "ReplacesMismatch"
+OTHER_LEASE: Final = "OtherLease"
+DURATION_UNFIT: Final = "DurationUnfit"
+REQUEST_REFUSED: Final = "RequestRefused"
+ENDPOINT_UNUSED: Final = "EndpointUnused"
+PROGRAM_NOT_RUNNING: Final = "ProgramNotRunning"
+ENDPOINT_MISSING: Final = "EndpointMissing"
+
 # A workload without a candidate among its pods.
 LABEL_ON_WORKLOAD: Final = "LabelOnWorkload"
 NO_PODS: Final = "NoPods"
@@ -52,8 +70,15 @@ OBSTACLES: Final = (
     OTHER_CLUSTER,
     TOKEN_REFUSED,
     CANNOT_CONNECT,
+    REPLACES_MISMATCH,
+    OTHER_LEASE,
+    DURATION_UNFIT,
+    REQUEST_REFUSED,
+    ENDPOINT_UNUSED,
+    PROGRAM_NOT_RUNNING,
     INJECTION_MISSED,
     SIDECAR_NOT_RUNNING,
+    ENDPOINT_MISSING,
     LABEL_TYPO,
     INJECT_AS_ANNOTATION,
     LABEL_ON_WORKLOAD,

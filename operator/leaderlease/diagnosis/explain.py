@@ -11,22 +11,27 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from leaderlease.diagnosis import causes, commands
+from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, is_managed
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
-from leaderlease.diagnosis.facts import Facts, LeaseFacts
+from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
 from leaderlease.diagnosis.quorum import quorum_cause
+from leaderlease.diagnosis.seal import DELETING, seal_cause, seal_warning, serving
 from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import combined
 from leaderlease.diagnosis.workloads import workload_causes
-from leaderlease.parsing.times import format_rounded
+from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.session import Spec
 
 NAMED_MAX: Final = 3
 """Maximum number of candidates that one message names."""
+NODES_SEE_NO_ENDPOINT: Final = (
+    "the nodes do not know the pods with a Lease endpoint, because those wait in no queue; "
+    "`kubectl leaderlease why` asks them, if you may list pods"
+)
 
 Named = list[tuple[str, Cause]]
 
@@ -54,8 +59,19 @@ def explain(facts: Facts) -> Explanation:
         term=term,
         candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
         transitions=combined(terms, term if holder is not None else None) if lease is not None else (),
-        notes=facts.notes,
+        notes=(*facts.notes, *_endpoint_notes(facts, cause)),
     )
+
+
+def _endpoint_notes(facts: Facts, cause: Cause) -> list[str]:
+    notes = []
+    if facts.replacement is not None and facts.replacement.is_deleting and DELETING not in cause.message:
+        notes.append(DELETING)
+    # A closed declaration does not show that its LeaderLease replaces a Lease.
+    may_replace = facts.has_resource is None and is_managed(facts)
+    if facts.pods is None and may_replace and cause.reason in (causes.NO_CANDIDATE, causes.ELECTING):
+        notes.append(NODES_SEE_NO_ENDPOINT)
+    return notes
 
 
 def _with_fresher_holder(facts: Facts) -> Facts:
@@ -110,6 +126,8 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
         return _not_active(facts, spec)
     if lease.is_in_lock_delay:
         return _lock_delay(facts, lease)
+    if facts.is_closed or (facts.has_resource is None and not facts.replaces and _endpoints_need_seal(facts)):
+        return _closed(facts, candidates)
     waiting = [name for name, cause in candidates if cause.reason == causes.WAITING]
     if era is not None and (spec.duration_ms is None if spec is not None else waiting):
         return _locks_waiting(facts, era)
@@ -118,9 +136,20 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     return _candidates_cause(facts, lease, candidates)
 
 
+def _endpoints_need_seal(facts: Facts) -> bool:
+    return any(endpoints.needs_seal(pod) and facts.short_name in pod.leases for pod in facts.pods or ())
+
+
+def _closed(facts: Facts, candidates: Named) -> Cause:
+    """Return why the quorum does not elect for the replaced Lease. A pod's mistake can be what keeps it so."""
+    cause = seal_cause(facts)
+    return (_commonest_obstacle(candidates) if cause.reason == causes.API_SERVER_ELECTS else None) or cause
+
+
 def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) -> Cause:
-    message = f"{holder.name} leads, term {lease.term}"
     pod = next((pod for pod in facts.pods or () if pod.uid == holder.pod_uid), None)
+    served = pod.serves if pod is not None else lease.spec.replaces if lease.spec is not None else ""
+    message = f"{holder.name} leads, term {lease.term}{serving(served) if served else ''}"
     is_gone = holder.pod_uid and facts.pods is not None and pod is None
     is_silent = pod is not None and pod.report is not None and pod.report.state == SILENT
     if lease.is_copy and (is_gone or is_silent):
@@ -138,11 +167,21 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         return Cause(
             causes.HELD, f"{message}{gone}. This permanent lock does not expire, even if its holder dies", advice
         )
-    if (obstacle := _commonest_obstacle(candidates)) is not None:
+    if (
+        obstacle := seal_warning(facts) or _holders_obstacle(facts, pod) or _commonest_obstacle(candidates)
+    ) is not None:
         return replace(obstacle, reason=causes.HELD, message=f"{message}, but {obstacle.message}")
     if lease.spec is not None and lease.spec.mode != "Active":
         return Cause(causes.HELD, f"{message}, but the mode is {lease.spec.mode}, so nobody can follow")
     return Cause(causes.HELD, message)
+
+
+def _holders_obstacle(facts: Facts, pod: PodFacts | None) -> Cause | None:
+    """Return why the program in the holder's pod does not lead, although its sidecar holds the lease."""
+    if pod is None:
+        return None
+    cause = endpoints.without_endpoint(facts, pod) or endpoints.refused_request(facts, pod)
+    return cause and replace(cause, message=f"it {cause.message}")
 
 
 def _not_declared(facts: Facts) -> Cause:
@@ -199,8 +238,38 @@ def _electing(facts: Facts, waiting: list[str]) -> Cause:
     stalled = [node.status.name for node in facts.nodes if node.status is not None and node.status.is_disk_stalled]
     if stalled:
         message += f". Writes wait for the stalled disk of {_listed(stalled)}"
+    if facts.replaces and waiting and not stalled:
+        return _polling(facts, f"; waiting: {_listed(waiting)}")
     advice = "If this lasts, check that the candidates are not frozen or cut off, and then the nodes"
     return Cause(causes.ELECTING, message, advice, commands.own(facts, "status"))
+
+
+def _polling(facts: Facts, waiting: str = "") -> Cause:
+    message = f"the Lease {facts.replaces} is vacant until a program next tries to acquire it{waiting}"
+    advice = (
+        f"If this lasts longer than {format_duration(endpoints.silence_max_ms(facts))} and the cause is still unknown, "
+        "read the program's log. To check again"
+    )
+    return Cause(causes.ELECTING, message, advice, _plugins_why(facts))
+
+
+def _unseen_endpoints(facts: Facts, lease: LeaseFacts) -> Cause:
+    """Return what can be said about an open and vacant lease without seeing its pods."""
+    ended_ms = next((one.ended_at_ms for one in facts.terms if one.term == lease.term and one.ended_at_ms), None)
+    is_recent = ended_ms is not None and facts.now_ms and facts.now_ms - ended_ms <= endpoints.silence_max_ms(facts)
+    if is_recent or (facts.reported is not None and facts.reported.reason == causes.ELECTING):
+        return _polling(facts)
+    message = (
+        f"nobody leads for the Lease {facts.replaces}. The nodes cannot tell why, because they learn of a Lease "
+        "endpoint only when it claims the lease"
+    )
+    advice = "Look at the pods and their endpoints, as a user who may list them"
+    return Cause(causes.UNKNOWN, message, advice, _plugins_why(facts))
+
+
+def _plugins_why(facts: Facts) -> str:
+    plugin = facts if facts.is_kubectl else replace(facts, is_kubectl=True, flags=())
+    return commands.own(plugin, "why", facts.name)
 
 
 def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
@@ -211,6 +280,8 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         return facts.reported
     if unknown:
         return _about(unknown)
+    if facts.replaces and facts.pods is None:
+        return _unseen_endpoints(facts, lease)
     spec = lease.spec
     is_restricted = spec is not None and bool(spec.identities or spec.service_accounts or spec.pods is not None)
     if is_restricted and facts.pods is None and facts.unasked:

@@ -55,6 +55,44 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
         return None if self.is_changing or self.is_in_lock_delay else self.holder
 
 
+class Replacement(msgspec.Struct, frozen=True):
+    """What a LeaderLease with ``spec.replaces`` says about its seal.
+
+    Attributes:
+        lease: The Kubernetes Lease that it replaces.
+        reason: The reason of ``why`` for its condition ``Sealed``. Empty if that condition is true, or missing.
+        message: The message of that condition.
+    """
+
+    lease: str
+    reason: str = ""
+    message: str = ""
+    is_deleting: bool = False
+
+
+class RefusalReport(msgspec.Struct, frozen=True):
+    """The latest refusal of a Lease endpoint. ``code`` is a ``Code``, unless the endpoint is of a later release."""
+
+    code: str
+    message: str = ""
+    age_ms: int = 0
+
+
+class EndpointReport(msgspec.Struct, frozen=True):
+    """What a Lease endpoint says about its program.
+
+    Attributes:
+        requests: The number of requests for the served Lease. None if it is unknown; a log shows only the first one.
+        last_request_ms: The age of the latest one, if that is known.
+        other_leases: The other Leases that the program has asked for.
+    """
+
+    requests: int | None = None
+    last_request_ms: int | None = None
+    refusal: RefusalReport | None = None
+    other_leases: tuple[str, ...] = ()
+
+
 class SidecarReport(msgspec.Struct, frozen=True):
     """What a sidecar says about a lease. The attributes are those of its ``GET /v1/leases/NAME``.
 
@@ -67,6 +105,7 @@ class SidecarReport(msgspec.Struct, frozen=True):
     is_leader: bool = False
     is_stale: bool = False
     term: int = 0
+    endpoint: EndpointReport | None = None
 
 
 class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,6 +121,9 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
         not_running: Why its sidecar does not run, or an empty string.
         endpoints: The nodes that its sidecar connects to, if they are known.
         report: What its sidecar says, or None if that is unknown.
+        serves: If its sidecar is a Lease endpoint, the Lease that it serves.
+        annotated_lease: The value of its annotation ``leaderlease.dev/lease-endpoint``.
+        running_ms: How long both its endpoint and its program have been running. None if one of them is not.
     """
 
     name: str
@@ -98,6 +140,9 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     not_running: str = ""
     endpoints: tuple[str, ...] = ()
     report: SidecarReport | None = None
+    serves: str = ""
+    annotated_lease: str = ""
+    running_ms: int | None = 0
 
 
 class WorkloadFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -136,6 +181,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         terms: The recent terms. Each source may know other parts of the same term.
         reported: The cause that the operator has written to the LeaderLease.
         has_resource: Whether the lease has a LeaderLease. None if that is unknown.
+        replacement: The seal, if the LeaderLease is known and has ``spec.replaces``.
+        now_ms: The time on the wall clock, or 0 if it is unknown.
         is_kubectl: Whether the reader uses the kubectl plugin, rather than the ``leaderlease`` command.
         flags: The flags that the reader's next command needs to reach the same quorum or Kubernetes cluster.
         quorum: The value of ``--quorum`` that the plugin's next command needs, if any.
@@ -154,6 +201,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     terms: tuple[Term, ...] = ()
     reported: Cause | None = None
     has_resource: bool | None = None
+    replacement: Replacement | None = None
+    now_ms: int = 0
     is_kubectl: bool = False
     flags: tuple[str, ...] = ()
     quorum: str = ""
@@ -168,3 +217,20 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     def short_name(self) -> str:
         """The name of the lease within its namespace."""
         return self.name.partition("/")[2]
+
+    @property
+    def spec(self) -> Spec | None:
+        """The declaration, or None if there is none or it is unknown."""
+        return self.lease.spec if self.lease is not None else None
+
+    @property
+    def replaces(self) -> str:
+        """The Kubernetes Lease that this lease is known to replace. A declaration names it only while it is open."""
+        if self.replacement is not None:
+            return self.replacement.lease
+        return self.spec.replaces if self.spec is not None else ""
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the LeaderLease replaces a Lease, but the declaration does not let endpoints elect (L21)."""
+        return self.replacement is not None and (self.spec is None or self.spec.replaces != self.replacement.lease)

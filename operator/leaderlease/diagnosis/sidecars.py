@@ -8,10 +8,12 @@ import re
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.facts import Facts, PodFacts, SidecarReport
+from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, RefusalReport, SidecarReport
+from leaderlease.parsing.endpoint import is_kubernetes_lease
 from leaderlease.parsing.values import printable_line
 from leaderlease.wire.reasons import NOT_DECLARED
 
@@ -22,6 +24,9 @@ UNHEALTHY: Final = "unhealthy"
 SILENT: Final = "silent"
 FORMER: Final = "former leader"
 """States that no sidecar reports: its host does not answer, or its log shows that its last term has ended."""
+IDLE: Final = "so its Lease endpoint does not compete"
+"""The end of the reason that an endpoint gives in a pod without the label."""
+OTHER_LEASES_MAX: Final = 8
 
 _CONNECTION: Final = re.compile(
     r"(?:could not connect to|this client was rejected by) .*?:\d+: (.*?)(?:; check the a|$)"
@@ -38,6 +43,8 @@ _UNKNOWN_HOST: Final = re.compile(r"unknown host.*")
 _LOG_LINE: Final = re.compile(r"\S+ \S+ [A-Z] (?P<logger>leaderlease[.\w]*): (?P<msg>.*)")
 _ELECTED: Final = re.compile(r"elected, term (\d{1,16})")
 _ENDED: Final = re.compile(r"releasing term \d+|term \d+ (was lost|will expire)")
+_REFUSED: Final = re.compile(r"refused a request \((\w+)\): (.*)")
+_OTHER_LEASE: Final = re.compile(r"the program asked for another Lease: (\S+)")
 _NODE_FAILURE: Final = re.compile(r"(\S+:\d+): (.*)")
 
 
@@ -52,23 +59,65 @@ def parse_report(body: bytes) -> SidecarReport | None:
         report = msgspec.json.decode(body[:REPORT_BYTES_MAX], type=SidecarReport)
     except (ValueError, RecursionError):
         return None
-    state, reason = (printable_line(text[:REASON_CHARS_MAX]) for text in (report.state, report.reason))
-    return msgspec.structs.replace(report, state=state, reason=reason) if state else None
+    if not report.state:
+        return None
+    endpoint = report.endpoint
+    if endpoint is not None:
+        refusal = endpoint.refusal
+        endpoint = replace(
+            endpoint,
+            refusal=refusal and replace(refusal, code=_line(refusal.code), message=_line(refusal.message)),
+            other_leases=tuple(filter(is_kubernetes_lease, endpoint.other_leases[:OTHER_LEASES_MAX])),
+        )
+    return replace(report, state=_line(report.state), reason=_line(report.reason), endpoint=endpoint)
+
+
+def _line(text: str) -> str:
+    return printable_line(text[:REASON_CHARS_MAX])
 
 
 def report_in_log(log: str, name: str) -> SidecarReport:
     """Return the state of the lease ``name`` that the end of a sidecar's log shows. The log may be text or JSON."""
+    records = [_parse_line(line) for line in log.splitlines()]
+    report = _state_in(records, name)
+    said = [_line(one.msg) for one in records if one.logger.startswith("leaderlease.endpoint")]
+    if not said:
+        return report
+    endpoint = EndpointReport()
+    for text in said:
+        endpoint = _endpoint_after(endpoint, text.removeprefix(f"{name}: "))
+    idle = next((text for text in said if text.endswith(IDLE)), "")
+    return replace(report, reason=idle or report.reason, endpoint=endpoint)
+
+
+def _endpoint_after(report: EndpointReport, text: str) -> EndpointReport:
+    """Return what an endpoint knows about its program after one of its log messages."""
+    if found := _REFUSED.fullmatch(text):
+        return replace(report, refusal=RefusalReport(found[1], found[2]))
+    if text == "accepted a write":
+        return replace(report, refusal=None, requests=1)
+    if text.startswith("received the first request") or _ELECTED.match(text):
+        return replace(report, requests=1)
+    if (found := _OTHER_LEASE.fullmatch(text)) and is_kubernetes_lease(found[1]):
+        return replace(report, other_leases=(*report.other_leases, found[1])[-OTHER_LEASES_MAX:])
+    return report
+
+
+def _state_in(records: list[_Record], name: str) -> SidecarReport:
     unhealthy = ""
     campaign = SidecarReport()
     is_cut_off = False
     failures: dict[str, str] = {}
-    for record in map(_parse_line, log.splitlines()):
-        text = printable_line(record.msg[:REASON_CHARS_MAX])
+    for record in records:
+        text = _line(record.msg)
+        own = text.removeprefix(f"{name}: ")
         if record.logger == "leaderlease.sidecar.health" and text.startswith("the application is "):
             unhealthy = text.partition("unhealthy: ")[2]
         elif record.logger == "leaderlease.sidecar.candidate":
-            if text.startswith(f"{name}: "):
-                campaign = _after(campaign, text.removeprefix(f"{name}: "))
+            if own != text:
+                campaign = _after(campaign, own)
+        elif record.logger == "leaderlease.endpoint" and own != text and (_ELECTED.match(own) or _ENDED.match(own)):
+            campaign = _after(campaign, own)
         elif record.logger == "leaderlease.session" and text.startswith("connected to "):
             is_cut_off = False
             failures.clear()
@@ -161,5 +210,8 @@ def _names_other_nodes(facts: Facts, pod: PodFacts) -> bool:
 
     That alone is no mistake, because a Service leads to the same nodes under another name.
     """
-    is_declared = facts.lease is not None and facts.lease.spec is not None
-    return is_declared and bool(facts.endpoints and pod.endpoints) and set(facts.endpoints).isdisjoint(pod.endpoints)
+    return (
+        facts.spec is not None
+        and bool(facts.endpoints and pod.endpoints)
+        and set(facts.endpoints).isdisjoint(pod.endpoints)
+    )

@@ -7,6 +7,7 @@ Rule 3: a sidecar is asked through the API server's proxy. If rights or a Networ
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Final
@@ -15,9 +16,10 @@ from msgspec.structs import replace
 
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.inquiry import ask_nodes
-from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, TRUE, find
+from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, SEALED, TRUE, find
+from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import POD, SIDECAR, Json, LeaseSpec, Pod, declaration, lease_spec, pod_of
-from leaderlease.controller.leases.facts import cause_in, pod_facts, terms_of, workload_facts
+from leaderlease.controller.leases.facts import cause_in, pod_facts, replacement_of, terms_of, workload_facts
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.diagnosis.causes import Cause
@@ -68,14 +70,17 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
             raise
         lease = _copied_lease(body, spec, pods)
         facts = Facts(name=name, lease=lease, notes=(f"the nodes were not asked: {error}", FROM_STATUS))
+    now_ms = round(time.time() * 1_000)
     unread = (str(one) for one in (resources, pod_list) if isinstance(one, Forbidden))
     facts = replace(
         facts,
-        pods=None if isinstance(pod_list, Forbidden) else pod_facts(pods, spec, {}),
+        pods=None if isinstance(pod_list, Forbidden) else pod_facts(pods, spec, {}, now_ms),
         names=facts.names | {f"{namespace}/{other}" for other in by_name},
         terms=(*facts.terms, *_copied_terms(body, facts)),
         reported=_reported_cause(body),
         has_resource=None if isinstance(resources, Forbidden) else body is not None,
+        replacement=replacement_of(body) if body is not None else None,
+        now_ms=now_ms,
         is_kubectl=True,
         flags=tuple(kubectl.flags),
         quorum="" if quorum == DEFAULT else quorum,
@@ -85,9 +90,10 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
     if running := [pod for pod in pods if pod.uid in uids and not pod.container.not_running]:
         asking = _ask_sidecars(kubectl, short, running)
         (reports, notes), endpoints = await asyncio.gather(asking, _endpoints(kubectl, quorum))
-        facts = replace(facts, pods=pod_facts(pods, spec, reports), endpoints=endpoints, notes=(*facts.notes, *notes))
+        asked = pod_facts(pods, spec, reports, now_ms)
+        facts = replace(facts, pods=asked, endpoints=endpoints, notes=(*facts.notes, *notes))
     explanation = explain(facts)
-    if explanation.reason != causes.NO_CANDIDATE:
+    if explanation.reason not in (causes.NO_CANDIDATE, causes.API_SERVER_ELECTS):
         return explanation
     workloads = await _list(kubectl, namespace, WORKLOADS)
     if isinstance(workloads, Forbidden):
@@ -120,8 +126,10 @@ def _copied_lease(body: Json | None, spec: LeaseSpec | None, pods: list[Pod]) ->
         return None
     holder = status.get("holder")
     reported = _reported_cause(body)
+    is_open = find(status, SEALED).get("reason") in (SealReason.QUORUM_ELECTS, SealReason.SEAL_BROKEN)
+    declared = replace(declaration(spec, pods), replaces=spec.replaces if is_open else "")
     return LeaseFacts(
-        spec=declaration(spec, pods) if status.get("observedGeneration") else None,
+        spec=declared if status.get("observedGeneration") else None,
         holder=Leader(holder["identity"], holder.get("podUID", "")) if holder else None,
         term=status.get("term", 0),
         is_in_lock_delay=reported is not None and reported.reason == causes.LOCK_DELAY,

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, FINALIZER_UNSEAL
 from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
 from leaderlease.parsing.times import parse_duration
 from leaderlease.parsing.values import SWITCHES, split_list
@@ -128,7 +129,10 @@ class Pod(msgspec.Struct, frozen=True):
         probe_period_s: How long the pod's probes may take to detect that it has started.
         annotated: The value of the injection label's key among the annotations, where it has no effect.
         container: The sidecar's container, if the pod has one.
+        is_pending: Whether a container of the pod has not started yet.
         workload: The object with the pod's template, such as ``deployment/web``, if that template can be edited.
+        annotated_lease: The Lease that its annotation asks an endpoint for.
+        running_since: The latest start of its sidecar or application, or empty while the application is not running.
     """
 
     namespace: str
@@ -155,6 +159,9 @@ class Pod(msgspec.Struct, frozen=True):
     annotated: str = ""
     container: SidecarContainer = SidecarContainer()
     workload: str = ""
+    is_pending: bool = False
+    annotated_lease: str = ""
+    running_since: str = ""
 
     def address(self, family: str) -> str:
         """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
@@ -262,7 +269,16 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         annotated=(metadata.get("annotations") or {}).get(LABEL_INJECT, ""),
         container=next(sidecars, SidecarContainer()),
         workload=_workload(metadata),
+        is_pending=status.get("phase") == "Pending",
+        annotated_lease=(metadata.get("annotations") or {}).get(ANNOTATION_ENDPOINT, ""),
+        running_since=_running_since(status, name),
     )
+
+
+def _running_since(status: Json, application: str) -> str:
+    statuses = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    starts: Json = {one["name"]: ((one.get("state") or {}).get("running") or {}).get("startedAt") for one in statuses}
+    return str(max(starts[application], starts.get(SIDECAR) or "")) if starts.get(application) else ""
 
 
 def _workload(metadata: Mapping[str, Any]) -> str:
@@ -413,6 +429,13 @@ def lease_spec(body: Mapping[str, Any]) -> LeaseSpec:
         msgspec.ValidationError: The installed CRD schema does not match the schema that the operator expects.
     """
     return msgspec.convert(body.get("spec") or {}, LeaseSpec)
+
+
+def is_gone(body: Mapping[str, Any]) -> bool:
+    """Return whether a LeaderLease is deleted, and does not have to keep working until its Lease is unsealed."""
+    metadata = body["metadata"]
+    is_kept = FINALIZER_UNSEAL in (metadata.get("finalizers") or ()) and (body.get("spec") or {}).get("replaces")
+    return "deletionTimestamp" in metadata and not is_kept
 
 
 def quorum_spec(body: Mapping[str, Any]) -> QuorumSpec:

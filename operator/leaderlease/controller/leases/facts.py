@@ -7,25 +7,51 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Final
 
-from leaderlease.controller.kube.conditions import find
+from leaderlease.controller.kube.conditions import SEALED, Condition, find
+from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import Json, LeaseSpec, Pod, lease_names
+from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Explanation, Term
-from leaderlease.diagnosis.facts import PodFacts, SidecarReport, WorkloadFacts
+from leaderlease.diagnosis.facts import PodFacts, Replacement, SidecarReport, WorkloadFacts
 from leaderlease.parsing.values import split_list
 
 NEXT: Final = ". Next: "
 """Separates the cause from the advice in the message of a condition."""
+SEAL_CAUSES: Final[Mapping[str, str]] = {
+    SealReason.QUORUM_ELECTS: "",
+    SealReason.API_SERVER_ELECTS: causes.API_SERVER_ELECTS,
+    SealReason.WAITING_FOR_HOLDER: causes.WAITING_FOR_HOLDER,
+    SealReason.NOT_ALLOWED: causes.SEAL_NOT_ALLOWED,
+    SealReason.LEASE_TAKEN: causes.LEASE_TAKEN,
+    SealReason.POLICY_MISSING: causes.POLICY_MISSING,
+}
+"""The reason of ``why`` for each reason of the condition ``Sealed``. For all others it is ``NotSealed``."""
+
+
+def replacement_of(body: Json, sealed: Condition | None = None) -> Replacement | None:
+    """Return what a LeaderLease says about its seal, or None if it replaces no Lease.
+
+    Args:
+        sealed: The condition ``Sealed``, if it is newer than the one in the status.
+    """
+    if not (lease := (body.get("spec") or {}).get("replaces")):
+        return None
+    old = find(body.get("status") or {}, SEALED)
+    reason, message = (sealed.reason, sealed.message) if sealed else (old.get("reason"), old.get("message", ""))
+    cause = SEAL_CAUSES.get(reason, causes.NOT_SEALED) if reason else ""
+    return Replacement(lease, cause, message, is_deleting="deletionTimestamp" in body["metadata"])
 
 
 def pod_facts(
-    pods: Iterable[Pod], spec: LeaseSpec | None, reports: Mapping[str, SidecarReport]
+    pods: Iterable[Pod], spec: LeaseSpec | None, reports: Mapping[str, SidecarReport], now_ms: int
 ) -> tuple[PodFacts, ...]:
     """Return the facts about the pods that can still become candidates.
 
     Args:
         spec: The spec of the LeaderLease, if it exists and can be read.
         reports: What the sidecars say, by the UID of the pod.
+        now_ms: The time on the wall clock.
     """
     selector = spec.candidates.pod_selector if spec is not None else None
     return tuple(
@@ -44,6 +70,9 @@ def pod_facts(
             not_running=pod.container.not_running,
             endpoints=tuple(split_list(pod.container.endpoints)),
             report=reports.get(pod.uid),
+            serves=pod.container.serves,
+            annotated_lease=pod.annotated_lease,
+            running_ms=None if (since_ms := milliseconds(pod.running_since)) is None else now_ms - since_ms,
         )
         for pod in pods
         if not (pod.is_over or pod.is_terminating)
@@ -76,15 +105,15 @@ def terms_of(history: Iterable[Json]) -> tuple[Term, ...]:
     terms = []
     for number, entry in entries.items():
         before = entries.get(number - 1, {})
-        acquired_ms = _milliseconds(entry.get("acquireTime"))
+        acquired_ms = milliseconds(entry.get("acquireTime"))
         released_ms = (
-            _milliseconds(before.get("endTime")) if before.get("reason") in ("Released", "Transferred") else None
+            milliseconds(before.get("endTime")) if before.get("reason") in ("Released", "Transferred") else None
         )
         term = Term(
             term=number,
             holder=entry.get("holder", ""),
             acquired_at_ms=acquired_ms,
-            ended_at_ms=_milliseconds(entry.get("endTime")),
+            ended_at_ms=milliseconds(entry.get("endTime")),
             ended_by=entry.get("reason", "").lower().removeprefix("unknown"),
             leaderless_ms=max(0, acquired_ms - released_ms) if acquired_ms and released_ms else None,
         )
@@ -92,7 +121,8 @@ def terms_of(history: Iterable[Json]) -> tuple[Term, ...]:
     return tuple(terms)
 
 
-def _milliseconds(timestamp: str | None) -> int | None:
+def milliseconds(timestamp: str | None) -> int | None:
+    """Return a timestamp of Kubernetes as a time on the wall clock, or None if it is missing or invalid."""
     try:
         return round(datetime.fromisoformat(timestamp or "").timestamp() * 1_000)
     except ValueError:

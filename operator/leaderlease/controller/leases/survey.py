@@ -17,6 +17,7 @@ import aiohttp
 
 from leaderlease.controller.kube.cache import Key
 from leaderlease.controller.kube.resource import Pod
+from leaderlease.diagnosis.endpoints import SILENCE_MIN_MS
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, obstacle_in, parse_report
 
@@ -88,8 +89,17 @@ class SidecarSurvey:
         self._on_reports(key)
 
 
-def _causes(reports: dict[str, SidecarReport]) -> dict[str, tuple[str, str]]:
-    return {uid: (report.state, obstacle_in(report)[0]) for uid, report in reports.items()}
+def _causes(reports: dict[str, SidecarReport]) -> dict[str, tuple[object, ...]]:
+    return {uid: (report.state, obstacle_in(report)[0], *_activity(report)) for uid, report in reports.items()}
+
+
+def _activity(report: SidecarReport) -> tuple[object, ...]:
+    """Return the parts of an endpoint's report that can change the cause, without counters and ages."""
+    if (endpoint := report.endpoint) is None:
+        return ()
+    code = endpoint.refusal and endpoint.refusal.code
+    is_silent = (endpoint.last_request_ms or 0) > SILENCE_MIN_MS
+    return (code, is_silent, bool(report.reason), bool(endpoint.requests), bool(endpoint.other_leases))
 
 
 async def _ask(session: aiohttp.ClientSession, pod: Pod, lease: str) -> SidecarReport | None:

@@ -10,20 +10,27 @@ from msgspec.structs import replace
 
 from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, Condition, find
 from leaderlease.controller.kube.resource import is_admitted
-from leaderlease.controller.leases.facts import cause_in, condition_message, pod_facts, terms_of
+from leaderlease.controller.leases.facts import (
+    cause_in,
+    condition_message,
+    milliseconds,
+    pod_facts,
+    replacement_of,
+    terms_of,
+)
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Leader
-from leaderlease.diagnosis.facts import Facts, LeaseFacts
+from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts, SidecarReport
 
 
 def facts_of(seen: Observed) -> Facts:
     """Return what the operator knows about a lease whose quorum is available."""
     holder = seen.history.holder
     lease = LeaseFacts(
-        spec=seen.wanted,
+        spec=replace(seen.wanted, replaces=seen.declared.replaces if seen.declared is not None else ""),
         holder=Leader(holder.name, holder.pod_uid) if holder is not None else None,
         term=seen.history.term,
         is_in_lock_delay=seen.is_in_lock_delay,
@@ -33,7 +40,7 @@ def facts_of(seen: Observed) -> Facts:
         name=seen.name,
         lease=lease,
         endpoints=seen.node_endpoints,
-        pods=pod_facts(pods.values(), seen.spec, seen.reports or {}),
+        pods=pod_facts(pods.values(), seen.spec, seen.reports or {}, milliseconds(seen.now) or 0),
         names=seen.lease_names,
         terms=terms_of(seen.terms),
         has_resource=True,
@@ -41,17 +48,26 @@ def facts_of(seen: Observed) -> Facts:
     )
 
 
-def vacant_condition(seen: Observed) -> Condition:
-    """Return the condition for a lease that is vacant or in its lock delay."""
-    facts = facts_of(seen)
+def vacant_condition(seen: Observed, sealed: Condition | None = None) -> Condition:
+    """Return the condition for a lease that is vacant or in its lock delay, given the new condition ``Sealed``."""
+    facts = replace(facts_of(seen), replacement=replacement_of(seen.body, sealed))
     unasked = pods_to_ask(facts) if seen.reports is None else set()
-    explanation = explain(replace(facts, pods=tuple(pod for pod in facts.pods or () if pod.uid not in unasked)))
+    pods = (_before_survey(facts, pod) if pod.uid in unasked else pod for pod in facts.pods or ())
+    explanation = explain(replace(facts, pods=tuple(filter(None, pods))))
     message = condition_message(explanation)
     old = find(seen.body.get("status") or {}, LEADER_ELECTED).get("message", "")
-    if unasked and explanation.reason == causes.NO_CANDIDATE and (before := cause_in(old)) is not None:
+    is_open_question = unasked and explanation.reason in (causes.NO_CANDIDATE, causes.ELECTING)
+    if is_open_question and (before := cause_in(old)) is not None:
         # An operator that has just become active keeps its predecessor's finding until it has its own.
         message = old if before.reason in causes.OBSTACLES else message
     return Condition(LEADER_ELECTED, FALSE, _reason(seen), message)
+
+
+def _before_survey(facts: Facts, pod: PodFacts) -> PodFacts | None:
+    """Return a pod as it counts until its sidecar was asked (rule 2). An endpoint's program may just be sleeping."""
+    if not pod.serves or facts.is_closed:
+        return None
+    return replace(pod, not_running="", running_ms=0, report=SidecarReport("waiting"))
 
 
 def _reason(seen: Observed) -> str:
