@@ -17,10 +17,20 @@ from msgspec.structs import replace
 from leaderlease.controller.actions import Action, Label, PatchStatus, Post
 from leaderlease.controller.attempts import READ, Failure, Target, target_of
 from leaderlease.controller.kube.apiserver import Api
-from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.cache import Cache, Entry, Key
 from leaderlease.controller.kube.conditions import Condition
 from leaderlease.controller.kube.queue import Queue, QueueKey
-from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, SOURCE, Json, pod_of, quorum_spec
+from leaderlease.controller.kube.resource import (
+    LEADER_LEASE,
+    LEADER_QUORUM,
+    POD,
+    SOURCE,
+    Json,
+    LeaseSpec,
+    is_gone,
+    pod_of,
+    quorum_spec,
+)
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.leases.failures import failed_condition, refused_status_event
 from leaderlease.controller.leases.handover import Decision, Handover
@@ -35,6 +45,7 @@ from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.quorums.installation import Installation
 from leaderlease.controller.quorums.own_quorum import is_of_another, own_quorum_actions
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
+from leaderlease.controller.seals.runner import Seals
 from leaderlease.controller.writer import Writer
 from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.errors import LeaderLeaseError
@@ -71,6 +82,7 @@ class Reconciler:
         lease_quorum: The name of the operator's LeaderQuorum (rule 4).
         own_quorum: The desired LeaderQuorum, applied if the existing object is missing or differs.
         installation: Provides the pod state of the operator's own quorum.
+        seals: Runs the migration of each LeaderLease with ``replaces``.
         on_pod: Called with the namespace and name of a pod whose LeaderLease was deleted.
 
     Attributes:
@@ -90,6 +102,7 @@ class Reconciler:
         lease_quorum: str,
         own_quorum: Json | None,
         installation: Installation,
+        seals: Seals,
         on_pod: Callable[[str, str], None],
     ) -> None:
         self._api = api
@@ -102,6 +115,7 @@ class Reconciler:
         self._quorum_key = ("quorum", "", lease_quorum)
         self._own_quorum = own_quorum
         self._installation = installation
+        self._seals = seals
         self._on_pod = on_pod
         self.problems: list[Callable[[str], Condition | None]] = [self._failed_condition]
         self._observer = Observer(api, cache, links.get)
@@ -161,7 +175,7 @@ class Reconciler:
         status = _status_of(LEADER_LEASE.name, *key)
         for passes in range(1, PASSES_MAX + 1):
             entry = self._cache.lease(key)
-            if entry is None or "deletionTimestamp" in entry.body["metadata"]:
+            if entry is None or is_gone(entry.body):
                 await self._reconcile_gone(key)
                 return None
             if entry.spec is None:
@@ -169,11 +183,11 @@ class Reconciler:
                 raise LeaderLeaseError(problem)
             actions = self._plan_withdrawals(key, entry.spec.quorum)
             if is_of_another(self._cache.get(LEADER_QUORUM, "", entry.spec.quorum), self._namespace):
+                self._seals.stop(key)
                 self._writer.keep(subject, map(target_of, actions))
                 await self._write(subject, actions)
                 return None
-            seen = await self._observer.observe(key, entry, entry.spec, self._declare_error(subject))
-            seen = replace(seen, failures=(*seen.failures, *self._writer.failures(subject)))
+            seen = await self._observe(key, entry, entry.spec)
             if not seen.must_declare:
                 await self._check_handover(key, seen)
             actions += plan_writes(seen)
@@ -187,6 +201,14 @@ class Reconciler:
         if not seen.must_declare:
             await self._write_status(subject, seen, actions)
         return 0.0 if due else None
+
+    async def _observe(self, key: Key, entry: Entry, spec: LeaseSpec) -> Observed:
+        subject: QueueKey = ("lease", *key)
+        migration = self._seals.check(key, entry.body, spec)
+        error = migration.declare_error if migration is not None else self._declare_error(subject)
+        seen = await self._observer.observe(key, entry, spec, error)
+        failures = (*seen.failures, *self._writer.failures(subject))
+        return replace(seen, failures=failures, seal=migration.verdict if migration is not None else None)
 
     def _plan_withdrawals(self, key: Key, quorum: str) -> list[Action]:
         """Return the actions that withdraw a lease's declaration from quorums that its spec no longer refers to."""
@@ -237,6 +259,7 @@ class Reconciler:
         namespace, name = key
         subject: QueueKey = ("lease", *key)
         self._survey.forget(key)
+        self._seals.stop(key)
         pods = tuple(pod for pod in self._cache.pods(namespace) if name in pod.injected)
         for pod in pods:
             self._on_pod(namespace, pod.name)
@@ -250,7 +273,7 @@ class Reconciler:
         if not any(self._writer.is_due(subject, action) for action in actions):
             return
         found = await self._api.get(LEADER_LEASE, namespace, name)
-        if found is not None and "deletionTimestamp" not in found["metadata"]:
+        if found is not None and not is_gone(found):
             self._cache.put(LEADER_LEASE, found)
             return
         await self._write(subject, actions)

@@ -19,6 +19,7 @@ Rule 7: a holder that is no longer eligible is asked to step down immediately, e
         otherwise repeat forever.
 Rule 8: each request includes the term, so that it cannot affect a later holder. If the nodes reject the request because
         the successor is unresponsive, that pod is excluded as a successor for ``SILENT_S``.
+Rule 9: the holder of a lease with ``replaces`` is never asked, because its program cannot be asked (L7).
 """
 
 import datetime
@@ -154,7 +155,7 @@ def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, u
 def _decide(seen: Observed, pods: Iterable[Pod], known: Known, now_s: float, unix_s: float) -> Decision:
     holder = seen.history.holder
     pod = seen.holder_pod
-    is_active = seen.spec.mode == "Active" and seen.is_quorum_available
+    is_active = seen.spec.mode == "Active" and seen.is_quorum_available and not seen.spec.replaces
     if holder is None or pod is None or pod.is_over or not is_active or (pod.is_terminating and pod.drains):
         return Decision(Known(dismissed=known.dismissed))
     if known.nonce != holder.nonce:

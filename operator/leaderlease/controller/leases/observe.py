@@ -36,7 +36,8 @@ from leaderlease.controller.kube.resource import (
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.leases.observed import Child, Foreign, Observed, slice_name
 from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.link.quorum_view import EMPTY
+from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory
+from leaderlease.controller.seals.values import UNSEALER, is_unsealing
 from leaderlease.paxos.lease import Holder
 
 FETCHED_MAX: Final = 4_096
@@ -81,6 +82,8 @@ class Observer:
             now=now_text(),
             is_in_lock_delay=link is not None and link.is_in_lock_delay(f"{namespace}/{name}"),
         )
+        if spec.replaces:
+            seen = _without_migration(seen)
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
         failures: list[Failure] = []
@@ -90,7 +93,7 @@ class Observer:
             seen,
             pods=tuple(pod for pod in pods if self._cache.owner_of(pod) == name),
             holder_pod=holder_pod,
-            lease=wanted[LEASE, name],
+            lease=wanted.get((LEASE, name)),
             service=_child_of_kind(wanted, SERVICE),
             endpoints=_child_of_kind(wanted, ENDPOINT_SLICE),
             strays=strays,
@@ -130,7 +133,7 @@ class Observer:
         namespace, name = key
         uid = entry.body["metadata"]["uid"]
         service = spec.leader_service
-        wanted: dict[tuple[Kind, str], Child] = {(LEASE, name): None}
+        wanted: dict[tuple[Kind, str], Child] = {} if spec.replaces else {(LEASE, name): None}
         if service is not None and spec.mode != "ObserveOnly":
             wanted |= {(SERVICE, service.name): None, (ENDPOINT_SLICE, slice_name(service)): None}
         strays = []
@@ -206,6 +209,20 @@ class Observer:
             if error.status == 400:  # an identity that is not a valid pod name
                 return None
             raise
+
+
+def _without_migration(seen: Observed) -> Observed:
+    """Hide what only the steps of a migration decide: whether the declaration is open, and the terms that they win."""
+    declared = seen.wanted if is_unsealing(seen.declared) else seen.declared
+    is_open = declared is not None and declared.replaces == seen.spec.replaces
+    own = tuple(one.term for one in seen.history.terms if one.holder is not None and one.holder.name == UNSEALER)
+    return msgspec.structs.replace(
+        seen,
+        wanted=msgspec.structs.replace(seen.wanted, replaces=seen.spec.replaces if is_open else ""),
+        declared=declared,
+        history=LeaseHistory(tuple(one for one in seen.history.terms if one.term not in own)),
+        own_terms=own,
+    )
 
 
 def _child_of_kind(wanted: dict[tuple[Kind, str], Child], kind: Kind) -> Child:

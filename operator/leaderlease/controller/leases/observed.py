@@ -6,6 +6,7 @@ from leaderlease.controller.attempts import Failure
 from leaderlease.controller.kube.resource import Json, Kind, LeaderService, LeaseSpec, Pod
 from leaderlease.controller.leases.history import merged
 from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView
+from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.paxos.membership import ERA_BITS
 from leaderlease.wire.session import Spec
@@ -53,6 +54,8 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         lease_names: The LeaderLeases that these pods could have meant, as ``namespace/name``.
         node_endpoints: The endpoints of the quorum.
         reports: What the sidecars say, by the UID of the pod. None until they have been asked.
+        seal: What the condition ``Sealed`` should say. None without ``replaces``, and until that is known.
+        own_terms: The terms that the operator has won in order to unseal a Lease. ``history`` omits them.
     """
 
     body: Json
@@ -77,6 +80,8 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     lease_names: frozenset[str] = frozenset()
     node_endpoints: tuple[str, ...] = ()
     reports: dict[str, SidecarReport] | None = None
+    seal: Verdict | None = None
+    own_terms: tuple[int, ...] = ()
 
     @property
     def name(self) -> str:

@@ -55,7 +55,9 @@ def plan_writes(seen: Observed) -> list[Action]:
     also created before the other objects, because the EndpointSlice must match the address family that the API server
     assigns.
     """
-    actions: list[Action] = [Declare(seen.spec.quorum, seen.name, seen.wanted)] if seen.is_undeclared else []
+    # With ``replaces``, the package ``seals`` writes the declaration, and there is no mirror (L24).
+    is_due = seen.is_undeclared and not seen.spec.replaces
+    actions: list[Action] = [Declare(seen.spec.quorum, seen.name, seen.wanted)] if is_due else []
     if seen.must_declare:
         return actions
     if seen.spec.mode != "ObserveOnly":
@@ -65,7 +67,7 @@ def plan_writes(seen: Observed) -> list[Action]:
             return [*actions, Apply(SERVICE, _build_service(seen, service))]
         actions += _plan_routing(seen)
         actions += _plan_role_labels(seen)
-    if seen.is_quorum_available:
+    if seen.is_quorum_available and not seen.spec.replaces:
         actions += _plan_mirror_lease(seen)
     for kind, stray in seen.strays:
         metadata = stray["metadata"]

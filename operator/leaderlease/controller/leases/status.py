@@ -5,7 +5,11 @@ Rule 2: a change in the number of healthy nodes does not by itself cause a write
         update every LeaderLease.
 Rule 3: every failed write is reported in the status. A failure makes the LeaderLease unready only if it prevents
         traffic from reaching the leader.
+Rule 4: while the API server elects for a LeaderLease with ``replaces``, it is ready, and its leader is unknown. Tools
+        that wait for readiness would otherwise never start the rollout that moves the election.
 """
+
+from typing import Final
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
 from leaderlease.controller.kube.conditions import (
@@ -15,6 +19,7 @@ from leaderlease.controller.kube.conditions import (
     QUORUM_AVAILABLE,
     READY,
     RECONCILING,
+    SEALED,
     STALLED,
     TRUE,
     UNKNOWN,
@@ -24,12 +29,18 @@ from leaderlease.controller.kube.conditions import (
     is_same_status,
     merge,
 )
+from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import LEADER_LEASE, Json
 from leaderlease.controller.leases.failures import failed_condition, failed_event, stops_traffic
 from leaderlease.controller.leases.history import events, holder_of, latest_term, transitions
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import vacant_condition
 from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.diagnosis.seal import serving
+
+ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
+REFUSALS: Final = (SealReason.NOT_ALLOWED, SealReason.LEASE_TAKEN, SealReason.POLICY_MISSING)
+"""The reasons of ``Sealed`` with which a LeaderLease is ready (rule 4), and those with which it is stalled."""
 
 
 def plan_status(seen: Observed) -> list[Action]:
@@ -67,7 +78,8 @@ def _build_status(seen: Observed) -> Json:
     status: Json = {"observedGeneration": generation if is_declared else old.get("observedGeneration", 0)}
     if seen.is_quorum_available:
         status["term"] = latest_term(seen.history, old)
-        status["transitions"] = transitions(seen.history, old, seen.floor)
+        own = sum(old.get("term", term) < term < seen.history.term for term in seen.own_terms)
+        status["transitions"] = max(0, transitions(seen.history, old, seen.floor) - own)
         status["history"] = seen.terms
         holder = holder_of(seen.history, seen.holder_pod, old.get("holder") or {})
         if holder is not None:
@@ -93,8 +105,9 @@ def _build_status(seen: Observed) -> Json:
 
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
     quorum = _quorum_condition(seen)
-    elected = _elected_condition(seen)
-    stalled = _stalled_condition(seen)
+    sealed = _sealed_condition(seen)
+    elected = _elected_condition(seen, sealed)
+    stalled = _stalled_condition(seen, sealed)
     if stalled is not None:
         ready = Condition(READY, FALSE, stalled.reason, stalled.message)
     elif quorum.status != TRUE:
@@ -103,11 +116,13 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
         ready = Condition(READY, FALSE, "NotDeclared", seen.declare_error or "the quorum has not stored this spec yet")
     elif (traffic := failed_condition(filter(stops_traffic, seen.failures))) is not None:
         ready = Condition(READY, FALSE, WRITE_FAILED, traffic.message)
+    elif elected.reason in ELECTS_ELSEWHERE:
+        ready = Condition(READY, TRUE, elected.reason, elected.message)
     elif elected.status == FALSE and seen.spec.ready_when == "Declared":
         ready = Condition(READY, TRUE, "Declared", f"the quorum has stored this spec; {elected.message}")
     else:
         ready = Condition(READY, elected.status, elected.reason, elected.message)
-    found = [ready, elected, quorum]
+    found = [ready, elected, quorum, *([sealed] if sealed is not None else [])]
     if not is_declared and stalled is None:
         found.append(Condition(RECONCILING, TRUE, "Declaring", ready.message))
     if stalled is not None:
@@ -141,22 +156,39 @@ def _quorum_condition(seen: Observed) -> Condition:
     return Condition(QUORUM_AVAILABLE, TRUE, "MajorityAnswers", f"a majority of quorum {name!r} answers")
 
 
-def _elected_condition(seen: Observed) -> Condition:
+def _sealed_condition(seen: Observed) -> Condition | None:
+    if seen.seal is not None:
+        reason = seen.seal.reason
+        status = {SealReason.QUORUM_ELECTS: TRUE, SealReason.REQUEST_FAILED: UNKNOWN}.get(reason, FALSE)
+        return Condition(SEALED, status, reason.value, seen.seal.message)
+    # An operator that has just become active keeps its predecessor's finding until it has its own.
+    old = find(seen.body.get("status") or {}, SEALED) if seen.spec.replaces else {}
+    return Condition(SEALED, old["status"], old["reason"], old["message"]) if old else None
+
+
+def _elected_condition(seen: Observed, sealed: Condition | None) -> Condition:
     if not seen.is_quorum_available:
         quorum = _quorum_condition(seen)
         message = f"{quorum.reason}: the leader is unknown; {quorum.message}"
         return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message)
     history = seen.history
+    if history.holder is None and sealed is not None and sealed.status != TRUE:
+        status = FALSE if sealed.reason in (SealReason.SEALING, SealReason.UNSEALING) else UNKNOWN
+        return Condition(LEADER_ELECTED, status, sealed.reason, vacant_condition(seen, sealed).message)
     if history.holder is None or seen.is_in_lock_delay:
-        return vacant_condition(seen)
-    return Condition(LEADER_ELECTED, TRUE, "LeaderElected", f"{history.holder.name} leads, term {history.term}")
+        return vacant_condition(seen, sealed)
+    serves = seen.holder_pod.container.serves if seen.holder_pod is not None else ""
+    message = f"{history.holder.name} leads, term {history.term}{serving(serves) if serves else ''}"
+    return Condition(LEADER_ELECTED, TRUE, "LeaderElected", message)
 
 
-def _stalled_condition(seen: Observed) -> Condition | None:
+def _stalled_condition(seen: Observed, sealed: Condition | None) -> Condition | None:
     """Return the ``Stalled`` condition if a problem needs manual intervention, or None otherwise."""
     if seen.quorum is None:
         found = _quorum_condition(seen)
         return Condition(STALLED, TRUE, found.reason, found.message)
+    if sealed is not None and sealed.reason in REFUSALS:
+        return Condition(STALLED, TRUE, sealed.reason, sealed.message)
     service = seen.spec.leader_service
     if service is None:
         return None

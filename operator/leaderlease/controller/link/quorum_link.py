@@ -18,7 +18,8 @@ from typing import Any, Final
 import msgspec
 
 import leaderlease
-from leaderlease.client.queries import declare_spec
+from leaderlease.client.lease import Lease
+from leaderlease.client.queries import declare_at_origin, declare_spec, origin_of
 from leaderlease.client.quorum import Quorum
 from leaderlease.client.sdk import Client
 from leaderlease.client.transport.standing import ask_standing
@@ -204,8 +205,42 @@ class QuorumLink:
         client = self._require_client()
         after = await self._read_generation(client, name)
         await declare_spec(client, name, spec, after=after)
-        if self.declared is not None:
-            self.declared[name] = spec
+        self._note_declared(name, spec)
+
+    async def read_declaration(self, name: str) -> tuple[Spec | None, int, str]:
+        """Read a declaration from a majority, and return it with its generation and that generation's origin.
+
+        Raises:
+            LeaderLeaseError: The quorum did not respond.
+        """
+        client = self._require_client()
+        origin = origin_of(client)
+        found = await client.declaration(name)
+        if found.generation is None:
+            raise LeaderLeaseError(f"the nodes of quorum {self.name!r} are too old for replaces: upgrade them")
+        self._note_declared(name, found.spec)
+        return found.spec, found.generation, origin
+
+    async def replace_declaration(self, name: str, spec: Spec, generation: int, origin: str) -> int:
+        """Replace exactly the generation that :meth:`read_declaration` has returned, and return the new one.
+
+        Raises the same errors as :meth:`declare`.
+        """
+        written = await declare_at_origin(self._require_client(), name, spec, after=generation, origin=origin)
+        self._note_declared(name, spec)
+        return written
+
+    async def win_and_release(self, name: str, identity: str) -> bool:
+        """Try once to win a lease, which proves that nobody else holds it, and release it. Return whether it was won.
+
+        Raises:
+            LeaderLeaseError: The quorum refused the request, or did not respond.
+        """
+        won = await self._require_client().try_acquire(name, identity)
+        if not isinstance(won, Lease):
+            return False
+        await won.release()
+        return True
 
     async def step_down(self, name: str, successor: str, term: int) -> None:
         """Ask the holder of ``term`` to hand the lease to ``successor``. Raises the same errors as :meth:`declare`."""
@@ -215,8 +250,15 @@ class QuorumLink:
         """Remove a lease declaration from the quorum. Raises the same errors as :meth:`declare`."""
         client = self._require_client()
         await client.withdraw(name, after=await self._read_generation(client, name))
-        if self.declared is not None:
+        self._note_declared(name, None)
+
+    def _note_declared(self, name: str, spec: Spec | None) -> None:
+        if self.declared is None:
+            return
+        if spec is None:
             self.declared.pop(name, None)
+        else:
+            self.declared[name] = spec
 
     async def _read_generation(self, client: Client, name: str) -> int | None:
         """Return the declaration's current generation, for use in a compare-and-swap write.
@@ -226,9 +268,7 @@ class QuorumLink:
         """
         found = await client.declaration(name)
         if self.declared is not None and self.declared.get(name) != found.spec:
-            self.declared.pop(name, None)
-            if found.spec is not None:
-                self.declared[name] = found.spec
+            self._note_declared(name, found.spec)
             raise LeaseRefused(f"{name}: the declaration was modified concurrently (generation {found.generation})")
         return found.generation
 

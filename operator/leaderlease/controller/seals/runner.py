@@ -1,0 +1,267 @@
+"""Runs the steps for each LeaderLease with ``replaces``, in a task of its own.
+
+Rule 1: a task ends before its next request if this replica is no longer active, or the namespace is no longer listed.
+        It keeps nothing that its successor needs.
+Rule 2: the condition reports a failure only if it repeats. It never reports an outage of the API server, because that
+        report could only be written afterwards.
+"""
+
+import asyncio
+import contextlib
+import logging
+import secrets
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from leaderlease.backoff import doubled
+from leaderlease.controller.kube.apiserver import Api
+from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL
+from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.resource import Json, LeaseSpec, declaration, is_gone
+from leaderlease.controller.kube.settings import Settings
+from leaderlease.controller.kube.timestamps import now_text
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.seals.pods import endpoints_of
+from leaderlease.controller.seals.requests import Requests
+from leaderlease.controller.seals.steps import RECHECK_S, START, State, Step, advance
+from leaderlease.controller.seals.values import (
+    Answer,
+    Declare,
+    Declared,
+    Failed,
+    ReadDeclaration,
+    Rest,
+    Verdict,
+    View,
+)
+from leaderlease.errors import LeaderLeaseError
+from leaderlease.log_fields import about
+from leaderlease.wire.session import Spec
+from leaderlease.wire.spec import closed
+
+RETRY_FIRST_S: Final = 0.25
+"""The pause after a failed round. It doubles up to ``RECHECK_S``."""
+FAILURES_REPORTED: Final = 3
+"""The number of consecutive failed rounds after which the condition reports the failure (rule 2)."""
+ROUND_PAUSE_S: Final = 0.05
+"""The shortest pause between two rounds."""
+EVENT_KEY_BYTES: Final = 4
+
+logger = logging.getLogger("leaderlease.operator.seal")
+
+
+class Migration:
+    """The task of one LeaderLease, and what it has found.
+
+    Attributes:
+        verdict: What the condition ``Sealed`` should say, or None until the first round knows.
+        declare_error: Why the declaration could not be read or written, if the last attempt failed.
+        declared: The declaration, as the task has last read or written it.
+        failures: The number of consecutive rounds that failed.
+        began_with: The view at the start of the latest round.
+        changed: Set to begin the next round at once.
+    """
+
+    def __init__(self, uid: str) -> None:
+        self.uid = uid
+        self.verdict: Verdict | None = None
+        self.declare_error = ""
+        self.declared: Spec | None = None
+        self.failures = 0
+        self.began_with: View | None = None
+        self.changed = asyncio.Event()
+        self.task: asyncio.Task[None] | None = None
+
+
+class Seals:
+    """Starts and wakes the task of each LeaderLease with ``replaces``.
+
+    Args:
+        link: Finds a quorum by its name.
+        may_write: Returns whether this replica is active, and has listed a namespace.
+        on_change: Called with a LeaderLease whose status may have to change.
+        post: Creates an Event about a LeaderLease.
+    """
+
+    def __init__(
+        self,
+        api: Api,
+        cache: Cache,
+        settings: Settings,
+        *,
+        link: Callable[[str], QuorumLink | None],
+        may_write: Callable[[str], bool],
+        on_change: Callable[[Key], None],
+        post: Callable[[Key, Json], Awaitable[None]],
+    ) -> None:
+        self._api = api
+        self._cache = cache
+        self._settings = settings
+        self._link = link
+        self._may_write = may_write
+        self._on_change = on_change
+        self._post = post
+        self._running: dict[Key, Migration] = {}
+
+    def check(self, key: Key, body: Json, spec: LeaseSpec) -> Migration | None:
+        """Start or wake the task of a LeaderLease, and return it. Return None if it needs none here."""
+        uid = body["metadata"]["uid"]
+        view = self._view(key, uid)
+        if view is None:
+            self.stop(key)
+            return None
+        migration = self._running.get(key)
+        if migration is None or migration.uid != uid:
+            self.stop(key)
+            migration = self._running[key] = Migration(uid)
+            migration.task = asyncio.create_task(self._run(key, spec.quorum, migration), name=f"seal {view.name}")
+        elif view != migration.began_with or self._is_redeclared(spec.quorum, view, migration):
+            migration.changed.set()
+        return migration
+
+    def stop(self, key: Key) -> None:
+        """End the task of a LeaderLease, if it has one."""
+        migration = self._running.pop(key, None)
+        if migration is not None and migration.task is not None:
+            migration.task.cancel()
+
+    async def close(self) -> None:
+        """End all tasks."""
+        tasks = [one.task for one in self._running.values() if one.task is not None]
+        for key in list(self._running):
+            self.stop(key)
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _is_redeclared(self, quorum: str, view: View, migration: Migration) -> bool:
+        """Return whether another writer, or a new era, has changed the declaration since the last round."""
+        link = self._link(quorum)
+        is_known = link is not None and link.declared is not None and not migration.declare_error
+        return is_known and link is not None and (link.declared or {}).get(view.name) != migration.declared
+
+    def _view(self, key: Key, uid: str) -> View | None:
+        namespace, name = key
+        entry = self._cache.lease(key)
+        if entry is None or entry.spec is None or not entry.spec.replaces or not self._may_write(namespace):
+            return None
+        metadata = entry.body["metadata"]
+        if metadata["uid"] != uid or is_gone(entry.body):
+            return None
+        pods = self._cache.pods(namespace)
+        pair = (f"{namespace}/{name}", entry.spec.replaces)
+        return View(
+            name=pair[0],
+            replaces=pair[1],
+            wanted=declaration(entry.spec, pods),
+            endpoints=endpoints_of(pods, name, entry.spec.replaces),
+            is_allowed=pair[1].startswith(f"{namespace}/") or pair in self._settings.allow_replace,
+            is_deleted="deletionTimestamp" in metadata,
+            has_finalizer=FINALIZER_UNSEAL in (metadata.get("finalizers") or ()),
+        )
+
+    async def _run(self, key: Key, quorum: str, migration: Migration) -> None:
+        def link() -> QuorumLink:
+            if (found := self._link(quorum)) is None:
+                raise LeaderLeaseError(f"there is no LeaderQuorum {quorum!r}")
+            return found
+
+        requests = Requests(
+            self._api,
+            self._cache,
+            uid=migration.uid,
+            pod_selector=self._settings.pod_selector,
+            link=link,
+            view=lambda: self._view(key, migration.uid),
+        )
+        try:
+            while (pause_s := await self._run_round(key, migration, requests)) is not None:
+                await asyncio.sleep(max(ROUND_PAUSE_S, self._api.pause_s))
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(pause_s):
+                        await migration.changed.wait()
+        except Exception:
+            logger.exception("%s/%s: could not check the seal", *key, extra=about("/".join(key)))
+            await asyncio.sleep(RECHECK_S)
+        finally:
+            if self._running.get(key) is migration:
+                del self._running[key]
+                self._on_change(key)
+
+    async def _run_round(self, key: Key, migration: Migration, requests: Requests) -> float | None:
+        """Run one round, and return the pause until the next one, or None if the task must end (rule 1)."""
+        is_awaited = migration.changed.is_set()
+        migration.changed.clear()
+        view = migration.began_with = self._view(key, migration.uid)
+        state = START
+        while view is not None:
+            if isinstance(state.request, Rest):
+                if is_awaited:  # the reconciler writes no status while it waits for the declaration
+                    self._on_change(key)
+                return self._end_round(key, migration, state.request, state.verdict)
+            self._report(key, migration, state.verdict)
+            answer = await requests.answer(state.request, view)
+            await self._note(key, migration, state, answer, view)
+            if (view := self._view(key, migration.uid)) is not None:
+                state = advance(state, answer, view)
+        return None
+
+    def _end_round(self, key: Key, migration: Migration, rest: Rest, verdict: Verdict | None) -> float:
+        if rest.failure is None:
+            migration.failures = 0
+            self._report(key, migration, verdict)
+            return rest.seconds
+        if rest.failure.is_outage:
+            return RECHECK_S
+        migration.failures += 1
+        if migration.failures >= FAILURES_REPORTED:
+            self._report(key, migration, verdict, is_failure=True)
+        return doubled(migration.failures - 1, first=RETRY_FIRST_S, longest=RECHECK_S)
+
+    def _report(self, key: Key, migration: Migration, verdict: Verdict | None, *, is_failure: bool = False) -> None:
+        # While a failure repeats, the steps before it would change the condition back and forth.
+        if verdict is None or verdict == migration.verdict or (migration.failures >= FAILURES_REPORTED) > is_failure:
+            return
+        migration.verdict = verdict
+        name = "/".join(key)
+        logger.log(logging.WARNING if is_failure else logging.INFO, "%s: %s", name, verdict.message, extra=about(name))
+        self._on_change(key)
+
+    async def _note(self, key: Key, migration: Migration, state: State, answer: Answer, view: View) -> None:
+        """Tell the reconciler about the declaration, and post an Event for a step that changed the election."""
+        if isinstance(state.request, Declare | ReadDeclaration):
+            before = migration.declared, migration.declare_error
+            if isinstance(answer, Declared):
+                migration.declared = answer.spec
+                if isinstance(state.request, Declare) or (answer.spec and closed(answer.spec) == view.wanted):
+                    migration.declare_error = ""
+            elif isinstance(answer, Failed):
+                migration.declare_error = answer.message
+            if before != (migration.declared, migration.declare_error):
+                self._on_change(key)
+        if isinstance(answer, Failed):
+            logger.debug("%s: could not %s: %s", view.name, state.step.value, answer.message, extra=about(view.name))
+        elif (entry := self._cache.lease(key)) is not None and (news := news_of(state, view, entry.body)) is not None:
+            level = logging.WARNING if news["type"] == "Warning" else logging.INFO
+            logger.log(level, "%s: %s", view.name, news["note"], extra=about(view.name))
+            await self._post(key, news)
+
+
+def news_of(state: State, view: View, body: Json) -> Json | None:
+    """Return the Event for a step that has succeeded, or None if the step needs none."""
+    lease = f"Lease {view.replaces}"
+    kind = "Normal"
+    match state.step:
+        case Step.IN_SEAL:
+            reason, action, note = "Sealed", "Seal", f"sealed {lease}: the API server elects nobody"
+        case Step.IN_OPEN:
+            reason, action, note = "Opened", "Open", f"the quorum now elects in place of {lease}"
+        case Step.OUT_UNSEAL:
+            why = state.refusal.message if state.refusal is not None else "the API server elects again"
+            reason, action, note = "Unsealed", "Unseal", f"unsealed {lease}: {why}"
+        case Step.RESTORE:
+            reason, action, kind = "SealRestored", "Seal", "Warning"
+            note = f"{lease} had lost its seal, so there may have been two leaders; the operator has sealed it again"
+        case _:
+            return None
+    key = f"{secrets.token_hex(EVENT_KEY_BYTES)}.{reason.lower()}"
+    return event(body, reason=reason, action=action, note=note, key=key, now=now_text(), kind=kind)
