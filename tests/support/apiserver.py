@@ -48,7 +48,8 @@ class ApiError(Exception):
 class ApiServer:
     """A control plane (etcd and kube-apiserver) that stores its data, certificates and audit log in ``home``."""
 
-    def __init__(self, home: Path, services: str = "10.96.0.0/16") -> None:
+    def __init__(self, home: Path, services: str = "10.96.0.0/16", *, mounts_accounts: bool = False) -> None:
+        self._mounts_accounts = mounts_accounts
         self.home = home
         self._services = services
         self.audit_log = home / "audit.log"
@@ -106,7 +107,8 @@ class ApiServer:
             f"--service-account-signing-key-file={home}/sa.key",
             "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
             "--enable-aggregator-routing",  # a webhook without endpoints fails at once; nothing dials a ClusterIP
-            "--disable-admission-plugins=ServiceAccount",  # no controller creates service accounts here
+            # No controller creates service accounts here, so only a test that creates them can use the plugin.
+            *(() if self._mounts_accounts else ("--disable-admission-plugins=ServiceAccount",)),
             *(audit if is_audited else ()),
             *("--audit-log-mode=blocking", "--endpoint-reconciler-type=none"),
         )
