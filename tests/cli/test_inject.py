@@ -146,3 +146,36 @@ def test_unquoted_number_in_annotation_is_reported_with_its_key(run_inject: Cli)
         2,
         ("leaderlease.dev/port", "5050", "quotes"),
     )
+
+
+def test_manifest_with_the_annotation_gets_a_lease_endpoint_once(run_inject: Cli) -> None:
+    body = workload("Deployment")
+    body["spec"]["template"]["metadata"]["annotations"] = {"leaderlease.dev/lease-endpoint": "shop/old"}
+    code, out, err = run_inject(yaml.safe_dump(body))
+    assert (code, "warning" in err) == (0, False), err
+    spec = yaml.safe_load(out)["spec"]["template"]["spec"]
+    assert spec["initContainers"][0]["args"][0] == "lease-endpoint"
+    assert {"name": "KUBERNETES_SERVICE_HOST", "value": "127.0.0.1"} in spec["containers"][0]["env"]
+    assert run_inject(out)[1] == out
+
+
+@pytest.mark.parametrize(
+    ("is_labelled", "is_on_pod", "told"),
+    [
+        (False, True, "has the annotation leaderlease.dev/lease-endpoint, but no label leaderlease.dev/inject"),
+        (False, False, "put it into spec.template.metadata.annotations, and add the label leaderlease.dev/inject"),
+        (True, False, "got an ordinary sidecar: leaderlease.dev/lease-endpoint is in metadata.annotations"),
+    ],
+    ids=["no label", "on the workload without a label", "on the workload"],
+)
+def test_annotation_for_a_lease_endpoint_that_has_no_effect_gets_a_warning(
+    run_inject: Cli, is_labelled: bool, is_on_pod: bool, told: str
+) -> None:
+    body = workload("Deployment")
+    template = body["spec"]["template"]
+    (template if is_on_pod else body)["metadata"]["annotations"] = {"leaderlease.dev/lease-endpoint": "shop/old"}
+    if not is_labelled:
+        del template["metadata"]["labels"]
+    code, _, err = run_inject(yaml.safe_dump(body))
+    assert code == 0
+    assert told in err

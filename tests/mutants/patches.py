@@ -14,6 +14,7 @@ from mutants.behind import BEHIND
 from mutants.disk_timeout import DISK_TIMEOUT
 from mutants.endpoint_api import ENDPOINT_API
 from mutants.endpoint_election import ENDPOINT_ELECTION
+from mutants.endpoint_injection import ENDPOINT_INJECTION
 from mutants.endpoint_node import ENDPOINT_NODE
 from mutants.epochs import EPOCHS
 from mutants.first_renewal import FIRST_RENEWAL
@@ -455,5 +456,6 @@ MUTANTS = (
     *(Mutant(*one) for one in BLOCKING),
     *(Mutant(*one) for one in ENDPOINT_API),
     *(Mutant(*one) for one in ENDPOINT_NODE),
+    *(Mutant(*one) for one in ENDPOINT_INJECTION),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *OTHER_WORK, *REACHING, *RECOVERY, *STANDBY)),
 )  # fmt: skip
