@@ -1,4 +1,4 @@
-"""A fixture that runs a quorum and sidecars through a failover while Prometheus scrapes them."""
+"""A fixture that runs a quorum, sidecars and a Lease endpoint through a failover while Prometheus scrapes them."""
 
 import contextlib
 import urllib.request
@@ -9,6 +9,7 @@ import pytest
 
 from leaderlease.local.quorum import LocalQuorum
 from support.dashboard import CHART_FILES
+from support.endpoints import LeaseEndpoints
 from support.prometheus import Prometheus
 from support.sidecars import Sidecars
 
@@ -24,11 +25,13 @@ class Plant:
     Attributes:
         node: A scrape of one node, as text.
         sidecar: A scrape of one sidecar.
+        endpoint: A scrape of a Lease endpoint whose program is refused.
     """
 
     prometheus: Prometheus
     node: str
     sidecar: str
+    endpoint: str
 
 
 def _scrape(port: int) -> str:
@@ -52,6 +55,7 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
         LocalQuorum(folder / "quorum", 3) as quorum,
         contextlib.closing(Sidecars(folder, quorum.endpoints)) as sidecars,
         contextlib.closing(Sidecars(tmp_path_factory.mktemp("other"), quorum.endpoints)) as others,
+        contextlib.closing(LeaseEndpoints(folder, quorum.endpoints)) as endpoints,
         contextlib.ExitStack() as stack,
     ):
         health = ("--health", f"http://127.0.0.1:{quorum.nodes[0].http_port}/livez", "--duration", "1s")
@@ -61,12 +65,15 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
         second.until_state("waiting")
         namesake = others.start("billing-0", "billing", "--namespace", "other")
         namesake.until_leader()
+        endpoint = endpoints.start("billing-2", "test/billing")
+        assert endpoint.put("leaderlease/reserved").status == 422
         targets = {
             node.http_port: {"quorum": "default", "namespace": "leaderlease-system", "pod": node.name}
             for node in quorum.nodes
         }
         targets |= {one.port: {"namespace": "test", "pod": one.identity} for one in (first, second)}
         targets[namesake.port] = {"namespace": "other", "pod": namesake.identity}
+        targets[endpoint.pod_port] = {"namespace": "test", "pod": endpoint.identity}
         prometheus = Prometheus(folder, targets, CHART_FILES / "rules.yaml")
         stack.callback(prometheus.stop)
         _see(prometheus, SCRAPES, "leaderlease_has_leader")
@@ -76,4 +83,4 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
         _see(prometheus, 3 * SCRAPES, "leaderlease_has_leader")
         prometheus.until("the failover is scraped", lambda: prometheus.query(FAILOVER))
         prometheus.until("rules", lambda: prometheus.query("leaderlease:term:max == 2"))
-        yield Plant(prometheus, _scrape(quorum.nodes[0].http_port), _scrape(second.port))
+        yield Plant(prometheus, _scrape(quorum.nodes[0].http_port), _scrape(second.port), _scrape(endpoint.pod_port))

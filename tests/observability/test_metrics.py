@@ -91,6 +91,7 @@ def test_documented_metrics_match_those_exported_by_node_and_sidecar(plant: Any)
     needs_tls = {name for name in page["Node"] if "_certificate_" in name}
     assert not _disagreements(page["Node"], _scraped(plant.node), needs_tls)
     assert not _disagreements(page["Sidecar"], _scraped(plant.sidecar), set())
+    assert not _disagreements(page["Endpoint"], _scraped(plant.endpoint), {"leaderlease_endpoint_upstream_connections"})
 
 
 def test_documented_metrics_match_those_exported_by_the_operator() -> None:
@@ -111,7 +112,7 @@ def test_documented_metrics_match_those_exported_by_the_operator() -> None:
 def test_metrics_pass_promtool_check(plant: Any) -> None:
     """Names, units and help texts follow the Prometheus conventions, except for ``MISNAMED``."""
     require("process", shutil.which("promtool"), "no promtool (Debian: prometheus)")
-    for text in (plant.node, plant.sidecar):
+    for text in (plant.node, plant.sidecar, plant.endpoint):
         command = ["promtool", "check", "metrics"]
         done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=30, check=False)
         complaints = [line for line in (done.stdout + done.stderr).splitlines() if not line.startswith(MISNAMED)]

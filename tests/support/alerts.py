@@ -12,6 +12,7 @@ QUORUM = {"quorum": "default"}
 NODE = {**QUORUM, "pod": "node-0"}
 PEER = {**NODE, "peer": "node-1"}
 LEASE = {"namespace": "shop", "lease": "billing"}
+REFUSING = "The Lease endpoints of shop/billing refuse their programs, and none of them leads."
 
 
 @dataclass(frozen=True)
@@ -55,6 +56,15 @@ def buckets(name: str, labels: Mapping[str, str], above: str, up_to: str) -> Ser
 def nodes(name: str, *values: str, labels: Mapping[str, str] = QUORUM) -> Series:
     """Return one series of a metric for each node: node-0, node-1, and so on."""
     return {named(name, labels, pod=f"node-{i}"): value for i, value in enumerate(values)}
+
+
+def responses(code: str, reason: str, counts: str = "0+1x100", elsewhere: str = "0x100") -> Series:
+    """Return the refusals of one Lease endpoint. ``elsewhere`` has the samples of ``is_leader`` in a second pod."""
+    return {
+        named("endpoint_responses_total", LEASE, pod="a", code=code, reason=reason): counts,
+        named("is_leader", LEASE, pod="a"): "0x100",
+        named("is_leader", LEASE, pod="b"): elsewhere,
+    }
 
 
 def leaderless(has_leader: str, waiting: str, available: str = "1x300", elsewhere: str = "0x300") -> Series:
@@ -160,6 +170,14 @@ CASES = [
           "a node lags behind": leaderless("0x300", "1x300", elsewhere="1x300"),
           "the quorum is lost, which has its own alert": leaderless("0x300", "1x300", available="0x300")},
          ("critical",)),
+    Case("EndpointRefusing", "5m", LEASE, REFUSING, responses("422", "DurationTooShort"),
+         {"another pod leads": responses("422", "DurationTooShort", elsewhere="1x100"),
+          "one request was refused": responses("400", "Malformed", "1x6 2x100"),
+          "the quorum is lost, which has its own alert": responses("409", "NoMajority"),
+          "a migration has just begun": responses("403", "NotOpen")},
+         ("critical",)),
+    Case("EndpointRefusing", "17m", LEASE, REFUSING, responses("403", "NotOpen"),
+         {"the migration has ended": responses("403", "NotOpen", "0+1x40 40x60")}),
     Case("TwoLeaders", "3m", LEASE, "2 pods report that they lead shop/billing.",
          {named("is_leader", LEASE, pod="a"): "1x20", named("is_leader", LEASE, pod="b"): "0x3 1x20"},
          {"a handover between two scrapes": {named("is_leader", LEASE, pod="a"): "1x10 0x20",
