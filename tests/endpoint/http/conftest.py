@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.pass_through import ScriptedApiServer, Served, point_at
 
 from leaderlease.endpoint.http.certificate import load_or_issue
 from leaderlease.endpoint.http.pass_through import PassThrough
+from support.pass_through import ScriptedApiServer, Served, point_at
 
 
 @pytest.fixture

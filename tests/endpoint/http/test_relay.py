@@ -9,10 +9,10 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, request
-from support.waiting import until
 
 from leaderlease.endpoint.http import relay
+from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, request
+from support.waiting import until
 
 PODS = "/api/v1/pods"
 UPGRADE = ("Connection: Upgrade", "Upgrade: websocket")

@@ -7,12 +7,12 @@ import subprocess
 import sys
 
 import pytest
-from support.pass_through import CLAIM, LEASE, Served, chunk, request
-from support.waiting import until
 
 from leaderlease.endpoint.http import limits, server
 from leaderlease.endpoint.http.local import BODY_BYTES_MAX
 from leaderlease.endpoint.http.peer import HEAD_BYTES_MAX
+from support.pass_through import CLAIM, LEASE, Served, chunk, request
+from support.waiting import until
 
 PUT = request("PUT", LEASE, body=CLAIM)
 GET = request("GET", LEASE)
@@ -128,8 +128,10 @@ def test_only_an_unfinished_request_times_out(either: Served, monkeypatch: pytes
         assert client.is_closed_by_peer()
     (is_connected,) = either.election.arrived
     assert is_connected()
+    assert either.call(either.server.has_clients)
     idle.close()
     until("the end is noticed", lambda: not is_connected())
+    assert not either.call(either.server.has_clients)
 
 
 def test_l11_at_the_limit_an_unused_connection_makes_room(

@@ -81,6 +81,10 @@ class Server:
         bound: int = listener.getsockname()[1]
         return bound
 
+    def has_clients(self) -> bool:
+        """Return whether any client is connected. A program may close one of its connections while it keeps others."""
+        return any(client.channel.is_connected() for client in self._tasks)
+
     def upstream_connections(self) -> int:
         """Return the number of open connections to the API server."""
         return 0 if self._pass_through is None else self._pass_through.upstream.count()

@@ -1,0 +1,225 @@
+"""An API server that is away, hangs or is busy, and the Lease meanwhile (L16, L17, L18)."""
+
+import asyncio
+import contextlib
+import socket
+import threading
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trustme
+
+from leaderlease.endpoint.http import limits, upstream
+from leaderlease.endpoint.http.channel import Channel
+from leaderlease.endpoint.http.pass_through import PassThrough
+from leaderlease.endpoint.http.turns import Turns
+from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, point_at, request
+from support.waiting import until
+
+PODS = request("GET", "/api/v1/pods")
+PUT = request("PUT", LEASE, body=CLAIM)
+
+
+def pass_one(client: Wire, api: ScriptedApiServer) -> Wire:
+    """Pass a request over a new upstream connection, and return that."""
+    client.send(PODS)
+    server = api.accept()
+    server.head()
+    server.send(OK)
+    assert client.message().body == b"ok"
+    return server
+
+
+@pytest.mark.parametrize(("named", "host"), [("localhost", "127.0.0.1"), ("::1", "::1"), ("[::1]", "::1")])
+def test_upstream_can_be_a_name_or_an_ipv6_address(
+    stack: contextlib.ExitStack, tmp_path: Path, state_dir: Path, monkeypatch: pytest.MonkeyPatch, named: str, host: str
+) -> None:
+    api = ScriptedApiServer(stack, host)
+    point_at(api, tmp_path, monkeypatch, named)
+    Served(stack, PassThrough(tmp_path / "shared", state_dir, host), host).connect().send(PODS)
+    assert api.accept().head().headers["host"] == f"{'[::1]' if ':' in host else named}:{api.port}"
+
+
+@pytest.mark.parametrize("fault", ["another CA", "another name"])
+def test_l16_unverified_upstream_gets_no_request(served: Served, api: ScriptedApiServer, fault: str) -> None:
+    api.certify(*((trustme.CA(), "127.0.0.1") if fault == "another CA" else (api.authority, "127.0.0.2")))
+    client = served.connect()
+    client.send(PODS)
+    with pytest.raises(OSError, match=r"alert|reset"):
+        api.accept()
+    answer = client.message()
+    assert (answer.status, "certificate" in answer.json["message"]) == (502, True)
+
+
+def test_l18_refused_connection_gives_502_and_one_warning(
+    served: Served, api: ScriptedApiServer, caplog: pytest.LogCaptureFixture
+) -> None:
+    api.listener.shutdown(socket.SHUT_RD)
+    client = served.connect()
+    for data in (PODS, request("POST", "/api/v1/pods", body=b"{}")):
+        answer = client.ask(data)
+        assert (answer.status, answer.json["kind"], answer.json["code"]) == (502, "Status", 502)
+        assert f"127.0.0.1:{api.port}" in answer.json["message"]
+        assert client.ask(PUT).status == 200
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
+    assert served.upstream_connections() == 0
+
+
+def test_l18_hung_handshake_gives_502(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert upstream.CONNECT_MAX_S < 5
+    monkeypatch.setattr(upstream, "CONNECT_MAX_S", 0.1)
+    assert served.connect().ask(PODS).status == 502
+
+
+def test_l18_hung_name_lookup_gives_502_and_does_not_hold_up_the_lease(
+    stack: contextlib.ExitStack,
+    api: ScriptedApiServer,
+    tmp_path: Path,
+    state_dir: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    lookups, may_end, real = [], threading.Event(), socket.getaddrinfo
+
+    def look_up(host: str, *arguments: Any, **options: Any) -> Any:
+        if host != "api.invalid" or options.get("flags"):
+            return real(host, *arguments, **options)
+        lookups.append(host)
+        may_end.wait()
+        raise socket.gaierror(socket.EAI_AGAIN, "no answer")
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    monkeypatch.setattr(upstream, "CONNECT_MAX_S", 0.2)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "api.invalid")
+    served = Served(stack, PassThrough(tmp_path / "shared", state_dir, "127.0.0.1"))
+    stack.callback(may_end.set)
+    clients = [served.connect() for _ in range(3)]
+    for client in clients:
+        client.send(PODS)
+    until("the lookup hangs", lambda: lookups)
+    assert served.connect().ask(PUT).status == 200
+    assert [client.message().status for client in clients] == [502] * 3
+    assert len(lookups) == 1
+
+
+@pytest.mark.parametrize("last_words", [b"", b"HTTP/1.1 408 Request Timeout\r\n\r\n"], ids=["silently", "with a 408"])
+def test_l17_upstream_that_closes_while_idle_does_not_disturb_a_write_on_that_connection(
+    served: Served, api: ScriptedApiServer, last_words: bytes
+) -> None:
+    client = served.connect()
+    server = pass_one(client, api)
+    served.election.gate.clear()
+    client.send(PUT)
+    (is_connected,) = until("the write arrives", lambda: served.election.arrived)
+    server.send(last_words)
+    server.close()
+    until("the close is noticed", lambda: not served.upstream_connections())
+    served.election.gate.set()
+    assert (client.message().status, is_connected()) == (200, True)
+    pass_one(client, api)
+
+
+def test_l17_unanswered_request_is_not_retried(served: Served, api: ScriptedApiServer) -> None:
+    """On a reused connection the client sees what it would see at the API server, and decides itself."""
+    client = served.connect()
+    client.send(PODS)
+    server = api.accept()
+    server.head()
+    server.close()
+    assert client.message().status == 502
+    server = pass_one(client, api)
+    client.send(PODS)
+    server.head()
+    server.close()
+    assert client.is_closed_by_peer()
+    assert not api.has_caller()
+
+
+def test_l18_upstream_connection_has_keepalive_and_a_user_timeout() -> None:
+    with socket.socket() as connection:
+        upstream.detect_death(connection)
+        assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        idle_s, timeout_ms = (
+            connection.getsockopt(socket.IPPROTO_TCP, name) for name in (socket.TCP_KEEPIDLE, socket.TCP_USER_TIMEOUT)
+        )
+    assert 0 < idle_s < timeout_ms / 1_000 < 45
+
+
+@pytest.mark.parametrize("most", [3, pytest.param(limits.UPSTREAM_MAX, marks=pytest.mark.nightly)])
+def test_l18_beyond_the_limit_only_passed_requests_get_503(
+    stack: contextlib.ExitStack,
+    api: ScriptedApiServer,
+    passing: PassThrough,
+    monkeypatch: pytest.MonkeyPatch,
+    most: int,
+) -> None:
+    monkeypatch.setattr(limits, "UPSTREAM_MAX", most)
+    # This process has both ends of each connection.
+    monkeypatch.setattr(limits, "RESERVED", limits.RESERVED + 2 * most)
+    served = Served(stack, passing)
+    idle = served.connect()
+    unused = pass_one(idle, api)
+    watches = []
+    for _ in range(most):
+        client = served.connect()
+        client.send(PODS)
+        watches.append((client, api.accept()))
+    assert unused.is_closed_by_peer()
+    refused = idle.ask(PODS)
+    assert (refused.status, refused.json["reason"]) == (503, "ServiceUnavailable")
+    assert (idle.ask(PUT).status, served.connect().ask(PUT).status) == (200, 200)
+    client, server = watches[0]
+    server.head()
+    server.send(OK)
+    assert (client.message().status, client.ask(PUT).status) == (200, 200)
+    pass_one(idle, api)
+    assert served.upstream_connections() == most
+
+
+def test_l18_busy_watches_share_a_few_reads_in_each_iteration_of_the_loop(
+    served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    watches = []
+    for _ in range(5 * upstream.TURNS_PER_ITERATION):
+        client = served.connect()
+        client.send(PODS)
+        server = api.accept()
+        server.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        server.send(CHUNKED)
+        client.head()
+        watches.append((client, server))
+    writes: Counter[int] = Counter()
+    iteration, write = 0, Channel.write
+
+    async def counting(channel: Channel, data: bytes) -> None:
+        writes[iteration] += 1
+        await write(channel, data)
+
+    async def burst() -> None:
+        nonlocal iteration
+        for _, server in watches:
+            server.send(chunk(b"event"))
+        while writes.total() < len(watches):
+            iteration += 1
+            await asyncio.sleep(0)
+
+    monkeypatch.setattr(Channel, "write", counting)
+    served.run(burst())
+    assert max(writes.values()) <= 2 * upstream.TURNS_PER_ITERATION
+    assert {client.chunk() for client, _ in watches} == {b"event"}
+
+
+async def test_turns_are_given_in_order_and_a_cancelled_one_is_not_lost() -> None:
+    turns, order = Turns(2), []
+
+    async def work(number: int) -> None:
+        for _ in range(2):
+            await turns.take()
+            order.append(number)
+
+    tasks = [asyncio.create_task(work(number)) for number in range(5)]
+    await asyncio.sleep(0)
+    tasks[3].cancel()
+    await asyncio.wait(tasks)
+    assert order == [0, 0, 1, 2, 4, 1, 2, 4]
