@@ -209,3 +209,12 @@ def test_evictions_stop_if_replacement_pods_never_get_a_sidecar(shop: Shop) -> N
         if number < 3:
             until("it is evicted", lambda: not shop.names(), 200)
     shop.wait_skipped("web-3", "got no sidecar either")
+
+
+def test_pod_without_its_lease_endpoint_is_evicted_only_if_its_replacement_can_lead(shop: Shop) -> None:
+    for name, lease in (("right-a", "old"), ("wrong-a", "other")):
+        shop.create(name, **{"lease-endpoint": f"{shop.namespace}/{lease}", "pass-through": "false"})
+    shop.select()
+    shop.apply(leaseDuration="16s", replaces=f"{shop.namespace}/old")
+    until("the pod is evicted", lambda: "no Lease endpoint" in shop.notes("EvictedForInjection").get("right-a", ""))
+    shop.wait_skipped("wrong-a", "could never lead")

@@ -7,7 +7,7 @@ import yaml
 
 from chart.test_render import pods
 from support.apiserver import ApiError, ApiServer
-from support.helm import NAMESPACE, ROOT, VALUES, Helm, kubectl, pick
+from support.helm import NAMESPACE, ROOT, VALUES, Helm, kubectl, pick, read
 
 pytestmark = pytest.mark.apiserver
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.apiserver
 def test_rendered_objects_pass_server_side_dry_run_without_warnings(helm: Helm, api: ApiServer, title: str) -> None:
     text = helm.text(VALUES[title], "--kube-version", "{}.{}.0".format(*api.version))
     told = kubectl(api, "apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=text)
-    assert told.count("(server dry run)") == len(helm.objects(title)), told
+    assert told.count("(server dry run)") == len(read(text)), told
     # Ignore kubectl's warning about the way the CRDs were created.
     warnings = [line for line in told.splitlines() if "Warning" in line and "last-applied-configuration" not in line]
     assert not warnings

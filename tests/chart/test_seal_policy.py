@@ -65,7 +65,7 @@ def test_allowed_leases_reach_the_operator_and_get_rights_only_where_it_has_none
     role, binding = seal_roles(objects)
     assert role["metadata"]["namespace"] == binding["metadata"]["namespace"] == "kube-system"
     assert [(rule.get("resourceNames"), rule["verbs"]) for rule in role["rules"]] == [
-        (["web.example.com", "cart"], ["get", "update", "patch"]),
+        (["web.example.com", "cart"], ["get", "patch"]),
         (None, ["create"]),
     ]
     assert not seal_roles(read(helm.text(values)))
@@ -138,7 +138,7 @@ def held(api: ApiServer) -> Lease:
 def guarded(api: ApiServer, held: Lease) -> Iterator[ApiServer]:
     """The API server with the policies."""
     if api.version < (1, 30):
-        pytest.skip("Kubernetes 1.29 has no admission policies")
+        pytest.xfail("Kubernetes 1.29 has no admission policies")
     kubectl(api, "apply", "--validate=strict", "-f", str(POLICIES))
     until("the policy is enforced", lambda: is_enforced(api))
     yield api

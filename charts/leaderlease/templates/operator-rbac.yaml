@@ -121,7 +121,7 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: {{ toJson $leases }}
-    verbs: [get, update, patch]
+    verbs: [get, patch]
   # Kubernetes cannot restrict this verb to names.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -163,7 +163,7 @@ subjects:
 # Children of LeaderLeases: the hint Lease, the leader Service and its EndpointSlice. Also the Leases that they replace.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  verbs: [get, list, watch, create, update, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]
