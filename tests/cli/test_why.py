@@ -16,8 +16,10 @@ import trustme
 from leaderlease import LeaseRefused, blocking
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.wire.spec import Spec
 from support.certificates import issue_files
 from support.commands import Candidate, Cli
+from support.endpoints import LeaseEndpoints, declare
 from support.refusals import refused
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until
@@ -259,3 +261,23 @@ def test_unreachable_nodes_are_an_answer_too(cli: Cli) -> None:
 
 def test_name_without_a_namespace_is_refused(cli: Cli) -> None:
     refused(cli("why", "billing"), 2, "'billing'")
+
+
+def test_lease_of_an_endpoint_is_explained_as_far_as_the_nodes_know_it(cli: Cli, strict: str, tmp_path: Path) -> None:
+    name, served = "shop/replacing", "kube-system/controller"
+    declare(strict, name, Spec(60_000, source="kubernetes"))
+    closed = why(cli, name, strict)
+    assert (closed["reason"], "Lease endpoint" in closed["notes"][0]) == ("NoCandidate", True)
+    declare(strict, name, Spec(60_000, source="kubernetes", replaces=served))
+    unused = why(cli, name, strict)
+    assert (unused["reason"], unused["command"]) == ("Unknown", f"kubectl leaderlease why {name}")
+    endpoints = LeaseEndpoints(tmp_path, [strict])
+    try:
+        endpoint = endpoints.start("web-0", name, "--sealed", "--step-down-grace", "0s", serve_as=served)
+        endpoint.until_accepted("a")
+        held = why(cli, name, strict)
+        assert (held["reason"], served in held["message"], "transfer" in held["message"]) == ("Held", True, True)
+        endpoint.until_accepted("")
+        assert served in until_reason(cli, name, strict, "Electing")["message"]
+    finally:
+        endpoints.close()

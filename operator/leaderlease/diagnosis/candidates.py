@@ -100,7 +100,7 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
 
 def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return the state of a pod that waits at no node, or None if the pod has nothing to do with this lease."""
-    if facts.short_name not in pod.leases | pod.sidecar_leases:
+    if not facts.is_named_by(pod):
         mistake = next(_labelling_mistakes(facts, pod), None)
         is_plain = mistake is None or mistake.reason == causes.NOT_COMPETING
         return (endpoints.left_behind(facts, pod) if is_plain else None) or mistake

@@ -57,6 +57,15 @@ def needs_seal(pod: PodFacts) -> bool:
     return bool(pod.serves) and (pod.sidecar == "injected" or was_refused)
 
 
+def doubts_status(facts: Facts) -> bool:
+    """Return whether an endpoint last found the declaration closed, although the status says that it is open."""
+    lease = facts.lease
+    if lease is None or not lease.is_copy or lease.holder is not None or facts.is_closed:
+        return False
+    refusals = (_endpoint_report(pod).refusal for pod in facts.pods or () if pod.serves == facts.replaces)
+    return any(refusal is not None and refusal.code == Code.NOT_OPEN for refusal in refusals)
+
+
 def endpoint_obstacle(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return what keeps the program of a pod with a running endpoint from leading, apart from the declaration."""
     report = pod.report or SidecarReport()

@@ -32,6 +32,10 @@ NODES_SEE_NO_ENDPOINT: Final = (
     "the nodes do not know the pods with a Lease endpoint, because those wait in no queue; "
     "`kubectl leaderlease why` asks them, if you may list pods"
 )
+LAST_SEEN_CLOSED: Final = (
+    "an endpoint's last answer was NotOpen; unless the Lease has just been sealed, the status is out of date, so check "
+    "that the operator is running"
+)
 
 Named = list[tuple[str, Cause]]
 
@@ -67,6 +71,8 @@ def _endpoint_notes(facts: Facts, cause: Cause) -> list[str]:
     notes = []
     if facts.replacement is not None and facts.replacement.is_deleting and DELETING not in cause.message:
         notes.append(DELETING)
+    if endpoints.doubts_status(facts):
+        notes.append(LAST_SEEN_CLOSED)
     # A closed declaration does not show that its LeaderLease replaces a Lease.
     may_replace = facts.has_resource is None and is_managed(facts)
     if facts.pods is None and may_replace and cause.reason in (causes.NO_CANDIDATE, causes.ELECTING):
@@ -137,7 +143,7 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
 
 
 def _endpoints_need_seal(facts: Facts) -> bool:
-    return any(endpoints.needs_seal(pod) and facts.short_name in pod.leases for pod in facts.pods or ())
+    return any(endpoints.needs_seal(pod) and facts.is_named_by(pod) for pod in facts.pods or ())
 
 
 def _closed(facts: Facts, candidates: Named) -> Cause:

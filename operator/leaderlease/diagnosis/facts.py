@@ -234,3 +234,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     def is_closed(self) -> bool:
         """Whether the LeaderLease replaces a Lease, but the declaration does not let endpoints elect (L21)."""
         return self.replacement is not None and (self.spec is None or self.spec.replaces != self.replacement.lease)
+
+    def is_named_by(self, pod: PodFacts) -> bool:
+        """Return whether a pod asks for this lease, in its metadata or in the arguments of its sidecar."""
+        return self.short_name in pod.leases | pod.sidecar_leases

@@ -4,7 +4,6 @@ from typing import Final
 
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.endpoints import template_advice
 from leaderlease.diagnosis.facts import Facts
 
 DELETING: Final = "the LeaderLease is being deleted, which waits until no pod has its endpoint and the seal is removed"
@@ -26,7 +25,7 @@ def seal_cause(facts: Facts) -> Cause:
         message = "the operator has not opened the lease for endpoints, and only the LeaderLease says why"
         return Cause(causes.NOT_SEALED, message, "Read its condition Sealed", _describe(facts))
     reason = replacement.reason
-    pods = [pod for pod in facts.pods or () if pod.serves == replacement.lease and facts.short_name in pod.leases]
+    pods = [pod for pod in facts.pods or () if pod.serves == replacement.lease and facts.is_named_by(pod)]
     if replacement.is_deleting:
         message = f"{DELETING}; {replacement.message}" if reason else DELETING
         return Cause(causes.DELETING, message, _CHECK_OPERATOR, _describe(facts))
@@ -34,8 +33,7 @@ def seal_cause(facts: Facts) -> Cause:
         command = _list_pods(facts) if reason == causes.WAITING_FOR_HOLDER else _describe(facts)
         return Cause(reason, replacement.message, ADVICE[reason], command)
     if reason == causes.API_SERVER_ELECTS and all(pod.not_running or pod.running_ms is None for pod in pods):
-        advice = f"To elect at the quorum, {template_advice(facts)}. To see the pods"
-        return Cause(reason, replacement.message, advice, _list_pods(facts))
+        return Cause(reason, replacement.message, "Check the pods and their labels", _list_pods(facts))
     message = f"the quorum does not elect for the Lease {replacement.lease}, and the operator has not reported why"
     return Cause(causes.NOT_SEALED, message, _CHECK_OPERATOR, _describe(facts))
 

@@ -7,13 +7,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import Pod, pod_of
 from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
 from leaderlease.controller.leases import survey
 from leaderlease.controller.leases.facts import cause_in, terms_of
 from leaderlease.controller.leases.observed import Observed
+from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.facts import SidecarReport
+from leaderlease.diagnosis.facts import EndpointReport, SidecarReport
 from leaderlease.local.ports import free_ports
 from support.observations import condition, done, ended, held, observed, plan, pod, status
 from support.sidecars import Sidecars
@@ -58,6 +60,35 @@ def test_new_operator_keeps_the_cause_until_it_has_asked_the_sidecars() -> None:
     written = done(observed(pods=(candidate(),), reports=SICK))
     assert plan(replace(written, reports=None)) == []
     assert cause(replace(written, reports=None, pods=())).reason == "NoCandidate"
+
+
+def replacing(reason: SealReason, **changes: Any) -> Observed:
+    """Return a LeaderLease with ``replaces``, and a pod whose endpoint names the Lease without its namespace."""
+    running = candidate(container=SidecarContainer(serves="controller"), running_since="2025-12-31T00:00:00Z")
+    seen = observed(spec={"replaces": "shop/controller"}, pods=(running,), seal=Verdict(reason, "words"), **changes)
+    spec = replace(seen.wanted, replaces="shop/controller" if reason is SealReason.QUORUM_ELECTS else "")
+    return replace(seen, wanted=spec, declared=spec)
+
+
+def test_every_reason_of_the_condition_sealed_has_its_cause() -> None:
+    found = {reason.value: cause(replacing(reason)) for reason in SealReason}
+    assert {reason: one.reason for reason, one in found.items()} == {
+        "QuorumElects": "Electing",
+        "WaitingForHolder": "WaitingForHolder",
+        "NotAllowed": "SealNotAllowed",
+        **{same: same for same in ("ApiServerElects", "LeaseTaken", "PolicyMissing")},
+        **dict.fromkeys(("Sealing", "Unsealing", "SealBroken", "RequestFailed"), "NotSealed"),
+    }
+    assert [reason for reason, one in found.items() if one.message != "words"] == ["QuorumElects"]
+
+
+def test_cause_of_an_endpoint_is_written_once_and_kept_by_a_new_operator() -> None:
+    def silent(age_ms: int) -> dict[str, SidecarReport]:
+        return {"uid-billing-0": SidecarReport("waiting", endpoint=EndpointReport(3, age_ms))}
+
+    seen = replacing(SealReason.QUORUM_ELECTS, reports=silent(70_000))
+    assert cause(seen).reason == "EndpointUnused"
+    assert plan(replace(done(seen), reports=silent(80_000))) == plan(replace(done(seen), reports=None)) == []
 
 
 def test_message_of_an_earlier_release_has_no_cause() -> None:

@@ -10,6 +10,7 @@ from typing import Final
 from leaderlease.controller.kube.conditions import SEALED, Condition, find
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import Json, LeaseSpec, Pod, lease_names
+from leaderlease.controller.seals.pods import served_lease
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Explanation, Term
@@ -70,7 +71,7 @@ def pod_facts(
             not_running=pod.container.not_running,
             endpoints=tuple(split_list(pod.container.endpoints)),
             report=reports.get(pod.uid),
-            serves=pod.container.serves,
+            serves=served_lease(pod),
             annotated_lease=pod.annotated_lease,
             running_ms=None if (since_ms := milliseconds(pod.running_since)) is None else now_ms - since_ms,
         )

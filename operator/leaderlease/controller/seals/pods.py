@@ -20,8 +20,13 @@ def endpoints_of(pods: Iterable[Pod], lease: str, replaces: str) -> Endpoints:
     return Endpoints.RUNNING if is_running else Endpoints.NOT_RUNNING
 
 
-def _serves(pod: Pod, lease: str, replaces: str) -> bool:
+def served_lease(pod: Pod) -> str:
+    """Return the ``NAMESPACE/NAME`` of the Lease that a pod's endpoint serves, or an empty string without one."""
     namespace, _, name = pod.container.serves.rpartition("/")
     if not namespace or "$" in namespace:  # the endpoint defaults to the pod's namespace; a variable usually holds it
         namespace = pod.namespace
-    return f"{namespace}/{name}" == replaces and lease in (pod.container.leases or pod.injected)
+    return f"{namespace}/{name}" if name else ""
+
+
+def _serves(pod: Pod, lease: str, replaces: str) -> bool:
+    return served_lease(pod) == replaces and lease in (pod.container.leases or pod.injected)

@@ -1,0 +1,229 @@
+"""The operator and the plugin explain a migration, with a real API server, policy, nodes and Lease endpoint.
+
+No kubelet runs here, so the plugin reads an empty log. ``diagnosis/test_endpoints.py`` covers reports and logs.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import shutil
+import ssl
+import subprocess
+import sys
+import urllib.request
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from leaderlease.cli.connection import Connection
+from leaderlease.controller.leases.facts import cause_in
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.plugin.kubectl import Kubectl
+from leaderlease.plugin.why import explain_in_cluster
+from support.apiserver import ApiServer, binary
+from support.endpoints import LeaseEndpoint, LeaseEndpoints, lease_path
+from support.levels import require
+from support.mirror import World
+from support.operators import Replica
+from support.program import free_ports
+from support.seals import MERGE, Migrating, enforcing
+from support.waiting import PATIENCE_S, until
+
+pytestmark = pytest.mark.apiserver
+
+RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/{}"
+VIEW = [
+    {"apiGroups": ["", "apps", "leaderlease.dev"], "verbs": ["get", "list"], "resources": resources}
+    for resources in (["pods", "pods/log"], ["deployments", "statefulsets", "daemonsets"], ["leaderleases"])
+]
+"""What ``why`` uses of the role ``view``. No controller aggregates the real one here."""
+
+
+class Readers:
+    """An administrator, a user who may only view the namespace, and the operator's condition."""
+
+    def __init__(self, app: Migrating, quorum: LocalQuorum, home: Path) -> None:
+        self.app = app
+        self.nodes = quorum.endpoints
+        self.endpoints = LeaseEndpoints(home, quorum.endpoints)
+        self.tenant = app.api.write_kubeconfig(home / "tenant.kubeconfig", "tenant")
+        self.grant("view", VIEW, "tenant")
+
+    def grant(self, role: str, rules: list[Any], user: str) -> None:
+        """Give a user rights in the namespace."""
+        rbac = RBAC.format(self.app.world.namespace)
+        binding = {"roleRef": {"kind": "Role", "name": role}, "subjects": [{"kind": "User", "name": user}]}
+        self.app.api.request("POST", f"{rbac}/roles", {"metadata": {"name": role}, "rules": rules})
+        self.app.api.request("POST", f"{rbac}/rolebindings", {"metadata": {"name": role}, **binding})
+
+    def start_pod(self, name: str, *options: str, **variables: str) -> LeaseEndpoint:
+        """Start an endpoint, and create the pod that leads to it."""
+        app = self.app
+        (port,) = free_ports(1)
+        args = ["lease-endpoint", "--lease", app.name, "--serve-as", app.replaces, f"--listen-pod=:{port}"]
+        containers = [{"name": "app", "image": "app"}, {"name": "leaderlease", "image": "agent", "args": args}]
+        metadata = {"name": name, "labels": {"leaderlease.dev/inject": "billing"}}
+        pods = f"/api/v1/namespaces/{app.world.namespace}/pods"
+        made = app.api.request("POST", pods, {"metadata": metadata, "spec": {"containers": containers}})
+        options += ("--sealed", "--pod-uid", made["metadata"]["uid"], "--listen-pod", f"127.0.0.1:{port}")
+        endpoint = self.endpoints.make(name, app.name, *options, serve_as=app.replaces)
+        endpoint.variables |= variables
+        endpoint.start()
+        running = {"state": {"running": {"startedAt": "2020-01-01T00:00:00Z"}}, "image": "any", "imageID": ""}
+        status = {
+            "phase": "Running",
+            "podIP": "127.0.0.1",
+            "conditions": [{"type": "Ready", "status": "True"}],
+            "containerStatuses": [
+                {"name": one["name"], "ready": True, "restartCount": 0, **running} for one in containers
+            ],
+        }
+        app.api.request("PATCH", f"{pods}/{name}/status", {"status": status}, content=MERGE)
+        return endpoint
+
+    def written(self) -> tuple[str, str]:
+        """Return the cause and the message of the condition ``LeaderElected``."""
+        conditions = self.app.world.status().get("conditions", ())
+        found = next((one for one in conditions if one["type"] == "LeaderElected"), {"status": "", "message": ""})
+        cause = cause_in(found["message"])
+        return "Held" if found["status"] == "True" else cause.reason if cause else "", found["message"]
+
+    def answers(self) -> list[dict[str, Any]]:
+        """Return the answers for the administrator, who reaches the nodes, and for the tenant."""
+
+        @contextlib.asynccontextmanager
+        async def connect(_: str) -> AsyncIterator[Connection]:
+            yield Connection(tuple(self.nodes), None, PATIENCE_S)
+
+        kubectl = Kubectl(kubeconfig=str(self.app.api.kubeconfig))
+        administrators = msgspec.to_builtins(asyncio.run(explain_in_cluster(kubectl, self.app.name, connect)))
+        command = [sys.executable, "-m", "leaderlease.plugin", "why", self.app.name, f"--kubeconfig={self.tenant}"]
+        ran = subprocess.run([*command, "-o", "json"], capture_output=True, text=True)
+        tenants = json.loads(ran.stdout)
+        assert ran.returncode == (0 if tenants["reason"] == "Held" else 77), tenants
+        return [administrators, tenants]
+
+    def expect(self, reason: str, words: str) -> None:
+        """Wait until the operator names a cause, and check that both users get it too."""
+        until(f"the condition says {reason}", lambda: self.written()[0] == reason or print(self.written()))
+        assert words in self.written()[1]
+        for answer in self.answers():
+            assert (answer["reason"], words in answer["message"]) == (reason, True), answer
+            assert reason == "Held" or "kubectl " in answer["advice"]
+
+
+@pytest.fixture
+def readers(world: World, quorum: LocalQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Readers]:
+    kubectl = binary("kubectl")
+    require("apiserver", kubectl, "no kubectl")
+    monkeypatch.setenv("PATH", f"{Path(str(kubectl)).parent}:{os.environ['PATH']}")
+    monkeypatch.setenv("KUBECACHEDIR", str(tmp_path / "cache"))
+    made = Readers(Migrating(world), quorum, tmp_path)
+    yield made
+    made.endpoints.close()
+
+
+@pytest.fixture
+def policy(api: ApiServer) -> Iterator[None]:
+    if api.version < (1, 30):
+        pytest.skip("admission policies need Kubernetes 1.30")
+    with enforcing(api):
+        yield
+
+
+def test_each_stage_of_a_migration_is_explained(policy: None, readers: Readers, operator: Replica) -> None:
+    app = readers.app
+    assert app.elect("old")
+    app.apply(leaseDuration="10m")
+    readers.expect("ApiServerElects", app.replaces)
+
+    endpoint = readers.start_pod("new")
+    endpoint.ask("GET", lease_path("shop/other"))
+    readers.expect("WaitingForHolder", "'old'")
+
+    assert app.elect("")
+    readers.expect("OtherLease", "shop/other")
+
+    endpoint.until_accepted("program")
+    readers.expect("Held", app.replaces)
+
+    app.world.delete()
+    assert ["being deleted" in answer["message"] for answer in readers.answers()] == [True, True]
+    endpoint.until_accepted("")
+    app.delete_pod("new")
+    until("the LeaderLease is gone", lambda: not app.world.lease())
+
+
+@pytest.mark.nightly
+def test_faults_of_the_program_and_a_missing_operator_are_explained(
+    policy: None, readers: Readers, operator: Replica
+) -> None:
+    app = readers.app
+    app.apply()
+    endpoint = readers.start_pod("new")
+    readers.expect("EndpointUnused", "never asked")
+    endpoint.until_answer((422, "DurationTooShort"), "program", 15)
+    readers.expect("DurationUnfit", "16s")
+    app.apply(leaseDuration="16s")
+    readers.expect("Electing", "new")
+    app.delete_pod("new")
+    readers.expect("ApiServerElects", app.replaces)
+
+    operator.stop()
+    readers.start_pod("newer")
+    for answer in readers.answers():
+        assert (answer["reason"], "operator is running" in answer["advice"]) == ("NotSealed", True)
+
+
+@pytest.mark.nightly
+def test_program_that_elects_on_another_lease_through_the_endpoint_is_explained(
+    policy: None, readers: Readers, operator: Replica, tmp_path: Path
+) -> None:
+    app, api = readers.app, readers.app.api
+    app.apply()
+    other = Migrating(app.world, "other")
+    assert other.elect("program")
+    core = f"/api/v1/namespaces/{app.world.namespace}"
+    api.request("POST", f"{core}/serviceaccounts", {"metadata": {"name": "app"}})
+    token = api.request("POST", f"{core}/serviceaccounts/app/token", {"spec": {}})["status"]["token"]
+    role = {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["get"]}
+    readers.grant("elector", [role], f"system:serviceaccount:{app.world.namespace}:app")
+    account = tmp_path / "account"
+    account.mkdir()
+    shutil.copy(api.home / "ca.crt", account)
+    (account / "token").write_text(token)
+    (account / "namespace").write_text(app.world.namespace)
+    endpoint = readers.start_pod(
+        "new",
+        f"--pass-through={tmp_path / 'served'}",
+        KUBERNETES_SERVICE_HOST="127.0.0.1",
+        KUBERNETES_SERVICE_PORT=api.url.rpartition(":")[2],
+        LEADERLEASE_SERVICE_ACCOUNT_DIR=str(account),
+    )
+    app.wait_for("QuorumElects")
+    read = urllib.request.Request(f"https://127.0.0.1:{endpoint.port}{other.path}")
+    read.add_header("Authorization", f"Bearer {token}")
+    with urllib.request.urlopen(read, context=ssl.create_default_context(cafile=tmp_path / "served/ca.crt")) as answer:
+        assert json.load(answer)["spec"]["holderIdentity"] == "program"
+    readers.expect("OtherLease", "still elects at the API server")
+
+
+@pytest.mark.nightly
+def test_refusals_of_the_operator_are_explained(readers: Readers, operator: Replica) -> None:
+    app = readers.app
+    app.apply()
+    readers.expect("PolicyMissing", "1.30")
+    for replaces, reason, words in (
+        ("kube-system/kube-scheduler", "SealNotAllowed", "leaseEndpoint.allow"),
+        (f"{app.world.namespace}/mirrored", "LeaseTaken", "mirror"),
+    ):
+        app.world.delete()
+        until("the LeaderLease is gone", lambda: not app.world.lease())
+        app.world.apply("mirrored")
+        until("the mirror exists", lambda: app.world.mirror("mirrored"))
+        app.apply(replaces=replaces)
+        readers.expect(reason, words)

@@ -1,0 +1,207 @@
+"""Each refusal of a real Lease endpoint is explained, whether it is read from its report or from its log."""
+
+import asyncio
+import json
+from collections.abc import Callable, Iterator
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trustme
+from msgspec.structs import replace
+
+from leaderlease.cli.connection import Connection
+from leaderlease.cli.inquiry import ask_nodes
+from leaderlease.diagnosis import refusals
+from leaderlease.diagnosis.explain import explain
+from leaderlease.diagnosis.explanation import Explanation
+from leaderlease.diagnosis.facts import PodFacts, Replacement
+from leaderlease.diagnosis.sidecars import parse_report, report_in_log
+from leaderlease.endpoint.api import activity
+from leaderlease.local.ports import free_ports
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.parsing.endpoint import Code
+from leaderlease.wire.spec import Spec
+from support.certificates import issue_files, write
+from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare, lease_path
+from support.sidecars import Reply
+from support.waiting import PATIENCE_S, until
+
+SERVED = "kube-system/controller"
+OPEN = Spec(60_000, source="kubernetes", replaces=SERVED)
+JSON = {"Content_Type": "application/json"}
+_numbers = count(1)
+
+
+class Stage:
+    """A lease at a real node, and the pod of one real endpoint."""
+
+    def __init__(self, directory: Path, node: str) -> None:
+        self.node = node
+        self.name = f"shop/app-{next(_numbers)}"
+        self.endpoints = LeaseEndpoints(directory, [node])
+        self.declare(OPEN)
+
+    def declare(self, spec: Spec) -> None:
+        declare(self.node, self.name, spec)
+
+    def make(self, *options: str, serve_as: str = SERVED) -> LeaseEndpoint:
+        return self.endpoints.make("web-0", self.name, "--pod-uid", "uid-0", *options, serve_as=serve_as)
+
+    def start(self, *options: str, serve_as: str = SERVED) -> LeaseEndpoint:
+        return self.make("--sealed", *options, serve_as=serve_as).start()
+
+    def answers(self, endpoint: LeaseEndpoint, **changes: Any) -> list[Explanation]:
+        """Return the answer for a user who reads the endpoint's report, and for one who reads its log."""
+        facts = asyncio.run(ask_nodes(Connection((self.node,), None, PATIENCE_S), self.name))
+        facts = replace(facts, has_resource=True, is_kubectl=True, replacement=Replacement(SERVED))
+        leases = frozenset({facts.short_name})
+        pod = PodFacts(name="web-0", uid="uid-0", leases=leases, sidecar="injected", serves=endpoint.serve_as)
+        reports = (parse_report(json.dumps(endpoint.report()).encode()), report_in_log(endpoint.output, self.name))
+        return [explain(replace(facts, pods=(replace(pod, report=one, **changes),))) for one in reports]
+
+    def expect(self, endpoint: LeaseEndpoint, reason: str, words: str = "", **changes: Any) -> Explanation:
+        """Wait until both users get this reason, with these words and a next command."""
+
+        def look() -> Explanation | None:
+            found = self.answers(endpoint, **changes)
+            print([(one.reason, one.message) for one in found])
+            return found[0] if all(one.reason == reason and words in one.message for one in found) else None
+
+        answer = until(f"the report and the log show {reason}", look)
+        assert answer.command or reason in ("Held", "NotAdmitted")
+        return answer
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with LocalQuorum(tmp_path_factory.mktemp("node"), 1, auto_declare=False) as made:
+        yield made.endpoints[0]
+
+
+@pytest.fixture
+def stage(tmp_path: Path, node: str) -> Iterator[Stage]:
+    made = Stage(tmp_path, node)
+    yield made
+    made.endpoints.close()
+
+
+def test_every_code_has_exactly_one_kind_of_explanation() -> None:
+    kinds = (refusals.ORDINARY, refusals.SHOWN_BY_FRESHER_FACTS, refusals.ABOUT_THE_DECLARATION, refusals.ADVICE)
+    assert sorted(code for kind in kinds for code in kind) == sorted(Code)
+    assert refusals.ORDINARY == activity.ORDINARY, "the log hides exactly the refusals that are no obstacle"
+
+
+BAD_REQUESTS: dict[Code, Callable[[LeaseEndpoint], Reply]] = {
+    Code.UNKNOWN_PATH: lambda one: one.ask("GET", "/apis"),
+    Code.INVALID_DURATION: lambda one: one.put("a", 0),
+    Code.INVALID_IDENTITY: lambda one: one.put("leaderlease/a"),
+    Code.FOREIGN_ORIGIN: lambda one: one.ask("GET", one.path, Origin="https://example.com"),
+    Code.MALFORMED: lambda one: one.ask("PUT", one.path, "{", **JSON),
+    Code.DRY_RUN: lambda one: one.ask("PUT", f"{one.path}?dryRun=All", one.body("a"), **JSON),
+    Code.METHOD_NOT_ALLOWED: lambda one: one.ask("DELETE", one.path),
+    Code.TOO_LARGE: lambda one: one.ask("PUT", one.path, " " * 70_000, **JSON),
+    Code.UNSUPPORTED_MEDIA_TYPE: lambda one: one.ask(
+        "PATCH", one.path, "{}", Content_Type="application/apply-patch+yaml"
+    ),
+}
+
+
+@pytest.mark.parametrize("log_format", ["text", "json"])
+def test_refused_request_is_named_until_a_write_is_accepted(stage: Stage, log_format: str) -> None:
+    assert {*BAD_REQUESTS, Code.INTERNAL_ERROR} == set(refusals.ADVICE)
+    endpoint = stage.start("--log-format", log_format)
+    for code, send in BAD_REQUESTS.items():
+        assert code_of(send(endpoint))[1] == code
+        assert stage.expect(endpoint, "RequestRefused", f"({code})").advice.startswith(refusals.ADVICE[code])
+    endpoint.until_accepted("a")
+    until("the refusal is gone", lambda: all("refused" not in one.message for one in stage.answers(endpoint)))
+    assert "delete the pod" in stage.expect(endpoint, "Held", SERVED).message
+
+    endpoint.put("a", 0)
+    stage.expect(endpoint, "Held", "(InvalidDuration)")
+
+
+def test_duration_is_named_with_the_least_one_that_fits_until_it_is_set(stage: Stage) -> None:
+    endpoint = stage.start()
+    endpoint.until_answer((422, "DurationTooShort"), "a", 60)
+    assert stage.expect(endpoint, "DurationUnfit").command.endswith("""-p '{"spec":{"leaseDuration":"62s"}}'""")
+    stage.declare(replace(OPEN, duration_ms=62_000))
+    assert [one.reason for one in stage.answers(endpoint)] == ["Electing", "Unknown"]
+    endpoint.until_accepted("a", 60)
+
+
+def test_refusals_that_follow_from_the_declaration_end_with_it(stage: Stage) -> None:
+    endpoint = stage.start()
+    for spec, answer, reason in (
+        (replace(OPEN, replaces=""), (403, "NotOpen"), "NotSealed"),
+        (replace(OPEN, mode="Paused"), (403, "NodeRefused"), "Paused"),
+    ):
+        stage.declare(spec)
+        endpoint.until_answer(answer, "a")
+        stage.expect(endpoint, reason)
+        stage.declare(OPEN)
+        assert stage.answers(endpoint)[0].reason == "Electing"
+    stage.declare(replace(OPEN, identities=("web-1",)))
+    endpoint.until_answer((403, "NodeRefused"), "a")
+    stage.expect(endpoint, "NotAdmitted", "web-1")
+
+
+def test_permanent_lock_is_unfit_for_an_endpoint_without_the_seal(stage: Stage) -> None:
+    stage.declare(Spec(None))
+    endpoint = stage.make().start()
+    endpoint.until_answer((422, "PermanentLock"), "a", 15)
+    found = until("both show it", lambda: (two := stage.answers(endpoint))[1].candidates[0].reason != "Waiting" and two)
+    assert [one.candidates[0].reason for one in found] == ["DurationUnfit"] * 2
+
+
+def test_endpoint_for_another_lease_than_the_replaced_one_is_named(stage: Stage) -> None:
+    endpoint = stage.start(serve_as="kube-system/typo")
+    endpoint.until_answer((403, "OpenForOtherLease"), "a")
+    for sidecar in ("injected", "own"):
+        stage.expect(endpoint, "ReplacesMismatch", "kube-system/typo", sidecar=sidecar)
+
+
+def test_program_that_uses_another_lease_or_none_is_named(stage: Stage) -> None:
+    endpoint = stage.start()
+    assert stage.answers(endpoint, running_ms=33_000)[0].reason == "Electing"
+    assert stage.answers(endpoint, running_ms=600_000)[0].reason == "EndpointUnused"
+    endpoint.ask("GET", lease_path("kube-system/other"))
+    stage.expect(endpoint, "OtherLease", "kube-system/other")
+    endpoint.get()
+    assert stage.answers(endpoint, running_ms=600_000)[0].reason == "Electing"
+    until("the log shows the request", lambda: stage.answers(endpoint)[1].reason == "Unknown")
+
+
+def test_ordinary_refusal_of_a_standby_is_no_obstacle(stage: Stage) -> None:
+    stage.endpoints.start("web-1", stage.name, serve_as=SERVED).until_accepted("b")
+    endpoint = stage.start("--log-level", "debug")
+    endpoint.until_answer((409, "HeldElsewhere"), "a")
+    for answer in stage.answers(endpoint):
+        assert (answer.reason, [one.reason for one in answer.candidates]) == ("Held", ["Held", "Waiting"])
+
+
+@pytest.mark.thorough
+def test_endpoint_without_a_connection_has_the_reasons_of_a_sidecar(stage: Stage, tmp_path: Path) -> None:
+    def expect(node: str, reason: str, *options: str) -> None:
+        stage.endpoints.endpoints = node
+        endpoint = stage.start(*options)
+        assert code_of(endpoint.put("a")) == (409, "NoMajority")
+        stage.expect(endpoint, reason)
+        endpoint.kill()
+        (tmp_path / "web-0.log").unlink()
+
+    expect(f"127.0.0.1:{free_ports()}", "CannotConnect")
+    cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
+    options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
+    with LocalQuorum(tmp_path / "nodes", 1, options=options) as quorum:
+        other = write(tmp_path / "other.crt", trustme.CA().cert_pem.bytes())
+        expect(quorum.endpoints[0], "UntrustedCA", "--tls-ca", str(other))
+        expect(quorum.endpoints[0], "TokenRefused", "--tls-ca", str(ca))
+
+
+def test_endpoint_of_a_pod_without_the_label_is_named(stage: Stage) -> None:
+    endpoint = stage.make("--sealed")
+    endpoint.variables["LEADERLEASE_POD_LABEL"] = ""
+    stage.expect(endpoint.start(), "InjectionMissed", "without the label")
