@@ -187,6 +187,17 @@ def test_unusable_directory_is_named(tmp_path: Path, state_dir: Path, flag: str)
         PassThrough(*((bad, state_dir) if flag == "--pass-through" else (tmp_path / "shared", bad)), "127.0.0.1")
 
 
+def test_directory_whose_links_other_users_cannot_follow_is_logged(
+    passing: PassThrough, state_dir: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The root of an emptyDir in memory has this mode, and belongs to root."""
+    shared = passing.certificate.parent
+    shared.chmod(0o1777)
+    monkeypatch.setattr(os, "geteuid", lambda: shared.stat().st_uid + 1)
+    PassThrough(shared, state_dir, "127.0.0.1")
+    assert f"--pass-through {shared}" in caplog.text
+
+
 def test_l15_real_service_account_is_never_overwritten(tmp_path: Path, state_dir: Path) -> None:
     (tmp_path / "alias").symlink_to(tmp_path / "account")
     with pytest.raises(ConfigError, match="--pass-through"):

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import gc
 import socket
+import ssl
 import threading
 from collections import Counter
 from pathlib import Path
@@ -16,7 +18,7 @@ from leaderlease.endpoint.http.channel import Channel
 from leaderlease.endpoint.http.pass_through import PassThrough
 from leaderlease.endpoint.http.turns import Turns
 from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, point_at, request
-from support.waiting import until
+from support.waiting import until, until_async
 
 PODS = request("GET", "/api/v1/pods")
 PUT = request("PUT", LEASE, body=CLAIM)
@@ -136,13 +138,36 @@ def test_l17_unanswered_request_is_not_retried(served: Served, api: ScriptedApiS
     assert not api.has_caller()
 
 
-def test_l18_upstream_connection_has_keepalive_and_a_user_timeout() -> None:
-    with socket.socket() as connection:
-        upstream.detect_death(connection)
-        assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
-        idle_s, timeout_ms = (
-            connection.getsockopt(socket.IPPROTO_TCP, name) for name in (socket.TCP_KEEPIDLE, socket.TCP_USER_TIMEOUT)
-        )
+def test_upstream_that_closes_right_after_the_handshake_gives_502(
+    served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, start_tls = served.connect(), Channel.start_tls
+    assert client.ask(PUT).status == 200
+
+    async def until_closed(channel: Channel, *arguments: Any, **options: Any) -> None:
+        await start_tls(channel, *arguments, **options)
+        await until_async(lambda: not channel.is_connected())
+
+    monkeypatch.setattr(Channel, "start_tls", until_closed)
+    client.send(PODS)
+    server = api.accept()
+    server.send_notice()
+    server.end_output()
+    assert client.message().status == 502
+
+
+def test_l18_upstream_connection_has_keepalive_and_a_user_timeout(served: Served, api: ScriptedApiServer) -> None:
+    """``process/test_endpoint_dead_link.py`` waits for their effect."""
+    address = pass_one(served.connect(), api).socket.getpeername()
+    (connection,) = (
+        one
+        for one in gc.get_objects()
+        if type(one) is ssl.SSLSocket and one.fileno() >= 0 and one.getsockname() == address
+    )
+    assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+    idle_s, timeout_ms = (
+        connection.getsockopt(socket.IPPROTO_TCP, name) for name in (socket.TCP_KEEPIDLE, socket.TCP_USER_TIMEOUT)
+    )
     assert 0 < idle_s < timeout_ms / 1_000 < 45
 
 
@@ -186,6 +211,7 @@ def test_l18_busy_watches_share_a_few_reads_in_each_iteration_of_the_loop(
         client.send(PODS)
         server = api.accept()
         server.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        server.head()
         server.send(CHUNKED)
         client.head()
         watches.append((client, server))

@@ -3,6 +3,7 @@
 import logging
 import os
 import ssl
+import stat
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -75,6 +76,13 @@ class PassThrough:
             raise ConfigError(
                 f"--pass-through {self._directory} is the directory of the service account itself; "
                 f"use another directory, or set {VARIABLE_ACCOUNT} to the real service account"
+            )
+        found = self._directory.stat()
+        if found.st_mode & stat.S_ISVTX and found.st_mode & stat.S_IWOTH and found.st_uid != os.geteuid():
+            log.warning(
+                "--pass-through %s has the sticky bit, so Linux may forbid other users to follow the link to the "
+                "token; use a subdirectory",
+                self._directory,
             )
         for name in LINKS:
             # The kubelet replaces the token, so a copy would expire.

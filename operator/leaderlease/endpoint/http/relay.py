@@ -3,8 +3,8 @@
 Rule 1: request and response flow at the same time, because the API server may answer before it has read the body.
 Rule 2: if a client closes its sending half, so does the endpoint. The API server decides whether it still answers.
 Rule 3: a response that breaks off ends the client's connection, so that it does not look complete.
-Rule 4: nothing is retried. If the API server closes a reused connection instead of answering, the client's connection
-        is closed too. Clients know that race, and repeat the requests that are safe to repeat.
+Rule 4: nothing is retried. If a reused connection ends without an answer, the client's connection is closed too.
+        Clients know that failure, and repeat the requests that are safe to repeat. They would not repeat a 502.
 """
 
 import asyncio
@@ -74,7 +74,7 @@ class _Exchange:
 
     async def run(self, request: h11.Request) -> None:
         client, server = self._client, self._server
-        async with _beside(self._upload(request)):
+        async with _beside(self._upload(server.encode(request))):
             try:
                 response = await self._read_head()
                 if isinstance(response, h11.Response):
@@ -91,11 +91,11 @@ class _Exchange:
             await client.channel.write(client.encode(headers.interim_for_client(response)))
             await _tunnel(client, server, self._turns)
 
-    async def _upload(self, request: h11.Request) -> None:
+    async def _upload(self, head: bytes) -> None:
         """Send the request, and then watch for the end of the client's connection."""
         client, server = self._client, self._server
         try:
-            await _copy_body(client, server, self._turns, head=server.encode(request))
+            await _copy_body(client, server, self._turns, head=head)
             self._is_sent = True
             # What else arrives is the next request, or belongs to the protocol after a 101.
             while len(client.http.trailing_data[0]) < READ_BYTES_MAX and not client.http.trailing_data[1]:
@@ -130,7 +130,7 @@ class _Exchange:
         received, has_ended = self._server.http.trailing_data
         if not isinstance(error, OSError) and not has_ended:
             return self._bad_gateway("its answer is not valid HTTP/1.1")
-        if self._is_reused and not received and not isinstance(error, TimeoutError):
+        if self._is_reused and not received:
             return ConnectionResetError()  # rule 4
         return self._bad_gateway(describe(error) if isinstance(error, OSError) else "it closed the connection")
 

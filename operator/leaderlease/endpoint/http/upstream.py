@@ -135,7 +135,7 @@ class Upstream:
                 await self.turns.take()
                 connected = await self._names.connect(self._host, self._port, CONNECT_MAX_S)
                 server = self._busy[client] = Peer(Channel(connected), h11.CLIENT)
-                detect_death(connected)
+                _detect_death(connected)
                 await server.channel.start_tls(self.context, self.turns, server_name=self._host.removesuffix("."))
         except OSError as error:
             self.drop(client)
@@ -189,7 +189,7 @@ def describe(error: OSError) -> str:
     return os.strerror(error.errno) if error.errno else str(error)
 
 
-def detect_death(connected: socket.socket) -> None:
+def _detect_death(connected: socket.socket) -> None:
     """Let the kernel end a dead connection. A watch can be silent for minutes, and HTTP/1.1 has no ping (L18)."""
     connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in (
