@@ -63,7 +63,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [faults, cluster, hosts, resize, reinstall, upgrade, oldest-cluster]
+        part: [faults, cluster, endpoint, hosts, resize, reinstall, upgrade, oldest-cluster]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

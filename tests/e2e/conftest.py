@@ -4,6 +4,7 @@ All scenarios share one installation. Each has its own namespace and journal dir
 ``make e2e`` runs several at a time in separate processes.
 """
 
+import contextlib
 import os
 import subprocess
 import time
@@ -13,13 +14,14 @@ from typing import Any
 
 import pytest
 
-from e2e.harness import kube
+from e2e.harness import audit, kube, stock
 from e2e.harness.findings import findings
 from e2e.harness.journal import boottime_ms
 from e2e.harness.many import LEASES, Crowd, gather
 from e2e.harness.members import spread_members
 from e2e.harness.promise import Watch, watching
 from e2e.harness.recovery import wait_recovered
+from e2e.harness.reigns import following
 from e2e.harness.report import Report
 from e2e.harness.turns import Turn, once
 from e2e.harness.work import Work
@@ -196,3 +198,23 @@ def leader_stays(deploy: kube.Deploy) -> Iterator[None]:
     leader, began = app.leader(), boottime_ms()
     yield
     app.assert_uninterrupted(leader, began)
+
+
+@pytest.fixture
+def manager(space: str, tmp_path: Path) -> Iterator[stock.Start]:
+    """Yield a function that deploys a stock controller, and check at teardown that it never had two leaders."""
+    if not stock.can_seal():
+        pytest.skip("the Lease endpoint needs Kubernetes 1.30")
+    require("e2e", not audit.missing(), audit.missing())
+    stock.restrict(space)
+    with contextlib.ExitStack() as stack:
+
+        def start(name: str = "manager", *, has_endpoint: bool, replicas: int = 2, **options: Any) -> stock.Controller:
+            reigns = stack.enter_context(following(space, name, stock.ELECTS))
+            stack.callback(lambda: (tmp_path / f"{name}.log").write_text(reigns.log()))
+            made = stock.Controller(space, name, f"{space}/{name}.example.com", reigns)
+            stock.deploy(made, has_endpoint=has_endpoint, replicas=replicas, **options)
+            made.wait_rolled_out()
+            return made
+
+        yield start

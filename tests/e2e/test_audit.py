@@ -13,12 +13,13 @@ import pytest
 import yaml
 
 from e2e.harness import audit as audit_log
-from e2e.harness import kube
+from e2e.harness import kube, stock
 from e2e.harness.audit import Call, Right
 from e2e.harness.kube import App
 from e2e.harness.members import scale_by_hand
 from e2e.harness.report import Report
 from leaderlease.controller.actions import Apply
+from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.quorums.record import Member, Record
 from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, LABEL_RECORD_OF, plan_store
 from support.levels import require
@@ -104,6 +105,9 @@ def exercise(app: App) -> None:
     kube.until("the other Service is there", lambda: app.backends("second") == [after.uid])
     kube.until("the first one is gone", lambda: ports(app, "first") is None and not app.backends("first"))
 
+    if stock.can_seal():
+        seal_and_unseal(app.namespace)
+
     leave_stray(app)
     kube.until("the stray is gone", lambda: kube.get("lease", "stray", "-n", app.namespace) is None)
 
@@ -117,6 +121,26 @@ def exercise(app: App) -> None:
     kube.kubectl("delete", "leaderlease", app.name, "-n", app.namespace, "--timeout=30s")
     kube.until("no pod has a role", lambda: not any(roles(app).values()))
     kube.until("its objects are gone", lambda: kube.get("lease", app.name, "-n", app.namespace) is None)
+
+
+def seal_and_unseal(space: str) -> None:
+    """Replace a Lease for a pod with the Lease endpoint, then delete the pod and its LeaderLease."""
+    metadata, replaces = {"name": "sealed", "namespace": space}, f"{space}/sealed"
+    kube.apply(
+        {
+            "apiVersion": "leaderlease.dev/v1alpha1",
+            "kind": "LeaderLease",
+            "metadata": metadata,
+            "spec": {"replaces": replaces},
+        }
+    )
+    kube.kubectl(
+        *("run", "sealed", "-n", space, f"--image={kube.IMAGES['agent']}:{kube.TAG}"),
+        *(f"--labels={stock.INJECT}=sealed", f"--annotations={ANNOTATION_ENDPOINT}={replaces}"),
+        *("--command", "--", "tini", "sleep", "600"),
+    )
+    kube.kubectl("wait", "--for=condition=Sealed", "leaderlease/sealed", "-n", space, "--timeout=120s")
+    kube.kubectl("delete", "pod/sealed", "leaderlease/sealed", "-n", space, "--timeout=60s")
 
 
 def replace_nodes() -> None:
@@ -231,6 +255,8 @@ def test_every_rbac_permission_is_used(audit: Audit, report: Report) -> None:
     used = {kind(right) for right in audit.rights for call in audit.calls for v in call.verbs if right.allows(call, v)}
     # Only OpenShift checks this permission.
     asked = {kind(right) for right in audit.rights if "endpointslices/restricted" not in right.target}
+    if not stock.can_seal():
+        asked.remove(("operator", "leaderlease.dev/leaderleases", "patch"))  # for the finalizer of a seal
     unused = sorted(asked - used)
     report.add("RBAC", calls=len(audit.calls), rights=len({kind(right) for right in audit.rights}), unused=unused)
     assert unused == []
