@@ -29,7 +29,7 @@ def test_manifests_are_compatible_with_kubernetes_1_29_except_for_selectable_fie
         for one in helm.objects(title):
             if f"V1{one['kind']}" in OLDEST:
                 unknown |= {f"{one['kind']}{found}" for found in problems(OLDEST, one, f"V1{one['kind']}")}
-            else:
+            elif not one["kind"].startswith("ValidatingAdmissionPolicy"):  # the chart omits these on 1.29
                 others.add(one["apiVersion"].split("/")[0])
     assert unknown == {"CustomResourceDefinition.spec.versions[0].selectableFields: unknown"}
     assert others == {"cert-manager.io", "leaderlease.dev", "monitoring.coreos.com"}

@@ -27,6 +27,8 @@ KEPT = {
     "CustomResourceDefinition": "with all LeaderLeases",
     "PersistentVolumeClaim": "with the promises of the nodes",
     "Secret": "the authority that running sidecars trust",
+    "ValidatingAdmissionPolicy": "so that a sealed Lease stays sealed",
+    "ValidatingAdmissionPolicyBinding": "with its policy",
 }
 """What an uninstallation keeps, and why."""
 ELSEWHERE = re.compile(r"^kubectl top |podmonitor")

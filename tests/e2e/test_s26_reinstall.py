@@ -148,7 +148,10 @@ def test_terms_keep_increasing_after_reinstall_under_different_helm_release_name
         kube.kubectl("delete", "pods", "--all", "-n", app.namespace)
         assert app.journal.next_reign(before.term, PATIENCE_S).term >> ERA_BITS == (before.term >> ERA_BITS) + 1
     finally:
-        kube.kubectl("annotate", "--overwrite", "crd", *kube.DEFINITIONS, f"meta.helm.sh/release-name={kube.RELEASE}")
+        owner = f"meta.helm.sh/release-name={kube.RELEASE}"
+        kube.kubectl("annotate", "--overwrite", "crd", *kube.DEFINITIONS, owner)
+        policies = str(kube.ROOT / "manifests" / "seal-policy.yaml")
+        kube.kubectl("annotate", "--overwrite", "-f", policies, owner, is_checked=False)  # Kubernetes 1.29 has none
 
 
 @pytest.mark.nightly
