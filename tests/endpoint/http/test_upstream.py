@@ -69,6 +69,19 @@ def test_l18_refused_connection_gives_502_and_one_warning(
     assert served.upstream_connections() == 0
 
 
+def test_upstream_that_fails_and_works_in_turns_does_not_flood_the_log(
+    served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(upstream, "WARNING_PAUSE_S", 3_600)
+    for _ in range(2):
+        client = served.connect()
+        client.send(PODS)
+        api.listener.accept()[0].close()
+        assert client.message().status == 502
+        pass_one(client, api)
+    assert [record.levelname for record in caplog.records].count("WARNING") == 1
+
+
 def test_l18_hung_handshake_gives_502(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     assert upstream.CONNECT_MAX_S < 5
     monkeypatch.setattr(upstream, "CONNECT_MAX_S", 0.1)

@@ -7,9 +7,11 @@ for the Lease. Its next passed request gets a new connection.
 import asyncio
 import ipaddress
 import logging
+import math
 import os
 import socket
 import ssl
+import time
 from collections.abc import Mapping
 from typing import Final
 
@@ -34,6 +36,8 @@ UNACKNOWLEDGED_MAX_S: Final = 30
 """The kernel ends a connection whose peer has acknowledged neither data nor keepalives for that long."""
 TURNS_PER_ITERATION: Final = 4
 """How many reads or steps of a handshake all passed requests together may do in one iteration of the event loop."""
+WARNING_PAUSE_S: Final = 10.0
+"""The least time between two warnings. Behind a load balancer, connections can fail and succeed in turns."""
 
 log = logging.getLogger("leaderlease.endpoint")
 
@@ -91,6 +95,7 @@ class Upstream:
         """The connection of each client that has a request in progress, or None while it is being opened."""
         self._idle: dict[Peer, Peer] = {}
         self._trouble = ""
+        self._warned_at_s = -math.inf
 
     def refuse_loop(self, address: str, port: int) -> None:
         """Raise ``ConfigError`` if the endpoint, listening there, would be its own upstream.
@@ -168,8 +173,8 @@ class Upstream:
 
     def _unavailable(self, status: int, what: str, why: str = "") -> Unavailable:
         message = f"the Lease endpoint {what} the API server at {self.authority}{why and ': '}{why}"
-        if message != self._trouble:
-            self._trouble = message
+        if message != self._trouble and time.monotonic() >= self._warned_at_s + WARNING_PAUSE_S:
+            self._trouble, self._warned_at_s = message, time.monotonic()
             log.warning("%s; passed requests get %d, and the election is not affected", message, status)
         return Unavailable(status, message)
 
