@@ -56,9 +56,9 @@ def create_config_map(account: Account, name: str) -> None:
     account.api.request("POST", f"/api/v1/namespaces/{account.namespace}/configmaps", {"metadata": {"name": name}})
 
 
-def reconciled_by(account: Account, name: str) -> str:
-    found = account.api.get(f"/api/v1/namespaces/{account.namespace}/configmaps/{name}")
-    return str(found["metadata"]["annotations"]["reconciled-by"])
+def reconciled(pod: Pod) -> list[str]:
+    """Return the names of the ConfigMaps that the pod's controller has written."""
+    return [one.detail for one in pod.elector.entries if one.event == "reconciled"]
 
 
 def leader_and_warm_standby(world: World, account: Account) -> list[Pod]:
@@ -77,12 +77,11 @@ def test_l17_warm_standby_watches_through_the_endpoint_and_takes_over(world: Wor
         create_config_map(account, name)
         first.elector.until("reconciled", name)
         second.elector.until("seen", name)
-    assert not second.elector.logged("reconciled")
 
     assert first.elector.stop() == 0
     create_config_map(account, "later")
     second.elector.until("reconciled", "later")
-    assert [reconciled_by(account, name) for name in ("listed", "watched", "later")] == ["a", "a", "b"]
+    assert (reconciled(first), reconciled(second)) == (["listed", "watched"], ["later"])
     paths = [one["requestURI"] for one in account.api.audit() if account.namespace in one["user"]["username"]]
     assert any("/configmaps/later" in path for path in paths)
     assert not any("/leases" in path for path in paths)
