@@ -1,5 +1,6 @@
 """What passes between a client and the API server (L14, L16, L17)."""
 
+import contextlib
 import gzip
 import hashlib
 import logging
@@ -10,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from leaderlease.endpoint.http import relay
+from leaderlease.endpoint.http import liveness, relay
 from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, request
 from support.waiting import until
 
@@ -336,3 +337,17 @@ def test_l17_slow_reader_stops_the_sender_and_loses_nothing(served: Served, api:
     assert count < FLOOD_BYTES // 2
     assert served.connect().ask(request("GET", LEASE)).status == 200
     assert hashlib.sha256(reader.read(count)).digest() == sent.digest()
+
+
+def test_l17_back_pressure_outlasts_the_timeout_for_dead_connections(
+    served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(liveness, "UNACKNOWLEDGED_MAX_MS", 2_000)
+    monkeypatch.setattr(liveness, "REVIEW_S", 0.05)
+    client, server = tunnel(served, api)
+    client.socket.settimeout(3)
+    count = 0
+    with contextlib.suppress(TimeoutError):
+        while count < FLOOD_BYTES:
+            count += client.socket.send(bytes(8 << 10))
+    assert len(server.read(count)) == count

@@ -30,7 +30,7 @@ class Channel:
 
     def __init__(self, connected: socket.socket) -> None:
         connected.setblocking(False)
-        self._socket = connected
+        self.socket = connected
         self._descriptor = connected.fileno()
         self._loop = asyncio.get_running_loop()
         self._readers: list[asyncio.Future[None]] = []
@@ -53,8 +53,8 @@ class Channel:
         """Do the handshake: as a client if ``server_name`` is given, else as a server."""
         await turns.take()
         self._check_open()
-        self._socket = secured = context.wrap_socket(
-            self._socket,
+        self.socket = secured = context.wrap_socket(
+            self.socket,
             server_side=server_name is None,
             server_hostname=server_name,
             do_handshake_on_connect=False,
@@ -87,12 +87,12 @@ class Channel:
     def _read_now(self) -> bytes:
         if self._failure is not None:
             raise self._failure
-        data = self._socket.recv(READ_BYTES_MAX)
+        data = self.socket.recv(READ_BYTES_MAX)
         self._is_drained = False
         try:
             # OpenSSL returns one record at a time.
             for _ in range(READ_RECORDS_MAX - 1):
-                if len(data) == READ_BYTES_MAX or not (more := self._socket.recv(READ_BYTES_MAX - len(data))):
+                if len(data) == READ_BYTES_MAX or not (more := self.socket.recv(READ_BYTES_MAX - len(data))):
                     break
                 data += more
         except _WOULD_BLOCK as blocked:
@@ -108,7 +108,7 @@ class Channel:
         while rest:
             self._check_open()
             try:
-                rest = rest[self._socket.send(rest) :]
+                rest = rest[self.socket.send(rest) :]
                 continue
             except _WOULD_BLOCK as blocked:
                 is_write = not isinstance(blocked, ssl.SSLWantReadError)
@@ -150,14 +150,14 @@ class Channel:
         """Close the sending half. The peer can still send."""
         with contextlib.suppress(OSError):
             # Not by TLS: `unwrap` also reads, and fails on data that is still arriving.
-            socket.socket.shutdown(self._socket, socket.SHUT_WR)
+            socket.socket.shutdown(self.socket, socket.SHUT_WR)
 
     async def finish(self, turns: Turns) -> None:
         """Tell the peer that the output is complete, and close once it has had the time to read it."""
         try:
-            if isinstance(self._socket, ssl.SSLSocket) and not self.is_closed:
+            if isinstance(self.socket, ssl.SSLSocket) and not self.is_closed:
                 with contextlib.suppress(OSError, ValueError):
-                    self._socket.unwrap()
+                    self.socket.unwrap()
             self.end_output()
             with contextlib.suppress(OSError):
                 async with asyncio.timeout(LINGER_S):
@@ -178,7 +178,7 @@ class Channel:
     def reset(self) -> None:
         """Close so that the peer sees an error, and not the end of the input."""
         with contextlib.suppress(OSError):
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.close()
 
     def close(self) -> None:
@@ -190,7 +190,7 @@ class Channel:
             self._loop.remove_reader(self._descriptor)
         if self._writers:
             self._loop.remove_writer(self._descriptor)
-        self._socket.close()
+        self.socket.close()
         _wake(self._readers + self._writers)
 
     def _check_open(self) -> None:

@@ -5,6 +5,7 @@ for the Lease. Its next passed request gets a new connection.
 """
 
 import asyncio
+import contextlib
 import ipaddress
 import logging
 import math
@@ -17,6 +18,7 @@ from typing import Final
 
 import h11
 
+from leaderlease.endpoint.http import liveness
 from leaderlease.endpoint.http.channel import Channel
 from leaderlease.endpoint.http.limits import UPSTREAM_MAX
 from leaderlease.endpoint.http.peer import Peer
@@ -30,10 +32,6 @@ VARIABLE_HOST: Final = "KUBERNETES_SERVICE_HOST"
 VARIABLE_PORT: Final = "KUBERNETES_SERVICE_PORT"
 CONNECT_MAX_S: Final = 4.5
 """The time for name lookup, connection and handshake together, so that the 502 comes within 5 s."""
-KEEPALIVE_IDLE_S: Final = 15
-KEEPALIVE_INTERVAL_S: Final = 5
-UNACKNOWLEDGED_MAX_S: Final = 30
-"""The kernel ends a connection whose peer has acknowledged neither data nor keepalives for that long."""
 TURNS_PER_ITERATION: Final = 4
 """How many reads or steps of a handshake all passed requests together may do in one iteration of the event loop."""
 WARNING_PAUSE_S: Final = 10.0
@@ -96,6 +94,7 @@ class Upstream:
         self._idle: dict[Peer, Peer] = {}
         self._trouble = ""
         self._warned_at_s = -math.inf
+        self._next_review: asyncio.TimerHandle | None = None
 
     def refuse_loop(self, address: str, port: int) -> None:
         """Raise ``ConfigError`` if the endpoint, listening there, would be its own upstream.
@@ -135,12 +134,14 @@ class Upstream:
         if len(self._busy) + len(self._idle) >= self.connections_max:
             self.drop(next(iter(self._idle)))
         self._busy[client] = None
+        self._plan_review()
         try:
             async with asyncio.timeout(CONNECT_MAX_S):
                 await self.turns.take()
                 connected = await self._names.connect(self._host, self._port, CONNECT_MAX_S)
                 server = self._busy[client] = Peer(Channel(connected), h11.CLIENT)
-                _detect_death(connected)
+                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                liveness.detect_death(connected)
                 await server.channel.start_tls(self.context, self.turns, server_name=self._host.removesuffix("."))
         except OSError as error:
             self.drop(client)
@@ -171,6 +172,19 @@ class Upstream:
         for client in [*self._busy, *self._idle]:
             self.drop(client)
 
+    def _plan_review(self) -> None:
+        if self._next_review is None and (self._busy or self._idle):
+            self._next_review = asyncio.get_running_loop().call_later(liveness.REVIEW_S, self._review)
+
+    def _review(self) -> None:
+        self._next_review = None
+        self._plan_review()
+        for server in (*self._busy.values(), *self._idle.values()):
+            if server is not None and not server.channel.is_closed:
+                # Sandboxes with their own network stack may lack TCP_INFO.
+                with contextlib.suppress(OSError):
+                    liveness.review(server.channel.socket)
+
     def _unavailable(self, status: int, what: str, why: str = "") -> Unavailable:
         message = f"the Lease endpoint {what} the API server at {self.authority}{why and ': '}{why}"
         if message != self._trouble and time.monotonic() >= self._warned_at_s + WARNING_PAUSE_S:
@@ -192,16 +206,3 @@ def describe(error: OSError) -> str:
     if isinstance(error, TimeoutError):
         return "it did not answer in time"
     return os.strerror(error.errno) if error.errno else str(error)
-
-
-def _detect_death(connected: socket.socket) -> None:
-    """Let the kernel end a dead connection. A watch can be silent for minutes, and HTTP/1.1 has no ping (L18)."""
-    connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for option, value in (
-        (socket.TCP_NODELAY, 1),
-        (socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S),
-        (socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S),
-        (socket.TCP_KEEPCNT, (UNACKNOWLEDGED_MAX_S - KEEPALIVE_IDLE_S) // KEEPALIVE_INTERVAL_S),
-        (socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_S * 1000),
-    ):
-        connected.setsockopt(socket.IPPROTO_TCP, option, value)
