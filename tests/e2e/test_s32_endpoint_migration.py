@@ -16,7 +16,8 @@ from leaderlease.controller.kube.endpoint_names import LABEL_SEALED
 
 pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.timeout(900)]
 
-NEVER_S = 3600
+NEVER_S = 590
+"""A minReadySeconds that halts a rolling update. It must be less than the default progressDeadlineSeconds."""
 RACES_MAX = 6
 HELD = "the test holds the operator here"
 
@@ -153,7 +154,7 @@ def operator_pods() -> list[str]:
 @pytest.mark.alone
 def test_operator_killed_at_each_step(manager: Start, report: Report) -> None:
     controller = manager(has_endpoint=False, replicas=1)
-    old = controller.leader()
+    controller.leader()
     controller.declare()
     found: dict[str, str] = {}
 

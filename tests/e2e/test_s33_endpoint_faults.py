@@ -194,7 +194,7 @@ def test_api_server_stopped(manager: Start, report: Report) -> None:
     for one in controllers:
         wait_campaigning(one)
         # The program exits if it cannot start its controllers.
-        kube.until("its controllers run", lambda one=one: "Caches are synced" in one.reigns.log())  # type: ignore[misc]
+        kube.until("its controllers run", lambda one=one: "Caches are synced" in one.reigns.log())
     with kube.broken(("api", "stop"), ("api", "start")):
         stopped = time.time()
         time.sleep(AWAY_S / 4)
