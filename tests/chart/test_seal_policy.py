@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from support.apiserver import ApiError, ApiServer
+from support.documented import commands
 from support.helm import NAMESPACE, ROOT, Helm, kubectl, pick, read
 from support.waiting import until
 
@@ -229,5 +230,8 @@ def test_l20_seal_outlasts_helm_uninstall(helm: Helm, tmp_path_factory: pytest.T
             assert len(kubectl(api, "get", "-f", str(POLICIES), "-o", "name").splitlines()) == 4
             until("the policy is enforced", lambda: is_enforced(api))
         assert "STATUS: deployed" in helm.upgrade(api, "leaderlease", NAMESPACE, {})
+        if api.version >= (1, 30):
+            [command] = [one for one in commands([ROOT / "docs" / "install.md"]) if "delete validating" in one]
+            assert kubectl(api, *command.removesuffix("|| true").split()[1:]).count("deleted") == 4
     finally:
         api.stop()
