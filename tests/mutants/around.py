@@ -271,7 +271,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a lock that another machine holds is released", "R6e H18 H33", "StateDir._has_died",
      "bool(record.machine) and record.machine == self._machine", "True",
      (f"{T_IDENTITY}::test_h18_permanent_lock_from_another_machine_is_neither_resumed_nor_released",)),
-    ("a pause extends the stored deadline", "R6d H31", "StateDir.save",
+    ("a pause extends the stored deadline", "R6d H31", "StateDir._new_record",
      "        left_ms = min(remaining_ms, FOREVER_MS)\n",
      "        left_ms, now = min(remaining_ms, FOREVER_MS), self._clock()\n",
      (f"{T_IDENTITY}::test_h31_saved_lease_is_not_extended_if_the_process_is_paused_before_saving_it",)),

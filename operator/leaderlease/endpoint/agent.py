@@ -58,6 +58,12 @@ class LeaseEndpoint:
         clock, rho_ppm = system_clock()
         self._directory = StateDir(config.state_dir, clock, config.pod_uid)
         self._directory.worker = Worker("state-dir")
+        self._pass_through = None
+        if config.pass_through is not None:
+            # An endpoint without pass-through does not pay for these modules.
+            from leaderlease.endpoint.http.pass_through import PassThrough
+
+            self._pass_through = PassThrough(config.pass_through, config.state_dir, config.listen.host)
         self._tls = None
         if config.tls is not None:
             cert, key, ca = config.tls
@@ -136,12 +142,8 @@ class LeaseEndpoint:
 
     async def _listen(self, election: Election) -> None:
         config = self._config
-        pass_through = None
-        if config.pass_through is not None:
-            # An endpoint without pass-through does not pay for these modules.
-            from leaderlease.endpoint.http.pass_through import PassThrough
-
-            pass_through = PassThrough(config.pass_through, config.state_dir, config.listen.host)
+        pass_through = self._pass_through
+        if pass_through is not None:
             self._start(pass_through.run())
         api = LeaseApi(election, lease=config.lease, serve_as=config.serve_as, passes_through=pass_through is not None)
         if config.listen.port:
