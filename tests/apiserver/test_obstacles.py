@@ -249,14 +249,14 @@ def test_leaderlease_stays_ready_when_an_obsolete_object_cannot_be_deleted(
 def test_fields_added_by_other_managers_are_kept_and_cause_no_writes(
     led: Tenant, operator: Replica, admission: Admission
 ) -> None:
-    """Another manager adds an owner, a port, a Lease field and a condition, and a policy adds a label."""
+    """Another manager adds an owner, a port, an annotation and a condition, and a policy adds a label."""
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "inventory", "uid": "1"}
     for copy in CHILDREN:
         owners = led.api.get(led.path(copy))["metadata"]["ownerReferences"]
         led.patch(copy, {"metadata": {"ownerReferences": [owner, *owners]}})
     ports = led.api.get(led.path("service"))["spec"]["ports"]
     led.patch("service", {"spec": {"ports": [{"name": "metrics", "port": 79}, *ports]}})
-    led.patch("mirror", {"spec": {"renewTime": "2026-01-01T00:00:00.000000Z"}})
+    led.patch("mirror", {"metadata": {"annotations": {"example.com/seen": "yes"}}})
     audited = {**led.status()["conditions"][0], "type": "Audited"}
     led.patch("status", {"status": {"conditions": [audited, *led.status()["conditions"]]}})
     label = change({"op": "add", "path": "/metadata/labels/team", "value": "shop"})

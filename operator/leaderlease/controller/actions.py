@@ -25,10 +25,15 @@ class Withdraw(msgspec.Struct, frozen=True):
 
 
 class Apply(msgspec.Struct, frozen=True):
-    """Write an object with server-side apply."""
+    """Write an object with server-side apply, which takes its fields from other writers.
+
+    Attributes:
+        is_new: If True, create the object instead. That fails if somebody else has just taken its name.
+    """
 
     kind: Kind
     body: Json
+    is_new: bool = False
 
 
 class Merge(msgspec.Struct, frozen=True):
@@ -44,12 +49,13 @@ class Merge(msgspec.Struct, frozen=True):
 
 
 class Delete(msgspec.Struct, frozen=True):
-    """Delete an object, provided that its UID still matches ``uid``."""
+    """Delete an object, provided that it still has this UID and, unless ``version`` is empty, this resourceVersion."""
 
     kind: Kind
     namespace: str
     name: str
     uid: str
+    version: str = ""
 
 
 class Evict(msgspec.Struct, frozen=True):

@@ -5,10 +5,12 @@ Rule 2: the response to a write is cached, so that the next reconcile sees the c
 Rule 3: while no replica can become the leader, only actions that do not require leadership are executed.
 Rule 4: a write is dropped if its object has been deleted, or recreated under the same name. All other errors, including
         conflicts, are raised so that the write is retried.
+Rule 5: after a conflict, the next reconcile reads a child from the API server, so traffic need not wait for a watch.
 """
 
+import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from leaderlease.controller.actions import (
@@ -143,15 +145,21 @@ class Applier:
             case Scale(namespace, name, replicas):
                 await self._api.scale(STATEFUL_SET, namespace, name, replicas)
                 logger.info("StatefulSet %s: scaled to %d", name, replicas)
+            case Apply(kind, body, True):
+                return self._store(kind, await self._api.create(kind, body))
             case Apply(kind, body):
-                return self._store(kind, await self._api.apply(kind, body))
+                metadata = body["metadata"]
+                with self._forgetting_stale(kind, metadata.get("namespace", ""), metadata["name"]):
+                    return self._store(kind, await self._api.apply(kind, body))
             case Merge(kind, namespace, name, body):
-                return self._store(kind, await self._api.merge(kind, namespace, name, body))
-            case Delete(kind, namespace, name, uid):
-                await self._api.delete(kind, namespace, name, uid)
+                with self._forgetting_stale(kind, namespace, name):
+                    return self._store(kind, await self._api.merge(kind, namespace, name, body))
+            case Delete(kind, namespace, name, uid, version):
+                await self._api.delete(kind, namespace, name, uid, version)
                 found = self._cache.get(kind, namespace, name)
                 if found is not None and found["metadata"]["uid"] == uid:
-                    self._cache.remove(kind, namespace, name, int(found["metadata"]["resourceVersion"]))
+                    # A newer version stays, because it has made the deletion fail.
+                    self._cache.remove(kind, namespace, name, int(version or found["metadata"]["resourceVersion"]))
             case Evict(namespace, name, uid, is_free):
                 await (
                     self._api.delete(POD, namespace, name, uid) if is_free else self._api.evict(namespace, name, uid)
@@ -165,6 +173,17 @@ class Applier:
             case PatchStatus():
                 return await self._patch_status(action)
         return None
+
+    @contextlib.contextmanager
+    def _forgetting_stale(self, kind: Kind, namespace: str, name: str) -> Iterator[None]:
+        """Drop a child from the cache if its write conflicts (rule 5)."""
+        cached = self._cache.get(kind, namespace, name) if kind in CHILDREN else None
+        try:
+            yield
+        except ApiError as error:
+            if error.status == CONFLICT and cached is not None:
+                self._cache.remove(kind, namespace, name, int(cached["metadata"]["resourceVersion"]))
+            raise
 
     def _store(self, kind: Kind, answer: Json) -> Json:
         # Do not cache a child whose label a policy has removed, because no watch would report its deletion.

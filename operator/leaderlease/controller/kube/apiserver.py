@@ -305,15 +305,15 @@ class Api:
         found: Json = await self.request(method="POST", verb="create", kind=kind, path=path, body=body, query=query)
         return found
 
-    async def delete(self, kind: Kind, namespace: str, name: str, uid: str) -> None:
-        """Delete an object if its UID matches ``uid``. Do nothing if it is already gone or has been recreated."""
+    async def delete(self, kind: Kind, namespace: str, name: str, uid: str, version: str = "") -> None:
+        """Delete an object if it has this UID and, if given, this resourceVersion. Otherwise do nothing."""
         try:
             await self.request(
                 method="DELETE",
                 verb="delete",
                 kind=kind,
                 path=kind.path(namespace, name),
-                body={"preconditions": {"uid": uid}},
+                body={"preconditions": {"uid": uid, **({"resourceVersion": version} if version else {})}},
             )
         except ApiError as error:
             if error.status not in (NOT_FOUND, CONFLICT):

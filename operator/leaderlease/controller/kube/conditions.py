@@ -19,6 +19,8 @@ STALLED: Final = "Stalled"
 LEADER_NOT_READY: Final = "LeaderNotReady"
 SEALED: Final = "Sealed"
 """Appears only on a LeaderLease with ``replaces``."""
+MIRROR_TAKEN: Final = "MirrorTaken"
+"""Appears only while the Lease with the name of a LeaderLease is used for another election."""
 WRITE_FAILED: Final = "WriteFailed"
 """``Reconciling``, ``Stalled``, ``LeaderNotReady`` and ``WriteFailed`` appear in a status only while they are true."""
 OWN_TYPES: Final = frozenset(
@@ -31,6 +33,7 @@ OWN_TYPES: Final = frozenset(
         LEADER_NOT_READY,
         WRITE_FAILED,
         SEALED,
+        MIRROR_TAKEN,
         "Available",
         "MembershipSettled",
         "UnknownMember",

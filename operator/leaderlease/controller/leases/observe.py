@@ -17,6 +17,7 @@ import msgspec
 from leaderlease.controller.attempts import NO_ANSWER, READ, REFUSED, Failure, Target
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.cache import Cache, Entry, Key
+from leaderlease.controller.kube.mirror import is_election
 from leaderlease.controller.kube.resource import (
     ENDPOINT_SLICE,
     LABEL_LEASE,
@@ -83,7 +84,7 @@ class Observer:
             is_in_lock_delay=link is not None and link.is_in_lock_delay(f"{namespace}/{name}"),
         )
         if spec.replaces:
-            seen = _without_migration(seen)
+            seen = without_migration(seen)
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
         failures: list[Failure] = []
@@ -151,6 +152,10 @@ class Observer:
                 first = self._cache.claimant(namespace, service.name) if service is not None else ""
                 if kind is not LEASE and first not in ("", name):
                     wanted[kind, child] = Foreign(first)
+            elif kind is LEASE and is_election(found):
+                wanted[kind, child] = Foreign(is_election=True)
+                if is_ours or _owner_of(found)[1]:
+                    strays.append((kind, found))
             elif is_ours and (not first or _owner_of(found)[1] == uid):
                 wanted[kind, child] = found
             else:
@@ -211,7 +216,7 @@ class Observer:
             raise
 
 
-def _without_migration(seen: Observed) -> Observed:
+def without_migration(seen: Observed) -> Observed:
     """Hide what only the steps of a migration decide: whether the declaration is open, and the terms that they win."""
     declared = seen.wanted if is_unsealing(seen.declared) else seen.declared
     is_open = declared is not None and declared.replaces == seen.spec.replaces

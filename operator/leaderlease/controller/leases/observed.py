@@ -18,10 +18,12 @@ class Foreign(msgspec.Struct, frozen=True):
     Attributes:
         owner: The name of the LeaderLease that owns the object or requested the name first, if any.
         is_unread: Whether reading the object failed, in which case it may not exist at all.
+        is_election: Whether it is a Lease on which a program elects, or one that is sealed.
     """
 
     owner: str = ""
     is_unread: bool = False
+    is_election: bool = False
 
 
 Child = Json | Foreign | None
@@ -46,7 +48,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         lease: The Kubernetes Lease that mirrors this LeaderLease.
         service: The Service for ``leaderService``.
         endpoints: The EndpointSlice for ``leaderService``.
-        strays: Child objects that are no longer needed.
+        strays: Child objects that are no longer needed, or that a program has taken over.
         failures: The failed writes.
         now: The current timestamp, with millisecond precision.
         is_in_lock_delay: Whether the holder's time has run out, although the nodes do not grant the lease yet.

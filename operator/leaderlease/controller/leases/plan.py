@@ -9,6 +9,10 @@ Rule 4: only objects that belong to this LeaderLease are written. Any other obje
         even if it belongs to another LeaderLease.
 Rule 5: obsolete fields are removed explicitly, with a null value or a patch. Server-side apply does not remove fields
         that another field manager also owns, which is true of every field after a restore from backup.
+Rule 6: each write of a child is conditional on the version that was observed, or on the child's absence. Otherwise
+        rule 4 would fail whenever the cache is stale, because the operator takes fields from other writers by force.
+Rule 7: a mirror on which a program has begun to elect is the program's. The operator only removes its own marks, so
+        that the Lease is not deleted with the LeaderLease.
 """
 
 from collections.abc import Iterator
@@ -16,6 +20,7 @@ from typing import Final
 
 from leaderlease.controller.actions import Action, Apply, Declare, Delete, Label, Merge, Withdraw, covers
 from leaderlease.controller.attempts import READ
+from leaderlease.controller.kube.mirror import ANNOTATION_TERM, is_election, unmarking_patch
 from leaderlease.controller.kube.resource import (
     ANNOTATION_HINT,
     API_VERSION,
@@ -64,16 +69,23 @@ def plan_writes(seen: Observed) -> list[Action]:
         service = seen.spec.leader_service
         is_new = seen.service is None and all(one.target.kind != SERVICE.name for one in seen.failures)
         if service is not None and is_new and seen.is_quorum_available:
-            return [*actions, Apply(SERVICE, _build_service(seen, service))]
+            return [*actions, Apply(SERVICE, _build_service(seen, service), is_new=True)]
         actions += _plan_routing(seen)
         actions += _plan_role_labels(seen)
     if seen.is_quorum_available and not seen.spec.replaces:
         actions += _plan_mirror_lease(seen)
-    for kind, stray in seen.strays:
-        metadata = stray["metadata"]
-        if "deletionTimestamp" not in metadata:
-            actions.append(Delete(kind, namespace=metadata["namespace"], name=metadata["name"], uid=metadata["uid"]))
-    return actions
+    return actions + [
+        _give_up(kind, stray) for kind, stray in seen.strays if "deletionTimestamp" not in stray["metadata"]
+    ]
+
+
+def _give_up(kind: Kind, child: Json) -> Action:
+    """Return the action that deletes a child, or leaves a Lease to its program (rules 6 and 7)."""
+    metadata = child["metadata"]
+    namespace, name, version = metadata["namespace"], metadata["name"], metadata.get("resourceVersion", "")
+    if kind is LEASE and is_election(child):
+        return Merge(kind, namespace, name, {"metadata": {**unmarking_patch(child), "resourceVersion": version}})
+    return Delete(kind, namespace=namespace, name=name, uid=metadata["uid"], version=version)
 
 
 def is_traffic(action: Action) -> bool:
@@ -116,21 +128,23 @@ def _plan_routing(seen: Observed) -> Iterator[Action]:
     endpoints = _build_endpoint_slice(seen, service)
     if seen.endpoints is not None and seen.endpoints.get("addressType") != endpoints["addressType"]:
         # The address type of a slice cannot be changed.
-        metadata = seen.endpoints["metadata"]
-        yield Delete(ENDPOINT_SLICE, namespace=metadata["namespace"], name=metadata["name"], uid=metadata["uid"])
-        yield Apply(ENDPOINT_SLICE, endpoints)
+        yield _give_up(ENDPOINT_SLICE, seen.endpoints)
+        yield Apply(ENDPOINT_SLICE, endpoints, is_new=True)
     else:
         yield from _plan_write(ENDPOINT_SLICE, seen.endpoints, endpoints)
 
 
 def _plan_write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action]:
-    """Yield the write that creates or updates a child object, unless it already matches ``wanted`` (rules 1 and 5)."""
-    if found is not None and (patch := _build_removal_patch(found, wanted)):
+    """Yield the write that creates or updates a child object, unless it already matches ``wanted`` (rules 1, 5, 6)."""
+    if found is None:
+        yield Apply(kind, wanted, is_new=True)
+    elif patch := _build_removal_patch(found, wanted):
         metadata = found["metadata"]
         patch["metadata"]["resourceVersion"] = metadata["resourceVersion"]
         yield Merge(kind, namespace=metadata["namespace"], name=metadata["name"], body=patch)
     elif not covers(found, wanted):
-        yield Apply(kind, wanted)
+        version = found["metadata"].get("resourceVersion", "")
+        yield Apply(kind, {**wanted, "metadata": {**wanted["metadata"], "resourceVersion": version}})
 
 
 def _build_removal_patch(found: Json, wanted: Json) -> Json:
@@ -266,6 +280,6 @@ def _plan_mirror_lease(seen: Observed) -> Iterator[Action]:
     spec["holderIdentity"] = holder.name if holder is not None else None
     spec["acquireTime"] = acquired.replace("Z", "000Z") if acquired else None
     metadata = _build_metadata(seen, seen.body["metadata"]["name"], {})
-    metadata["annotations"] = {ANNOTATION_HINT: HINT, f"{GROUP}/term": str(latest_term(seen.history, status))}
+    metadata["annotations"] = {ANNOTATION_HINT: HINT, ANNOTATION_TERM: str(latest_term(seen.history, status))}
     wanted = {"apiVersion": LEASE.api_version, "kind": LEASE.name, "metadata": metadata, "spec": spec}
     yield from _plan_write(LEASE, seen.lease, wanted)

@@ -16,6 +16,7 @@ from leaderlease.controller.kube.conditions import (
     FALSE,
     LEADER_ELECTED,
     LEADER_NOT_READY,
+    MIRROR_TAKEN,
     QUORUM_AVAILABLE,
     READY,
     RECONCILING,
@@ -36,6 +37,7 @@ from leaderlease.controller.leases.history import events, holder_of, latest_term
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import vacant_condition
 from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.seals.pods import served_lease
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
@@ -129,6 +131,12 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
         found.append(stalled)
     if (failed := failed_condition(seen.failures)) is not None:
         found.append(failed)
+    if isinstance(seen.lease, Foreign) and seen.lease.is_election:
+        message = (
+            f"Lease {seen.name} is used for another election, whose leader is independent of this one, so the operator "
+            "writes no mirror; to move that election to the quorum, create a LeaderLease with spec.replaces"
+        )
+        found.append(Condition(MIRROR_TAKEN, TRUE, "AnotherElection", message))
     pod = seen.holder_pod
     if elected.status == TRUE and pod is not None and not pod.is_ready and not pod.is_terminating:
         found.append(Condition(LEADER_NOT_READY, TRUE, "PodNotReady", f"{pod.name} leads, but its pod is not ready"))
@@ -177,7 +185,7 @@ def _elected_condition(seen: Observed, sealed: Condition | None) -> Condition:
         return Condition(LEADER_ELECTED, status, sealed.reason, vacant_condition(seen, sealed).message)
     if history.holder is None or seen.is_in_lock_delay:
         return vacant_condition(seen, sealed)
-    serves = seen.holder_pod.container.serves if seen.holder_pod is not None else ""
+    serves = served_lease(seen.holder_pod) if seen.holder_pod is not None else ""
     message = f"{history.holder.name} leads, term {history.term}{serving(serves) if serves else ''}"
     return Condition(LEADER_ELECTED, TRUE, "LeaderElected", message)
 
