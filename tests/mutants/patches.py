@@ -17,6 +17,7 @@ from mutants.endpoint_election import ENDPOINT_ELECTION
 from mutants.endpoint_injection import ENDPOINT_INJECTION
 from mutants.endpoint_node import ENDPOINT_NODE
 from mutants.endpoint_pass import ENDPOINT_PASS
+from mutants.endpoint_seal import ENDPOINT_SEAL
 from mutants.epochs import EPOCHS
 from mutants.first_renewal import FIRST_RENEWAL
 from mutants.first_start import LIFECYCLE
@@ -458,6 +459,7 @@ MUTANTS = (
     *(Mutant(*one) for one in ENDPOINT_API),
     *(Mutant(*one) for one in ENDPOINT_NODE),
     *(Mutant(*one) for one in ENDPOINT_PASS),
+    *(Mutant(*one) for one in ENDPOINT_SEAL),
     *(Mutant(*one) for one in ENDPOINT_INJECTION),
     *(Mutant(*one) for one in (*LOCKS, *MEMBERS, *OTHER_WORK, *REACHING, *RECOVERY, *STANDBY)),
 )  # fmt: skip

@@ -18,6 +18,10 @@ from support.waiting import until
 
 POLICY = Path(__file__).parents[2] / "manifests" / "seal-policy.yaml"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+PLURALS = {
+    "ValidatingAdmissionPolicy": "validatingadmissionpolicies",
+    "ValidatingAdmissionPolicyBinding": "validatingadmissionpolicybindings",
+}
 MERGE = "application/merge-patch+json"
 
 
@@ -34,10 +38,10 @@ def is_enforced(api: ApiServer) -> bool:
 def set_policy(api: ApiServer, *, is_wanted: bool) -> None:
     """Install or remove the chart's admission policies, and wait until the API server has noticed."""
     for body in yaml.safe_load_all(POLICY.read_text()):
-        plural = body["kind"].lower().replace("policy", "policie" if body["kind"].endswith("Policy") else "policy")
+        collection = f"{ADMISSION}/{PLURALS[body['kind']]}"
         if is_wanted:
-            api.apply(body, f"{ADMISSION}/{plural}s")
-        elif api.get(path := f"{ADMISSION}/{plural}s/{body['metadata']['name']}") is not None:
+            api.apply(body, collection)
+        elif api.get(path := f"{collection}/{body['metadata']['name']}") is not None:
             api.request("DELETE", path)
     until("the API server has loaded the change of the policy", lambda: is_enforced(api) == is_wanted)
 

@@ -1,7 +1,7 @@
 """A test matrix of the operator's API writes and the obstacles, such as quotas, that can affect each write.
 
 ``apiserver/test_obstacles.py`` tests the writes for a tenant's objects, and ``test_obstacles_nodes.py`` tests those for
-the installation's objects.
+the installation's objects. ``test_seals.py`` tests those for a replaced Lease.
 """
 
 from typing import NamedTuple
@@ -41,6 +41,11 @@ STRAYS = {
     "slice": Row("endpointslices", ("delete",), ("Delete",), (POLICY,)),
     "mirror": Row("leases", ("delete",), ("Delete",), (POLICY,)),
 }
+SEALS = {
+    "seal": Row("leases", ("create", "patch"), (), (POLICY, MUTATION, MANAGER, DELETION)),
+    "finalizer": Row("leaderleases", ("patch",), (), (POLICY, MANAGER)),
+}
+"""The writes for ``replaces``, which are requests of the package ``seals`` and not actions."""
 INSTALLATION = {
     "quorum": Row(
         "leaderquorums", ("create", "patch"), ("Apply", "Merge"), (POLICY, MUTATION, MANAGER, DELETION, RESTORE)

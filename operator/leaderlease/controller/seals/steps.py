@@ -172,7 +172,7 @@ def _choose(state: State, declared: Declared, view: View) -> State:
     if lease is None:
         return _report_unread_lease(state, declared, view)
     is_open = _is_open(declared, view)
-    state = replace(state, refusal=_refusal(lease, view, is_open=is_open))
+    state = replace(state, refusal=_why_refused(lease, view, is_open=is_open))
     if not is_open and lease.sealed_by != view.name:
         return _while_unsealed(state, lease, view)
     if view.endpoints is Endpoints.NONE:
@@ -186,7 +186,7 @@ def _choose(state: State, declared: Declared, view: View) -> State:
     return _ask(state, Step.IN_CHECK_POLICY, CheckPolicy(lease))
 
 
-def _refusal(lease: LeaseRecord, view: View, *, is_open: bool) -> Verdict | None:
+def _why_refused(lease: LeaseRecord, view: View, *, is_open: bool) -> Verdict | None:
     """Return why the Lease must not be sealed (L24)."""
     if not view.is_allowed:
         return verdicts.not_allowed(view)
@@ -251,7 +251,7 @@ def _close_for_in(state: State, _: None, view: View) -> State:
     return _ask(state, Step.IN_CLOSE, Declare(view.wanted, declared), verdicts.sealing(view))
 
 
-def _seal(state: State, _: Declared, view: View) -> State:
+def _seal_lease(state: State, _: Declared, view: View) -> State:
     return _ask(state, Step.IN_SEAL, Seal(_known(state)[0]))
 
 
@@ -267,7 +267,7 @@ def _verify_lease(state: State, is_enforced: bool, view: View) -> State:
     return _ask(state, Step.IN_VERIFY_LEASE, ReadLease()) if is_enforced else _rest()
 
 
-def _open(state: State, found: LeaseRecord, view: View) -> State:
+def _open_declaration(state: State, found: LeaseRecord, view: View) -> State:
     lease, declared = _known(state)
     if found.version != lease.version or not _is_intact(found, view):
         return _give_up(Step.IN_SEAL, Failed("another client or an admission webhook changes the Lease"), view)
@@ -301,7 +301,7 @@ def _win(state: State, _: Declared, view: View) -> State:
     return _ask(state, Step.OUT_WIN, Win()) if _known(state)[0].sealed_by == view.name else _rest()
 
 
-def _unseal(state: State, has_won: bool, view: View) -> State:
+def _remove_seal(state: State, has_won: bool, view: View) -> State:
     return _ask(state, Step.OUT_UNSEAL, Unseal(_known(state)[0])) if has_won else _rest()
 
 
@@ -351,16 +351,16 @@ _AFTER: Final[dict[Step, Callable[[State, Any, View], State]]] = {
     Step.REDECLARE: _choose,
     Step.IN_CHECK_POLICY: _begin_in,
     Step.IN_ADD_FINALIZER: _close_for_in,
-    Step.IN_CLOSE: _seal,
+    Step.IN_CLOSE: _seal_lease,
     Step.IN_SEAL: _wait_for_former_holder,
     Step.IN_WAIT: _verify_policy,
     Step.IN_VERIFY_POLICY: _verify_lease,
-    Step.IN_VERIFY_LEASE: _open,
+    Step.IN_VERIFY_LEASE: _open_declaration,
     Step.IN_OPEN: _finish_in,
     Step.IN_EXPLAIN: _explain_refusal,
     Step.OUT_LIST_PODS: _begin_out,
     Step.OUT_CLOSE: _win,
-    Step.OUT_WIN: _unseal,
+    Step.OUT_WIN: _remove_seal,
     Step.OUT_UNSEAL: _finish_out,
     Step.OUT_HOLD_OFF: _start_again,
     Step.RESTORE: _finish_in,
