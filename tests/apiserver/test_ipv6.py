@@ -9,7 +9,7 @@ from apiserver.conftest import install_crds
 from leaderlease.controller.apply import Applier
 from leaderlease.controller.kube.apiserver import Api, load_configuration
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import ENDPOINT_SLICE, SERVICE, lease_spec
+from leaderlease.controller.kube.resource import ENDPOINT_SLICE, LEASE, SERVICE, lease_spec
 from leaderlease.controller.leases.observed import Observed
 from support.apiserver import ApiServer
 from support.mirror import World
@@ -42,8 +42,9 @@ async def test_leader_service_gets_ipv6_endpoint_in_ipv6_cluster(api: ApiServer,
                     await applier.carry_out(action)
                 service = cache.get(SERVICE, "default", "billing-leader")
                 endpoints = cache.get(ENDPOINT_SLICE, "default", "billing-leader-leader")
+                mirror = cache.get(LEASE, "default", "billing")
                 body = world.lease()
-                seen = msgspec.structs.replace(seen, body=body, service=service, endpoints=endpoints)
+                seen = msgspec.structs.replace(seen, body=body, service=service, endpoints=endpoints, lease=mirror)
             return seen
 
         seen = await look(seen)
