@@ -41,6 +41,7 @@ FIRST_BLOCKS = 8
 LIST_BLOCKS = 8_192
 WATCHES = (100, 1_000)
 FLOOD_S = 5.0
+RENEWAL_PAUSE_S = 0.05
 START_MAX_S = 60.0
 RESPONSE = b"HTTP/1.1 200 OK\r\nAudit-Id: 0\r\nCache-Control: no-cache, private\r\nContent-Type: application/json\r\n"
 CHUNK = b"%x\r\n%b\r\n" % (BLOCK_BYTES, b"x" * BLOCK_BYTES)
@@ -74,16 +75,22 @@ async def flood(port: int, context: ssl.SSLContext, count: int, is_running: Call
     """Open ``count`` connections at once, and read an endless list on each."""
 
     async def one() -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
-        writer.write(b"GET /list/1000000000 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
-        await reader.readline()
-        opened.append(writer)
-        if len(opened) == count:
-            is_running()
+        nonlocal opening
+        try:
+            reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
+            writer.write(b"GET /list/1000000000 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
+            await reader.readline()
+        except OSError:
+            # On a busy machine, handshakes time out. The result says how many lists stream.
+            return
+        finally:
+            opening -= 1
+            if not opening:
+                is_running()
         while await reader.read(BLOCK_BYTES):
             pass
 
-    opened: list[asyncio.StreamWriter] = []
+    opening = count
     await asyncio.gather(*(one() for _ in range(count)))
 
 
@@ -205,11 +212,14 @@ class Bench:
             claim(leader)
 
             def renew_until(is_done: Callable[[], bool]) -> str:
-                latencies = []
+                latencies: list[float] = []
+                refused = 0
                 while not latencies or not is_done():
-                    latencies.append(timed(partial(exchange, leader, "PUT", LEASE, CLAIM)))
-                    time.sleep(0.01)
-                return percentiles(latencies)
+                    began = time.perf_counter()
+                    refused += exchange(leader, "PUT", LEASE, CLAIM) != 200
+                    latencies.append((time.perf_counter() - began) * 1_000)
+                    time.sleep(RENEWAL_PAUSE_S)
+                return f"{percentiles(latencies)}; {refused} of {len(latencies)} refused"
 
             with in_process(lambda: asyncio.run(flood(self.port, self.context, count, is_running.set))):
                 give_up_at = time.monotonic() + START_MAX_S

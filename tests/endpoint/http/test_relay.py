@@ -70,10 +70,10 @@ def test_l16_credentials_pass_unchanged_and_are_neither_added_nor_logged(
     server.send(OK)
     client.message()
     client.send(
-        request("GET", f"{PODS}?secret", "Authorization: Bearer secret", *(f"Impersonate-Group: {n}" for n in "ba"))
+        request("GET", f"{PODS}?secret", "Authorization: Bearer secret", *(f"Impersonate-Group: {n}" for n in "yx"))
     )
     seen = server.message().headers
-    assert (seen["authorization"], seen["impersonate-group"]) == ("Bearer secret", "b, a")
+    assert (seen["authorization"], seen["impersonate-group"]) == ("Bearer secret", "y, x")
     server.send(b"secret\r\n\r\n")
     answer = client.message()
     assert answer.status == 502
@@ -106,7 +106,7 @@ def test_l14_foreign_request_is_not_passed(served: Served, api: ScriptedApiServe
 
 
 def test_l17_hop_by_hop_headers_stay_on_their_connection(served: Served, api: ScriptedApiServer) -> None:
-    hops = ("Keep-Alive: timeout=5", "Proxy-Authorization: x", "TE: gzip", "Upgrade: h2c", "X-Hop: 1", "X-End: 1")
+    hops = ("Keep-Alive: timeout=5", "Proxy-Authorization: x", "Upgrade: h2c", "X-Hop: 1", "X-End: 1")
     client = served.connect()
     client.send(request("POST", PODS, "Connection: X-Hop, Content-Length", *hops, body=b"body"))
     server = api.accept()

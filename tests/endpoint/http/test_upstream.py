@@ -262,3 +262,27 @@ async def test_turns_are_given_in_order_and_a_cancelled_one_is_not_lost() -> Non
     tasks[3].cancel()
     await asyncio.wait(tasks)
     assert order == [0, 0, 1, 2, 4, 1, 2, 4]
+
+
+def test_l18_passed_requests_give_way_to_a_write_but_do_not_stop(
+    served: Served, passing: PassThrough, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, other = served.connect(), served.connect()
+    served.election.gate.clear()
+    leader.send(PUT)
+    until("the write arrives", lambda: served.election.arrived)
+    pass_one(other, api)
+    monkeypatch.setattr("leaderlease.endpoint.http.turns.SLOWED_PAUSE_S", 3_600)
+    count = 5 * upstream.TURNS_PER_ITERATION
+
+    async def ask_for_turns() -> list[asyncio.Task[None]]:
+        tasks = [asyncio.create_task(passing.upstream.turns.take()) for _ in range(count)]
+        for _ in range(count):
+            await asyncio.sleep(0)
+        return tasks
+
+    tasks = served.run(ask_for_turns())
+    assert sum(task.done() for task in tasks) < count
+    served.election.gate.set()
+    assert leader.message().status == 200
+    until("all have had their turn", lambda: all(task.done() for task in tasks))

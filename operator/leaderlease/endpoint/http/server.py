@@ -225,7 +225,11 @@ class Server:
         self._unused.pop(client, None)
         self._answering.add(client)
         try:
-            return await self._local.handle(request, client.channel.is_connected)
+            with contextlib.ExitStack() as others:
+                others.enter_context(self._turns.slowed())
+                if self._pass_through is not None:
+                    others.enter_context(self._pass_through.upstream.turns.slowed())
+                return await self._local.handle(request, client.channel.is_connected)
         finally:
             self._answering.discard(client)
             self._unused[client] = None

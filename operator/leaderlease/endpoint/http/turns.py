@@ -5,7 +5,13 @@ and 1,000 busy connections would add their work to each of them.
 """
 
 import asyncio
+import contextlib
 from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+SLOWED_PAUSE_S: Final = 0.01
+"""The time between two turns while a request for the Lease is in progress."""
 
 
 class Turns:
@@ -15,6 +21,8 @@ class Turns:
         self._per_iteration = per_iteration
         self._left = per_iteration
         self._waiting: deque[asyncio.Future[None]] = deque()
+        self._next_refill: asyncio.Handle | None = None
+        self._slowers = 0
 
     async def take(self) -> None:
         """Wait until the caller may do one short piece of work."""
@@ -25,13 +33,32 @@ class Turns:
         self._waiting.append(turn)
         await turn
 
+    @contextlib.contextmanager
+    def slowed(self) -> Iterator[None]:
+        """Give only single turns during the block, so that a process that is short of CPU time spends it there.
+
+        Turns do not stop altogether, because without a quorum the block can last for half a second.
+        """
+        self._slowers += 1
+        try:
+            yield
+        finally:
+            self._slowers -= 1
+            if not self._slowers and self._next_refill is not None:
+                self._next_refill.cancel()
+                self._refill()
+
     def _use_one(self) -> None:
-        if self._left == self._per_iteration:
-            asyncio.get_running_loop().call_soon(self._refill)
         self._left -= 1
+        if self._next_refill is None:
+            loop = asyncio.get_running_loop()
+            self._next_refill = (
+                loop.call_later(SLOWED_PAUSE_S, self._refill) if self._slowers else loop.call_soon(self._refill)
+            )
 
     def _refill(self) -> None:
-        self._left = self._per_iteration
+        self._next_refill = None
+        self._left = 1 if self._slowers else self._per_iteration
         while self._left and self._waiting:
             turn = self._waiting.popleft()
             if not turn.done():
