@@ -62,6 +62,7 @@ def wait_campaigning(controller: Controller) -> None:
     kube.until("all pods campaign", do_all)
 
 
+@pytest.mark.timeout(2 * TOKEN_S)
 def test_rotated_tokens(manager: Start, report: Report) -> None:
     """Both tokens of the pod expire: that for the API server, and that for the quorum."""
     sources = [
@@ -141,6 +142,9 @@ def test_steady_state_and_restart_of_the_endpoint(manager: Start, report: Report
     assert writes == []
 
     os.kill(stock.endpoint_of(leader), signal.SIGKILL)
+    killed = time.monotonic()
+    kube.until("it listens again", lambda: controller.reigns.log(leader.pod, "leaderlease").count("(--listen)") == 2)
+    report.add("33 Lease endpoint, restart", away_s=round(time.monotonic() - killed, 2))
     time.sleep(stock.DURATION_S + POLL_MAX_S)
     assert restarts(controller, leader.pod) == {"leaderlease": 1, "manager": 0}
     assert controller.reigns.all == [leader] == [controller.reigns.current()]
