@@ -73,6 +73,7 @@ async def serve_upstream(listener: socket.socket, context: ssl.SSLContext) -> No
 
 async def flood(port: int, context: ssl.SSLContext, count: int, is_running: Callable[[], object]) -> None:
     """Open ``count`` connections at once, and read an endless list on each."""
+    opening = count
 
     async def one() -> None:
         nonlocal opening
@@ -90,7 +91,6 @@ async def flood(port: int, context: ssl.SSLContext, count: int, is_running: Call
         while await reader.read(BLOCK_BYTES):
             pass
 
-    opening = count
     await asyncio.gather(*(one() for _ in range(count)))
 
 
