@@ -447,7 +447,7 @@ MUTANTS = (
            "if value.term not in (before + 1, self.floor + 1) else", "if False else",
            (f"{NODES}::test_watcher_receives_a_resync_event_when_its_node_misses_a_term",)),
     Mutant("the mirrored Lease is not marked as a hint", "H37", "_plan_mirror_lease",
-           "{ANNOTATION_HINT: HINT, f\"{GROUP}/term\"", "{f\"{GROUP}/term\"",
+           "ANNOTATION_HINT: HINT, ", "",
            ("controller/leases/test_plan.py::test_h37_manual_edits_to_the_mirror_lease_are_reverted",)),
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in BEHIND),

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from leaderlease.controller.actions import Apply, Declare, Delete, Label, PatchStatus, Post, Withdraw, covers
+from leaderlease.controller.actions import Apply, Declare, Delete, Label, Merge, PatchStatus, Post, Withdraw, covers
 from leaderlease.controller.kube.resource import (
     ANNOTATION_HINT,
     ENDPOINT_SLICE,
@@ -19,7 +19,7 @@ from leaderlease.controller.kube.resource import (
     pod_of,
 )
 from leaderlease.controller.leases.observed import Foreign, Observed
-from leaderlease.controller.leases.plan import plan_gone
+from leaderlease.controller.leases.plan import plan_gone, plan_writes
 from leaderlease.wire.session import Spec
 from support.observations import (
     HEALTHY,
@@ -266,3 +266,20 @@ def test_mirror_lease_holder_is_cleared_when_lease_becomes_vacant() -> None:
     }
     (after,) = of(LEASE, plan(msgspec.structs.replace(seen, history=ended(), holder_pod=None)))
     assert after.body["spec"] == {**before.body["spec"], "holderIdentity": None, "acquireTime": None}
+
+
+def test_child_is_written_only_if_it_is_still_absent_or_unchanged() -> None:
+    (created,) = of(LEASE, plan(observed(held())))
+    stored = {**created.body, "metadata": {**created.body["metadata"], "resourceVersion": "7"}}
+    (changed,) = of(LEASE, plan(observed(ended(), lease=stored)))
+    assert (created.is_new, changed.is_new, changed.body["metadata"]["resourceVersion"]) == (True, False, "7")
+
+
+def test_mirror_on_which_a_program_elects_is_unmarked_instead_of_deleted() -> None:
+    (created,) = of(LEASE, plan(observed(held())))
+    metadata = {**created.body["metadata"], "uid": "u", "resourceVersion": "7"}
+    taken = {"metadata": metadata, "spec": {"holderIdentity": "program", "renewTime": "2026-01-01T00:00:00.000000Z"}}
+    (write,) = plan_writes(observed(held(), lease=Foreign(is_election=True), strays=((LEASE, taken),)))
+    assert isinstance(write, Merge)
+    assert write.body.keys() == {"metadata"}
+    assert (write.body["metadata"]["ownerReferences"], write.body["metadata"]["resourceVersion"]) == (None, "7")

@@ -7,7 +7,9 @@ from leaderlease.controller.seals.steps import Step
 from leaderlease.controller.seals.values import Endpoints
 from support.migration import Exploration, Omit, Scope, settle
 
-EVERYTHING = Scope(edits=True, eras=True, ghosts=True)
+LONG = [pytest.mark.nightly, pytest.mark.timeout(900)]
+PAIRS = (("edits", "eras"), ("edits", "ghosts"), ("eras", "ghosts"))
+"""All three together would need gigabytes."""
 
 
 @pytest.fixture(scope="module")
@@ -26,8 +28,8 @@ def test_l22_l23_two_operators_never_let_both_sides_elect(explored: Exploration)
     "scope",
     [
         *(pytest.param(Scope(**{one: True}), id=one, marks=pytest.mark.thorough) for one in ("edits", "eras")),
-        *(pytest.param(Scope(**{one: True}), id=one, marks=pytest.mark.nightly) for one in ("ghosts", "meddling")),
-        pytest.param(EVERYTHING, id="edits, eras and ghosts", marks=[pytest.mark.nightly, pytest.mark.timeout(1800)]),
+        *(pytest.param(Scope(**dict.fromkeys(pair, True)), id="-".join(pair), marks=LONG) for pair in PAIRS),
+        pytest.param(Scope(meddling=True), id="meddling", marks=LONG),
     ],
 )
 def test_l21_further_events_never_let_both_sides_elect(scope: Scope) -> None:

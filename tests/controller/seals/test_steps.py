@@ -159,7 +159,8 @@ def test_steady_state_only_reads(endpoints: Endpoints, changes: dict[str, bool])
 def test_l21_ordinary_change_neither_opens_nor_closes(lease: LeaseRecord, spec: Spec | None) -> None:
     paused = replace(CLOSED, mode="Paused")
     done = Round(lease, spec, wanted=paused, has_finalizer=lease is SEALED)
-    assert done.declared.spec == replace(paused, replaces=spec.replaces if spec else "")
+    written = [one.request.spec for one in done.states if isinstance(one.request, Declare)]
+    assert written == [replace(paused, replaces=spec.replaces if spec else "")]
 
 
 def test_l21_declaration_that_is_open_for_another_lease_is_closed() -> None:
