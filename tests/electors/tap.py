@@ -31,10 +31,10 @@ class Request:
 
 @dataclass(frozen=True)
 class Exchange:
-    """A request with the status and time of its answer."""
+    """A request with its reply, and the time of the reply."""
 
     request: Request
-    status: int
+    reply: Reply
     at_s: float
 
 
@@ -73,7 +73,11 @@ class Tap:
 
     def accepted_writes(self) -> list[Exchange]:
         """Return the writes that were answered with 200."""
-        return [one for one in self.exchanges if one.request.method != "GET" and one.status == 200]
+        return [one for one in self.exchanges if one.request.method != "GET" and one.reply.status == 200]
+
+    def renewals(self) -> list[Exchange]:
+        """Return the accepted writes without the release."""
+        return [one for one in self.accepted_writes() if one.reply.json["spec"]["holderIdentity"]]
 
     def _handler(self) -> type[BaseHTTPRequestHandler]:
         tap = self
@@ -85,7 +89,7 @@ class Tap:
                 request = Request(self.command, self.path, headers, body)
                 with contextlib.suppress(ConnectionError):  # either side may have been killed
                     reply = tap.answer(request)
-                    tap.exchanges.append(Exchange(request, reply.status, time.monotonic()))
+                    tap.exchanges.append(Exchange(request, reply, time.monotonic()))
                     self.send_response_only(reply.status)
                     self.send_header("Content-Type", reply.headers["content-type"])
                     self.send_header("Content-Length", str(len(reply.body)))

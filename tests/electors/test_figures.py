@@ -13,7 +13,7 @@ from support.waiting import until
 pytestmark = pytest.mark.electors
 
 TRIALS = 3
-PYTHON_EXAMPLE = Times(lease=17, renew=15, retry=5, granted=22)
+PYTHON_EXAMPLE = Times(lease=17, renew=15, retry=5, granted=26)
 ENDS: dict[str, Callable[[Pod], None]] = {
     "deleted pod": Pod.delete,
     "killed pod": Pod.kill,
@@ -39,17 +39,17 @@ def test_time_until_the_standby_starts(world: World, library: str, end: str, rec
 
 
 def belief_s(world: World, library: str, times: Times, status: int | None = None) -> float:
-    """Return how long a leader believes after its last accepted write, in a cut or if writes get ``status``."""
+    """Return how long a leader believes after its last renewal, in a cut or if writes get ``status``."""
     pod, tap = world.tapped(times)
     pod.start(library).until("started")
-    until("a renewal", lambda: len(tap.accepted_writes()) >= 2)
+    until("a renewal", lambda: len(tap.renewals()) >= 2)
     if status:
         tap.answer = lambda request: tap.forward(request) if request.method == "GET" else failure(status)
     else:
         pod.relay.cut()
     stopped = pod.elector.until("stopped", timeout_s=240)
     assert pod.elector.exit_code() == 1
-    return stopped.at_s - tap.accepted_writes()[-1].at_s
+    return stopped.at_s - tap.renewals()[-1].at_s
 
 
 @each()
