@@ -159,15 +159,15 @@ class GatedElection:
     """Accepts every write, but only while ``gate`` is set."""
 
     gate: threading.Event = field(default_factory=threading.Event)
-    arrived: list[Callable[[], bool]] = field(default_factory=list)
-    """The ``is_connected`` of each write."""
+    arrived: list[Write] = field(default_factory=list)
+    """The writes, in the order of their arrival."""
     accepted: list[Write] = field(default_factory=list)
 
     async def read(self) -> Record:
         return Record(holder="", duration_s=1, term=0)
 
-    async def write(self, write: Write, is_connected: Callable[[], bool]) -> Record:
-        self.arrived.append(is_connected)
+    async def write(self, write: Write) -> Record:
+        self.arrived.append(write)
         await until_async(self.gate.is_set)
         self.accepted.append(write)
         return Record(holder=write.holder or "", duration_s=15, term=1)

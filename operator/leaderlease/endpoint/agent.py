@@ -40,7 +40,7 @@ A client retries a refused connection, but fabric8 stops leading as soon as it r
 """
 DISCONNECT_WAIT_S: Final = 2.0
 DISCONNECT_POLL_S: Final = 0.02
-"""After SIGTERM, how long the program's connection may stay open, and how often that is checked."""
+"""After SIGTERM, how long the program's connections may stay open, and how often that is checked."""
 DISK_TIMEOUT_S: Final = 1.0
 
 log = logging.getLogger("leaderlease.endpoint")
@@ -105,15 +105,15 @@ class LeaseEndpoint:
             loop.add_signal_handler(number, self._stop.set)
         try:
             self._start(reap_orphans())
-            await self._listen(await self._begin_election())
+            server = await self._listen(await self._begin_election())
             await self._stop.wait()
             if self._config.releases_on_exit and self._failure is None:
                 self._stop.clear()
-                self._start(self._release()).add_done_callback(lambda _: self._stop.set())
+                self._start(self._release(server)).add_done_callback(lambda _: self._stop.set())
                 await self._stop.wait()
         finally:
-            for server in self._servers:
-                server.close()
+            for one in self._servers:
+                one.close()
             self._elector.stop()
             for task in list(self._tasks):
                 task.cancel()
@@ -140,7 +140,8 @@ class LeaseEndpoint:
     async def _connect(self) -> None:
         await self._client.__aenter__()
 
-    async def _listen(self, election: Election) -> None:
+    async def _listen(self, election: Election) -> Server:
+        """Open the ports, and return the server for the program."""
         config = self._config
         pass_through = self._pass_through
         if pass_through is not None:
@@ -165,6 +166,7 @@ class LeaseEndpoint:
             address = await self._open("--listen-pod", PodServer(status.handle), config.listen_pod)
             log.info("listening on %s:%d (--listen-pod)", address.host or "*", address.port)
         log.info("%s: serving the Lease %s", config.lease, config.serve_as, extra=about(config.lease))
+        return server
 
     async def _open(self, flag: str, server: Server | PodServer, address: Endpoint) -> Endpoint:
         try:
@@ -180,11 +182,11 @@ class LeaseEndpoint:
             namespace = config.serve_as.partition("/")[0]
             write_kubeconfig(config.kubeconfig, address=address, namespace=namespace, account=config.pass_through)
 
-    async def _release(self) -> None:
+    async def _release(self, server: Server) -> None:
         """Release the lease, unless the program is still connected: then the signal was for the endpoint alone."""
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + DISCONNECT_WAIT_S
-        while self._elector.is_claimant_connected():
+        while self._elector.phase is Phase.CLAIMED and server.has_clients():
             if loop.time() >= give_up_at:
                 name = self._config.lease
                 log.warning(

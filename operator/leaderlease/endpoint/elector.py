@@ -47,7 +47,7 @@ class Elector:
         self._lease: Lease | None = None
         self._saved: SavedClaim | None = None
         self._requests = itertools.count(1)
-        self._writers: dict[int, tuple[asyncio.Future[Record | Refusal], Callable[[], bool]]] = {}
+        self._writers: dict[int, asyncio.Future[Record | Refusal]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()
         self._releases: set[asyncio.Task[None]] = set()
@@ -56,8 +56,6 @@ class Elector:
         self._reading: records.Reading | None = None
         self._trouble = ""
         self._elected = self._lost = 0
-        self.is_claimant_connected: Callable[[], bool] = lambda: False
-        """Whether the connection that carried the last accepted write is still open."""
 
     # --- the Election protocol -------------------------------------------------------------------------------
 
@@ -69,11 +67,11 @@ class Elector:
             reading = self._reading if is_done else None
         return records.record(self._state, reading, self._context())
 
-    async def write(self, write: Write, is_connected: Callable[[], bool]) -> Record | Refusal:
+    async def write(self, write: Write) -> Record | Refusal:
         """Answer a PUT or PATCH."""
         request = next(self._requests)
         answer: asyncio.Future[Record | Refusal] = asyncio.get_running_loop().create_future()
-        self._writers[request] = (answer, is_connected)
+        self._writers[request] = answer
         self._handle(events.Written(request, write))
         return await answer
 
@@ -95,6 +93,11 @@ class Elector:
         )
 
     # --- start and exit (L8) ---------------------------------------------------------------------------------
+
+    @property
+    def phase(self) -> Phase:
+        """The phase of the election."""
+        return self._state.phase
 
     def begin(self) -> None:
         """Resume the claim of the previous process, if it has left a valid one."""
@@ -176,9 +179,7 @@ class Elector:
                 assert_never(effect)
 
     def _answer(self, request: int, answer: Record | Refusal) -> None:
-        future, is_connected = self._writers.pop(request)
-        if isinstance(answer, Record):
-            self.is_claimant_connected = is_connected if answer.holder else lambda: False
+        future = self._writers.pop(request)
         if not future.done():
             future.set_result(answer)
 
@@ -305,7 +306,6 @@ class Elector:
         lease = self._held()
         self._lease = None
         self._reading = records.Reading(is_vacant=False, term=lease.term)
-        self.is_claimant_connected = lambda: False
         return lease
 
     def _set_trouble(self, trouble: str) -> None:

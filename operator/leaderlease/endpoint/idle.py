@@ -1,6 +1,5 @@
 """The election of a pod that must not compete, such as a copy that ``kubectl debug`` has made."""
 
-from collections.abc import Callable
 from typing import Final
 
 from leaderlease.endpoint.election import records
@@ -17,7 +16,7 @@ class Idle:
         """Answer a GET: somebody else holds the Lease."""
         return records.foreign(records.UNKNOWN, 0)
 
-    async def write(self, write: Write, is_connected: Callable[[], bool]) -> Refusal:
+    async def write(self, write: Write) -> Refusal:
         """Refuse a PUT or PATCH."""
         return Refusal(Code.NODE_REFUSED, IDLE)
 

@@ -1,6 +1,5 @@
 """The values that the endpoint's HTTP API and its election exchange."""
 
-from collections.abc import Callable
 from typing import Final, Protocol
 
 import msgspec
@@ -104,8 +103,8 @@ class Election(Protocol):
     async def read(self) -> Record:
         """Answer a GET."""
 
-    async def write(self, write: Write, is_connected: Callable[[], bool]) -> Record | Refusal:
-        """Answer a PUT or PATCH. ``is_connected`` says, also later, whether the writer's connection is still open."""
+    async def write(self, write: Write) -> Record | Refusal:
+        """Answer a PUT or PATCH."""
 
     def standing(self) -> Standing:
         """Return the present state."""

@@ -3,7 +3,6 @@
 import json
 import logging
 import re
-from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
@@ -49,7 +48,7 @@ class Served:
             raise self.answer
         return HELD
 
-    async def write(self, write: Write, is_connected: Callable[[], bool]) -> Record | Refusal:
+    async def write(self, write: Write) -> Record | Refusal:
         self.writes.append(write)
         if isinstance(self.answer, Exception):
             raise self.answer
@@ -61,7 +60,7 @@ class Served:
     async def ask(self, asked: Request, answer: Record | Refusal | Exception = HELD) -> Response:
         self.answer = answer
         assert self.api.serves(asked.method, asked.path)
-        return await self.api.handle(asked, lambda: True)
+        return await self.api.handle(asked)
 
     def document(self, name: str = LEASE) -> Any:
         return json.loads(self.status.handle(request("GET", path=f"/v1/leases/{name}")).body)

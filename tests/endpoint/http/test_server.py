@@ -97,8 +97,8 @@ def test_l11_complete_write_reaches_the_election_after_its_client_has_left(eithe
 
     # On the server's loop, so that the client is gone before the server reads.
     either.call(send_and_reset)
-    (is_connected,) = until("the write arrives", lambda: either.election.arrived)
-    until("the end is noticed", lambda: not is_connected())
+    until("the write arrives", lambda: either.election.arrived)
+    until("the end is noticed", lambda: not either.call(either.server.has_clients))
     either.election.gate.set()
     until("the write is not cancelled", lambda: either.election.accepted)
 
@@ -126,12 +126,9 @@ def test_only_an_unfinished_request_times_out(either: Served, monkeypatch: pytes
     for client, part in zip(unfinished, (PUT[:20], PUT[:-1]), strict=True):
         client.send(part)
         assert client.is_closed_by_peer()
-    (is_connected,) = either.election.arrived
-    assert is_connected()
     assert either.call(either.server.has_clients)
     idle.close()
-    until("the end is noticed", lambda: not is_connected())
-    assert not either.call(either.server.has_clients)
+    until("the end is noticed", lambda: not either.call(either.server.has_clients))
 
 
 def test_l11_at_the_limit_an_unused_connection_makes_room(

@@ -126,12 +126,12 @@ def test_l17_upstream_that_closes_while_idle_does_not_disturb_a_write_on_that_co
     server = pass_one(client, api)
     served.election.gate.clear()
     client.send(PUT)
-    (is_connected,) = until("the write arrives", lambda: served.election.arrived)
+    until("the write arrives", lambda: served.election.arrived)
     server.send(last_words)
     server.close()
     until("the close is noticed", lambda: not served.upstream_connections())
     served.election.gate.set()
-    assert (client.message().status, is_connected()) == (200, True)
+    assert (client.message().status, served.call(served.server.has_clients)) == (200, True)
     pass_one(client, api)
 
 

@@ -59,10 +59,10 @@ class LeaseApi:
             self.activity.note_other_lease(other)
         return not self._passes_through
 
-    async def handle(self, request: Request, is_connected: Callable[[], bool]) -> Response:
+    async def handle(self, request: Request) -> Response:
         """Answer a request. Even a bug gives no 5xx, because clients retry those, and believe for longer (L11)."""
         try:
-            outcome = await self._decide(request, is_connected)
+            outcome = await self._decide(request)
             if isinstance(outcome, Refusal):
                 return self.refuse(outcome)
             response = lease_response(outcome, self.serve_as, datetime.now(UTC))
@@ -77,7 +77,7 @@ class LeaseApi:
         self.activity.note_refusal(refusal)
         return status_response(refusal, self.serve_as)
 
-    async def _decide(self, request: Request, is_connected: Callable[[], bool]) -> Record | Refusal:
+    async def _decide(self, request: Request) -> Record | Refusal:
         if (foreign := check_sender(request.headers)) is not None:
             return foreign
         if request.path != self._path:
@@ -89,7 +89,7 @@ class LeaseApi:
             # The API server also ignores ``watch`` on the path of a single object.
             return await self._election.read()
         write = read_write(request, self.serve_as)
-        return write if isinstance(write, Refusal) else await self._election.write(write, is_connected)
+        return write if isinstance(write, Refusal) else await self._election.write(write)
 
     def _elsewhere(self, request: Request) -> Refusal:
         served = f"this endpoint serves only the Lease {self.serve_as}"

@@ -1,6 +1,5 @@
 """What the server needs from the part that answers requests for the Lease."""
 
-from collections.abc import Callable
 from typing import Final, Protocol
 
 from leaderlease.endpoint.messages import Refusal
@@ -19,8 +18,8 @@ class Local(Protocol):
         The server calls this once for each request, before it reads the body.
         """
 
-    async def handle(self, request: Request, is_connected: Callable[[], bool]) -> Response:
-        """Answer a request. ``is_connected`` says, also after the answer, whether its connection is still open."""
+    async def handle(self, request: Request) -> Response:
+        """Answer a request."""
 
     def refuse(self, refusal: Refusal) -> Response:
         """Return the answer to a request that the server itself refuses."""

@@ -2,7 +2,7 @@
 
 Rule 1: a request for the Lease waits for no other connection. Handshakes and passed requests take turns (L18).
 Rule 2: the server itself never answers it with 5xx or 429 (L11). At the limit of connections, it closes an unused one.
-Rule 3: an idle connection has no time limit, because the election takes it as a sign that the program runs.
+Rule 3: an idle connection has no time limit, because an exiting endpoint takes it as a sign that the program runs.
 Rule 4: a request that has arrived completely is handled to its end, even if its client disconnects.
 Rule 5: no message quotes a header line or a query, because these can contain tokens.
 """
@@ -229,7 +229,7 @@ class Server:
                 others.enter_context(self._turns.slowed())
                 if self._pass_through is not None:
                     others.enter_context(self._pass_through.upstream.turns.slowed())
-                return await self._local.handle(request, client.channel.is_connected)
+                return await self._local.handle(request)
         finally:
             self._answering.discard(client)
             self._unused[client] = None
