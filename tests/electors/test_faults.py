@@ -9,8 +9,10 @@ import signal
 import pytest
 
 from electors.libraries import ALL, CLIENT_GO, DEFAULT, ENDLESS, FABRIC8, IN_CI, PYTHON, RUNTIME, RUST, SHORT, each
+from electors.tap import Request, failure
 from electors.world import World
 from leaderlease.paxos.membership import ERA_BITS
+from support.sidecars import Reply
 from support.waiting import until
 
 pytestmark = pytest.mark.electors
@@ -124,17 +126,26 @@ def test_l1_program_that_restarts_with_its_identity_keeps_the_term(world: World,
     assert world.term() == term
 
 
-@each(CLIENT_GO, FABRIC8)
-def test_l9_program_that_restarts_during_a_cut_does_not_outlast_the_lease(world: World, library: str) -> None:
-    """fabric8 leads while reads show its identity. Until a write succeeds, it has no deadline, and reads seldom."""
-    world.declare(DEFAULT)
-    first, second = world.pod("a"), world.pod("b")
+@each(FABRIC8)
+@pytest.mark.parametrize("trial", range(3))
+def test_l9_program_that_leads_without_an_accepted_write_stops_in_a_cut(world: World, library: str, trial: int) -> None:
+    """fabric8 leads while reads show its identity, as after a restart during a cut.
+
+    Until a write succeeds, it has no deadline and reads at random intervals, so one trial may miss an overlap.
+    """
+    first, tap = world.tapped(DEFAULT)
+
+    def hide_success(request: Request) -> Reply:
+        reply = tap.forward(request)
+        return reply if request.method == "GET" else failure(409)
+
+    tap.answer = hide_success
     first.start(library).until("started")
-    second.start(CLIENT_GO, times=ENDLESS)  # it polls often
+    second = world.pod("b")
+    second.start(RUST, times=ENDLESS)  # it polls often
     second.until_it_campaigns()
+    assert first.elector.believes
     first.relay.cut()
-    first.elector.kill()
-    first.start(library)
     second.elector.until("started")
 
 
