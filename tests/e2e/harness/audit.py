@@ -16,6 +16,7 @@ from typing import Any
 import yaml
 
 from e2e.harness import kube
+from leaderlease.controller.kube.endpoint_names import LABEL_SEALED
 
 LOG_VARIABLE = "E2E_AUDIT_LOG"
 LOG_LAG_S = 30.0
@@ -51,8 +52,8 @@ class Call:
 
     @property
     def is_forbidden(self) -> bool:
-        """Whether the request failed because of a missing permission."""
-        return self.code == FORBIDDEN and ENDING not in self.message
+        """Whether the request failed because of a missing permission. A seal denies the operator's dry run on purpose."""
+        return self.code == FORBIDDEN and ENDING not in self.message and LABEL_SEALED not in self.message
 
     @property
     def verbs(self) -> tuple[str, ...]:
