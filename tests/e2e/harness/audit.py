@@ -52,7 +52,8 @@ class Call:
 
     @property
     def is_forbidden(self) -> bool:
-        """Whether the request failed because of a missing permission. A seal denies the operator's dry run on purpose."""
+        """Whether the request failed because of a missing permission."""
+        # The policy for sealed Leases denies the operator's dry run on purpose.
         return self.code == FORBIDDEN and ENDING not in self.message and LABEL_SEALED not in self.message
 
     @property
