@@ -1,5 +1,6 @@
 """``leaderlease lease-endpoint`` as a process, with real nodes (L1 to L12, L14, L21)."""
 
+import contextlib
 import http.client
 import itertools
 import json
@@ -143,6 +144,28 @@ def test_l8_signal_for_the_endpoint_alone_releases_nothing(endpoints: LeaseEndpo
     until("a write is accepted", is_renewed)
     assert endpoint.stop() == 0
     connection.close()
+    assert endpoint.start().until_accepted("a") == term
+
+
+def test_l8_program_that_reads_during_the_exit_keeps_the_lease_from_being_released(
+    endpoints: LeaseEndpoints, client: blocking.Client, lease: str
+) -> None:
+    endpoint = endpoints.start("pod", lease, "--release-on-exit", "--step-down-grace", "10m")
+    endpoint.until_accepted("a")
+    endpoint.signal(signal.SIGTERM)
+    until("the lease is closing", lambda: endpoint.report()["endpoint"]["phase"] == "closing")
+    with contextlib.suppress(ConnectionError):
+        endpoint.get()
+    assert endpoint.exit_code() == 0
+    assert client.get(lease).state == "held"
+
+
+def test_l8_signal_right_after_a_restart_releases_nothing(endpoints: LeaseEndpoints, lease: str) -> None:
+    endpoint = endpoints.start("pod", lease, "--release-on-exit", *NO_GRACE)
+    term = endpoint.until_accepted("a")
+    until("the claim is saved", lambda: list(endpoint.state.glob("*.nonce")))
+    endpoint.kill()
+    assert endpoint.start().stop() == 0
     assert endpoint.start().until_accepted("a") == term
 
 

@@ -87,7 +87,7 @@ class LeaseEndpoint:
             rho_ppm=rho_ppm,
         )
         self._elector = Elector(
-            settings, client=self._client, directory=self._directory, clock=clock, start=self._start
+            settings, client=self._client, directory=self._directory, clock=clock, start=self._start, fail=self._fail
         )
         self._servers: list[Server | PodServer] = []
         self._tasks: set[asyncio.Task[None]] = set()
@@ -149,7 +149,7 @@ class LeaseEndpoint:
         api = LeaseApi(election, lease=config.lease, serve_as=config.serve_as, passes_through=pass_through is not None)
         if config.listen.port:
             self._write_kubeconfig(config.listen)
-        server = Server(api, pass_through)
+        server = Server(api, pass_through, on_connect=self._elector.notice_client)
         address = await self._open("--listen", server, config.listen)
         if not config.listen.port:
             # The port is known only now.
@@ -203,9 +203,12 @@ class LeaseEndpoint:
         return task
 
     def _on_task_done(self, task: "asyncio.Task[None]") -> None:
-        """Exit if a task has failed. A restart resumes the claim, and is safer than an endpoint that half works."""
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            log.error("the Lease endpoint is exiting after a fatal error: %s", error, exc_info=error)
-            self._failure = self._failure or error
-            self._stop.set()
+            self._fail(error)
+
+    def _fail(self, error: BaseException) -> None:
+        """Exit after a bug. A restart resumes the claim, and is safer than an endpoint that half works."""
+        log.error("the Lease endpoint is exiting after a fatal error: %s", error, exc_info=error)
+        self._failure = self._failure or error
+        self._stop.set()

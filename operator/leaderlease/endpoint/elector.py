@@ -35,14 +35,25 @@ class Elector:
 
     Args:
         start: Runs a coroutine as a task, and stops the endpoint if that fails.
+        fail: Stops the endpoint after a bug.
     """
 
-    def __init__(self, settings: Settings, *, client: Client, directory: StateDir, clock: Clock, start: Start) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        client: Client,
+        directory: StateDir,
+        clock: Clock,
+        start: Start,
+        fail: Callable[[BaseException], None],
+    ) -> None:
         self._settings = settings
         self._client = client
         self._directory = directory
         self._clock = clock
         self._start = start
+        self._fail = fail
         self._state = State()
         self._lease: Lease | None = None
         self._saved: SavedClaim | None = None
@@ -123,6 +134,10 @@ class Elector:
         await self.wait_while(Phase.CLOSING)
         await asyncio.gather(*self._releases)
 
+    def notice_client(self) -> None:
+        """Tell the election that a client has connected."""
+        self._handle(events.ClientConnected())
+
     def stop(self) -> None:
         """Take no further step. The saved claim stays for the next process."""
         if self._timer is not None:
@@ -141,10 +156,14 @@ class Elector:
         return self._lease.remaining() * 1_000 if self._lease is not None else 0.0
 
     def _handle(self, event: events.Event) -> None:
-        context = self._context()
-        self._state, wanted = machine.handle(self._state, event, context)
-        for effect in wanted:
-            self._carry_out(effect)
+        try:
+            self._state, wanted = machine.handle(self._state, event, self._context())
+            for effect in wanted:
+                self._carry_out(effect)
+        except Exception as error:  # noqa: BLE001
+            # After half a step, the SDK could renew a lease that the election has forgotten.
+            self._fail(error)
+            return
         if self._timer is not None:
             self._timer.cancel()
         if not math.isinf(due_ms := machine.due_ms(self._state)):

@@ -256,12 +256,32 @@ def test_l8_exit_does_not_restart_the_grace_period_of_a_release() -> None:
     assert effects.Release in election.wait(1)
 
 
-def test_l8_lease_expires_if_the_program_renews_after_it_was_assumed_to_have_ended() -> None:
+def test_l8_lease_expires_if_a_client_connects_after_the_program_was_assumed_to_have_ended() -> None:
     election = claimed()
     election.step(events.ProgramEnded())
-    assert election.code(election.write(RENEWAL)) is Code.BUSY
-    assert type(election.last[0]) is effects.LetExpire
+    assert election.kinds(events.ClientConnected()) == [effects.LetExpire]
     assert election.wait(60_000) == []
+
+
+def test_l8_new_connection_does_not_stop_the_release_that_a_client_has_asked_for() -> None:
+    election = claimed()
+    assert election.step(events.ClientConnected()) == ()
+    election.write(RELEASE)
+    election.step(events.ProgramEnded())
+    election.step(events.ClientConnected())
+    assert effects.Release in election.wait(GRACE_MS)
+
+
+def test_l8_exit_keeps_a_resumed_claim_until_its_claimant_has_written() -> None:
+    """The restart has closed the program's connections, so their absence does not show that it has ended."""
+    election = Election()
+    election.step(events.Inherited(claimant="a", asked_s=15, term=TERM))
+    assert election.step(events.ProgramEnded()) == ()
+    election.grant()
+    assert (election.step(events.ProgramEnded()), election.state.phase) == ((), Phase.CLAIMED)
+    election.renew(RENEWAL)
+    election.step(events.ProgramEnded())
+    assert effects.Release in election.wait(GRACE_MS)
 
 
 def test_l8_restarted_endpoint_resumes_the_claimant_and_restarts_its_timer() -> None:
@@ -281,11 +301,10 @@ def test_l8_resume_that_yields_another_term_is_left_to_expire() -> None:
     assert election.state.phase is Phase.FREE
 
 
-@pytest.mark.parametrize("event", [events.Failed(1, Refusal(Code.NO_MAJORITY, "")), events.ProgramEnded()])
-def test_l8_resume_that_ends_early_releases_nothing(event: events.Event) -> None:
+def test_l8_failed_resume_releases_nothing() -> None:
     election = Election()
     election.step(events.Inherited(claimant="a", asked_s=15, term=TERM))
-    assert election.step(event) == (effects.Erase(),)
+    assert election.step(events.Failed(1, Refusal(Code.NO_MAJORITY, ""))) == (effects.Erase(),)
 
 
 # --- reads -------------------------------------------------------------------------------------------------------

@@ -63,4 +63,19 @@ class ProgramEnded(msgspec.Struct, frozen=True):
     """The endpoint exits, and assumes that the program has ended before it (L8)."""
 
 
-Event = Written | DeclarationRead | Granted | Failed | Renewed | Lost | Inherited | TimePassed | ProgramEnded
+class ClientConnected(msgspec.Struct, frozen=True):
+    """A client has opened a connection, so something in the pod is running."""
+
+
+Event = (
+    ClientConnected
+    | Written
+    | DeclarationRead
+    | Granted
+    | Failed
+    | Renewed
+    | Lost
+    | Inherited
+    | TimePassed
+    | ProgramEnded
+)

@@ -73,7 +73,10 @@ def _dispatch(state: State, event: events.Event, context: Context) -> Step:
             return _inherit(state, event, context)
         case events.ProgramEnded():
             return _exit(replace(state, is_exiting=True), context)
-        case events.TimePassed():
+        case events.ClientConnected() if state.is_end_assumed:
+            # The signal was for the endpoint alone, and the program may still believe that it leads.
+            return _free(state, _no_majority(context), LetExpire("the program is still running"))
+        case events.TimePassed() | events.ClientConnected():
             return state, ()
         case _ if claim is None:
             return state, ()
@@ -107,9 +110,6 @@ def _on_write(state: State, request: int, write: Write, context: Context) -> Ste
         refusal = _no_majority(context) if context.trouble else Refusal(Code.BUSY, f"{lease} is being acquired")
     elif state.phase is Phase.CLOSING:
         refusal = Refusal(Code.BUSY, f"{lease} is being released")
-        if state.is_end_assumed and _is_renewal(claim, write):
-            # The signal was for the endpoint alone, and the program still believes that it leads.
-            return _free(state, refusal, LetExpire("the program is still running"), Answer(request, refusal))
     elif _is_renewal(claim, write):
         return _renew(state, claim, request, write, context)
     elif write.holder:
@@ -216,7 +216,7 @@ def _give_up_claim(state: State, refusal: Refusal) -> Step:
 
 
 def _inherit(state: State, saved: events.Inherited, context: Context) -> Step:
-    claim = Claim(claimant=saved.claimant, asked_s=saved.asked_s, term=saved.term)
+    claim = Claim(claimant=saved.claimant, asked_s=saved.asked_s, term=saved.term, is_inherited=True)
     attempt = state.attempt + 1
     state = replace(state, phase=Phase.CLAIMING, claim=claim, stage=Stage.RESUME, attempt=attempt)
     return state, (Resume(attempt, _duration_to_ask_s(claim, context)),)
@@ -234,7 +234,7 @@ def _renew(state: State, claim: Claim, request: int, write: Write, context: Cont
     if refusal is not None:
         # The duration is fixed for the term. If this write counted for L6, the term would never end.
         return state, (Answer(request, refusal),)
-    state = replace(state, claim=replace(claim, heard_ms=context.now_ms))
+    state = replace(state, claim=replace(claim, heard_ms=context.now_ms, is_inherited=False))
     refusal = _check_version(claim, write)
     if refusal is None and len(state.pending) >= PENDING_MAX:
         refusal = Refusal(Code.BUSY, f"{PENDING_MAX} other writes of {settings.serve_as} are waiting for the quorum")
@@ -275,6 +275,9 @@ def _close(state: State, context: Context, *, is_end_assumed: bool) -> Step:
 
 
 def _exit(state: State, context: Context) -> Step:
+    if state.claim is not None and state.claim.is_inherited:
+        # The restart has closed the program's connections, so nothing would show that it still runs.
+        return state, ()
     if state.phase is Phase.CLAIMED:
         return _close(state, context, is_end_assumed=True)
     if state.phase is Phase.CLAIMING:

@@ -33,6 +33,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
         granted_ms: The granted duration.
         since_ms: When the lease was granted.
         heard_ms: When the claimant last wrote (L6).
+        is_inherited: Whether the claim is that of the previous process, and the claimant has not written since.
     """
 
     claimant: str
@@ -41,6 +42,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
     granted_ms: int = 0
     since_ms: float = 0.0
     heard_ms: float = 0.0
+    is_inherited: bool = False
 
 
 class Pending(msgspec.Struct, frozen=True, kw_only=True):

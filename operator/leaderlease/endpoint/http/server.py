@@ -12,6 +12,7 @@ import contextlib
 import logging
 import socket
 import ssl
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qsl, unquote
 
@@ -42,9 +43,16 @@ log = logging.getLogger("leaderlease.endpoint")
 
 
 class Server:
-    """Serves plain HTTP, or TLS if there is a pass-through."""
+    """Serves plain HTTP, or TLS if there is a pass-through.
 
-    def __init__(self, local: Local, pass_through: "PassThrough | None" = None) -> None:
+    Args:
+        on_connect: Called for each new connection.
+    """
+
+    def __init__(
+        self, local: Local, pass_through: "PassThrough | None" = None, *, on_connect: Callable[[], None] = lambda: None
+    ) -> None:
+        self._on_connect = on_connect
         self._local = local
         self._pass_through = pass_through
         self._clients_max = CLIENTS_MAX
@@ -120,6 +128,7 @@ class Server:
             loop.remove_reader(listener)
             loop.call_later(ACCEPT_PAUSE_S, self._watch, listener)
             return
+        self._on_connect()
         if len(self._tasks) >= self._clients_max:
             self._make_room()
         client = Peer(Channel(accepted), h11.SERVER)
