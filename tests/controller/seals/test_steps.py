@@ -199,7 +199,9 @@ def test_l23_finalizer_is_removed_only_from_an_unsealed_lease(endpoints: Endpoin
     assert Round(SEALED, OPEN, {Step.READ_DECLARATION: Failed("no quorum")}, **deleted).view.has_finalizer
     assert Round(SEALED, OPEN, {Step.READ_LEASE: Failed("403")}, **deleted).view.has_finalizer
     assert Round(FREE, CLOSED, **deleted).steps == [*READS, Step.REMOVE_FINALIZER]
-    assert not Round(LeaseRecord(), OPEN, {Step.READ_DECLARATION: Failed("no quorum")}, **deleted).view.has_finalizer
+    # While pods exist, the operator may still have to restore the seal.
+    without_quorum = Round(LeaseRecord(), OPEN, {Step.READ_DECLARATION: Failed("no quorum")}, **deleted)
+    assert without_quorum.view.has_finalizer == (endpoints is not Endpoints.NONE)
 
 
 def test_lease_of_a_deleted_namespace_is_not_created_again() -> None:
@@ -241,6 +243,17 @@ def test_l24_refused_lease_is_not_written(
 @pytest.mark.parametrize("changes", [{"is_allowed": False}, {"answers": {Step.IN_CHECK_POLICY: False}}])
 def test_l24_refused_seal_is_removed_although_pods_exist(changes: dict[str, Any]) -> None:
     assert Round(SEALED, CLOSED, **changes).steps[-3:] == UNSEALING
+
+
+@pytest.mark.parametrize(
+    ("holder", "reason", "words"),
+    [("", SealReason.UNSEALING, "PolicyMissing"), ("old", SealReason.SEAL_BROKEN, "two leaders: 'old'")],
+)
+def test_removed_policy_is_named_while_the_seal_waits_for_the_holder(
+    holder: str, reason: SealReason, words: str
+) -> None:
+    verdict = Round(replace(SEALED, holder=holder), CLOSED, {Step.IN_CHECK_POLICY: False, Step.OUT_WIN: False}).verdict
+    assert (verdict.reason, words in verdict.message) == (reason, True)
 
 
 def test_unreadable_lease_that_is_not_allowed_is_reported_as_not_allowed() -> None:

@@ -34,3 +34,7 @@ class SealReason(StrEnum):
     """The declaration is open, but the Lease has lost its seal. Both sides may elect until it is restored."""
     REQUEST_FAILED = "RequestFailed"
     """The API server or the quorum refused a request, or did not answer."""
+
+
+SEAL_REFUSALS: Final = (SealReason.NOT_ALLOWED, SealReason.LEASE_TAKEN, SealReason.POLICY_MISSING)
+"""The reasons that last until somebody acts."""

@@ -30,7 +30,7 @@ from leaderlease.controller.kube.conditions import (
     is_same_status,
     merge,
 )
-from leaderlease.controller.kube.endpoint_names import SealReason
+from leaderlease.controller.kube.endpoint_names import SEAL_REFUSALS, SealReason
 from leaderlease.controller.kube.resource import LEADER_LEASE, Json
 from leaderlease.controller.leases.failures import failed_condition, failed_event, stops_traffic
 from leaderlease.controller.leases.history import events, holder_of, latest_term, transitions
@@ -41,8 +41,7 @@ from leaderlease.controller.seals.pods import served_lease
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
-REFUSALS: Final = (SealReason.NOT_ALLOWED, SealReason.LEASE_TAKEN, SealReason.POLICY_MISSING)
-"""The reasons of ``Sealed`` with which a LeaderLease is ready (rule 4), and those with which it is stalled."""
+"""The reasons of ``Sealed`` with which a LeaderLease is ready (rule 4)."""
 
 
 def plan_status(seen: Observed) -> list[Action]:
@@ -134,7 +133,8 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
     if isinstance(seen.lease, Foreign) and seen.lease.is_election:
         message = (
             f"Lease {seen.name} is used for another election, whose leader is independent of this one, so the operator "
-            "writes no mirror; to move that election to the quorum, create a LeaderLease with spec.replaces"
+            "writes no mirror; to move that election to the quorum, create a LeaderLease with spec.replaces; "
+            "if nobody uses the Lease any more, delete it"
         )
         found.append(Condition(MIRROR_TAKEN, TRUE, "AnotherElection", message))
     pod = seen.holder_pod
@@ -195,7 +195,7 @@ def _stalled_condition(seen: Observed, sealed: Condition | None) -> Condition | 
     if seen.quorum is None:
         found = _quorum_condition(seen)
         return Condition(STALLED, TRUE, found.reason, found.message)
-    if sealed is not None and sealed.reason in REFUSALS:
+    if sealed is not None and sealed.reason in SEAL_REFUSALS:
         return Condition(STALLED, TRUE, sealed.reason, sealed.message)
     service = seen.spec.leader_service
     if service is None:

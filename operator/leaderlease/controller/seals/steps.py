@@ -294,7 +294,8 @@ def _close_for_out(state: State, view: View) -> State:
     lease, declared = _known(state)
     if lease.sealed_by != view.name:
         return _ask(state, Step.OUT_CLOSE, Declare(view.wanted, declared))
-    return _ask(state, Step.OUT_CLOSE, Declare(unsealing_spec(view.wanted), declared), verdicts.unsealing(view))
+    verdict = verdicts.seal_not_enforced(view, lease) if lease.holder else verdicts.unsealing(view, state.refusal)
+    return _ask(state, Step.OUT_CLOSE, Declare(unsealing_spec(view.wanted), declared), verdict)
 
 
 def _win(state: State, _: Declared, view: View) -> State:
@@ -326,8 +327,9 @@ def _after_failure(state: State, failure: Failed, view: View) -> State:
         refusal = verdicts.not_opened(view, failure.message)
         return _ask(replace(state, refusal=refusal), Step.IN_EXPLAIN, ReadDeclaration())
     is_unsealed = state.lease is not None and state.lease.sealed_by != view.name
-    if state.step is Step.READ_DECLARATION and is_unsealed and view.has_finalizer and view.is_deleted:
-        # No seal is left to remove, so the deletion does not wait for a quorum that may be gone.
+    is_finished = view.is_deleted and view.endpoints is Endpoints.NONE
+    if state.step is Step.READ_DECLARATION and is_unsealed and view.has_finalizer and is_finished:
+        # No seal is left to remove or restore, so the deletion does not wait for a quorum that may be gone.
         return _ask(state, Step.REMOVE_FINALIZER, SetFinalizer(is_wanted=False))
     return _give_up(state.step, failure, view)
 

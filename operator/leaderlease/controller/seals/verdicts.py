@@ -53,12 +53,24 @@ def sealing(view: View) -> Verdict:
     return Verdict(SealReason.SEALING, message)
 
 
-def unsealing(view: View) -> Verdict:
-    """Return the verdict for steps 2 to 4 of L23."""
+def unsealing(view: View, refusal: Verdict | None = None) -> Verdict:
+    """Return the verdict for steps 2 to 4 of L23. ``refusal`` is their cause, if pods with the endpoint still exist."""
+    cause = "" if refusal is None else f"; the seal cannot stay, for the reason {refusal.reason}"
     return Verdict(
         SealReason.UNSEALING,
         f"nobody new is elected: the operator unseals Lease {view.replaces} when the holder at the quorum has released "
-        "the lease or has expired, and then the API server elects; if status.holder stays, stop that holder",
+        "the lease or has expired, and then the API server elects; if status.holder stays, stop that holder"
+        f"{cause}",
+    )
+
+
+def seal_not_enforced(view: View, lease: LeaseRecord) -> Verdict:
+    """Return the verdict for a sealed Lease that has a holder, while the operator removes the seal."""
+    return Verdict(
+        SealReason.SEAL_BROKEN,
+        f"there may be two leaders: {lease.holder[:QUOTE_CHARS_MAX]!r} holds the sealed Lease {view.replaces}, so the "
+        "ValidatingAdmissionPolicy sealed-leases.leaderlease.dev is or was missing; stop that holder or the pod in "
+        "status.holder, and install the policy",
     )
 
 
