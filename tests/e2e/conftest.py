@@ -204,7 +204,7 @@ def leader_stays(deploy: kube.Deploy) -> Iterator[None]:
 def manager(space: str, tmp_path: Path) -> Iterator[stock.Start]:
     """Yield a function that deploys a stock controller, and check at teardown that it never had two leaders."""
     if not stock.can_seal():
-        pytest.skip("the Lease endpoint needs Kubernetes 1.30")
+        pytest.xfail("the Lease endpoint needs Kubernetes 1.30")
     require("e2e", not audit.missing(), audit.missing())
     stock.restrict(space)
     with contextlib.ExitStack() as stack:
