@@ -282,6 +282,19 @@ def test_kubeconfig_of_another_program_is_not_overwritten(quorum: LocalQuorum, t
     names(ran.stderr, "--write-kubeconfig", str(path))
 
 
+def test_endpoint_whose_port_is_taken_writes_no_kubeconfig(
+    endpoints: LeaseEndpoints, lease: str, tmp_path: Path
+) -> None:
+    """The file would point its program at the endpoint of another replica."""
+    address = f"127.0.0.1:{endpoints.start('first', lease).port}"
+    path = tmp_path / "second.kubeconfig"
+    ran = run(
+        "--lease", lease, "--endpoints", endpoints.endpoints, "--listen", address, "--write-kubeconfig", str(path)
+    )
+    assert (ran.returncode, path.exists()) == (2, False)
+    names(ran.stderr, "--listen", address)
+
+
 def test_ordinary_sidecar_loads_no_module_of_the_endpoint() -> None:
     code = "import sys, leaderlease.cli.sidecar, leaderlease.sidecar.agent; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()

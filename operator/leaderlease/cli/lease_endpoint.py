@@ -52,7 +52,9 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
 )
 @types.option("--sealed", is_flag=True, help="Claim the lease only while the operator has sealed the real Lease.")
 @types.option(
-    "--release-on-exit", is_flag=True, help="Release the lease at SIGTERM, because the program has ended before."
+    "--release-on-exit",
+    is_flag=True,
+    help="Release the lease at SIGTERM or Ctrl-C. Only safe if the program always ends first.",
 )
 @types.option(
     "--step-down-grace",

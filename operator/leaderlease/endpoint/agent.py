@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 import signal
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -147,14 +147,8 @@ class LeaseEndpoint:
         if pass_through is not None:
             self._start(pass_through.run())
         api = LeaseApi(election, lease=config.lease, serve_as=config.serve_as, passes_through=pass_through is not None)
-        if config.listen.port:
-            self._write_kubeconfig(config.listen)
         server = Server(api, pass_through, on_connect=self._elector.notice_client)
-        address = await self._open("--listen", server, config.listen)
-        if not config.listen.port:
-            # The port is known only now.
-            self._write_kubeconfig(address)
-        log.info("listening on %s (--listen)", address)
+        await self._open("--listen", server, config.listen, partial(server.listen, on_bound=self._write_kubeconfig))
         if config.listen_pod is not None:
             status = StatusApi(
                 api,
@@ -163,22 +157,25 @@ class LeaseEndpoint:
                 identity=config.identity,
                 upstream_connections=None if pass_through is None else server.upstream_connections,
             )
-            address = await self._open("--listen-pod", PodServer(status.handle), config.listen_pod)
-            log.info("listening on %s:%d (--listen-pod)", address.host or "*", address.port)
+            pod_server = PodServer(status.handle)
+            await self._open("--listen-pod", pod_server, config.listen_pod, pod_server.listen)
         log.info("%s: serving the Lease %s", config.lease, config.serve_as, extra=about(config.lease))
         return server
 
-    async def _open(self, flag: str, server: Server | PodServer, address: Endpoint) -> Endpoint:
+    async def _open(
+        self, flag: str, server: Server | PodServer, address: Endpoint, listen: Callable[[str, int], Awaitable[int]]
+    ) -> None:
         try:
-            port = await server.listen(address.host, address.port)
+            port = await listen(address.host, address.port)
         except OSError as error:
             raise cannot_listen(flag, address, error) from error
         self._servers.append(server)
-        return Endpoint(address.host, port)
+        log.info("listening on %s:%d (%s)", address.host or "*", port, flag)
 
-    def _write_kubeconfig(self, address: Endpoint) -> None:
+    def _write_kubeconfig(self, port: int) -> None:
         config = self._config
         if config.kubeconfig is not None:
+            address = Endpoint(config.listen.host, port)
             namespace = config.serve_as.partition("/")[0]
             write_kubeconfig(config.kubeconfig, address=address, namespace=namespace, account=config.pass_through)
 

@@ -16,6 +16,7 @@ FOREIGN_PREFIX: Final = "leaderlease/"
 """Begins the ``holderIdentity`` of every holder but the claimant, so that no client mistakes one for itself (L9)."""
 CLAIMANT_CHARS_MAX: Final = 512
 """The longest ``holderIdentity``. The saved claim must fit into one record of the state directory."""
+_WITHOUT_OPERATOR: Final = "outside Kubernetes, start the endpoint without --sealed"
 
 
 def least_duration_s(asked_s: int, rho_ppm: int) -> int | None:
@@ -79,7 +80,8 @@ def check_open(spec: Spec | None, settings: Settings) -> Refusal | None:
     if not settings.is_sealed or (spec is not None and spec.replaces == serve_as):
         return None
     if spec is None:
-        return Refusal(Code.NOT_OPEN, f"{lease} {NOT_DECLARED}; create that LeaderLease with spec.replaces: {serve_as}")
+        remedy = f"create that LeaderLease with spec.replaces: {serve_as}"
+        return Refusal(Code.NOT_OPEN, f"{lease} {NOT_DECLARED}; {remedy}; {_WITHOUT_OPERATOR}")
     if spec.replaces:
         return Refusal(
             Code.OPEN_FOR_OTHER_LEASE,
@@ -89,5 +91,6 @@ def check_open(spec: Spec | None, settings: Settings) -> Refusal | None:
     return Refusal(
         Code.NOT_OPEN,
         f"the quorum does not elect for the Lease {serve_as} until the operator has sealed it; the LeaderLease {lease} "
-        f"needs spec.replaces: {serve_as}, and its condition Sealed says what the operator waits for",
+        f"needs spec.replaces: {serve_as}, and its condition Sealed says what the operator waits for; "
+        f"{_WITHOUT_OPERATOR}",
     )

@@ -66,8 +66,11 @@ class Server:
         self._turns = Turns(HANDSHAKES_PER_ITERATION)
         self._handshake_failure = ""
 
-    async def listen(self, host: str, port: int) -> int:
+    async def listen(self, host: str, port: int, on_bound: Callable[[int], None] = lambda port: None) -> int:
         """Start listening on a loopback address or ``localhost``, and return the port.
+
+        Args:
+            on_bound: Gets the port when it is known to be free, before any client can connect.
 
         Raises:
             OSError: The address cannot be used.
@@ -80,13 +83,21 @@ class Server:
             self._pass_through.upstream.refuse_loop(address, port)
             self._pass_through.upstream.connections_max = limits.upstream
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        listener = socket.create_server((address, port), family=family, backlog=CLIENTS_MAX)
+        listener = socket.socket(family)
+        try:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            listener.bind((address, port))
+            bound: int = listener.getsockname()[1]
+            on_bound(bound)
+            listener.listen(CLIENTS_MAX)
+        except BaseException:
+            listener.close()
+            raise
         listener.setblocking(False)
         # Accepted connections inherit this option.
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._listeners.append(listener)
         self._watch(listener)
-        bound: int = listener.getsockname()[1]
         return bound
 
     def has_clients(self) -> bool:
