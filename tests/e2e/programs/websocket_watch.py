@@ -18,8 +18,10 @@ LENGTH_BYTES = {126: 2, 127: 8}
 host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
 tls = ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
 with tls.wrap_socket(socket.create_connection((host, port), TIMEOUT_S), server_hostname=host) as connection:
+    # Without a resourceVersion, the API server ends the watch with an error if its cache lags etcd for 3 s.
+    path = f"/api/v1/namespaces/{(ACCOUNT / 'namespace').read_text()}/configmaps?watch=true&resourceVersion=0"
     request = (
-        f"GET /api/v1/namespaces/{(ACCOUNT / 'namespace').read_text()}/configmaps?watch=true HTTP/1.1",
+        f"GET {path} HTTP/1.1",
         f"Host: {host}:{port}",
         f"Origin: https://{host}:{port}",
         f"Authorization: Bearer {(ACCOUNT / 'token').read_text()}",
@@ -40,5 +42,6 @@ with tls.wrap_socket(socket.create_connection((host, port), TIMEOUT_S), server_h
         if length in LENGTH_BYTES:
             length = int.from_bytes(answer.read(LENGTH_BYTES[length]))
         event = json.loads(answer.read(length))
+        assert event["type"] != "ERROR", event
         name = event["object"]["metadata"]["name"]
         print(event["type"], name, flush=True)
