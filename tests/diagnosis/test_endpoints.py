@@ -132,6 +132,20 @@ def test_duration_is_named_with_the_least_one_that_fits_until_it_is_set(stage: S
     endpoint.until_accepted("a", 60)
 
 
+def test_report_to_the_node_stands_in_for_the_pods_and_never_doubles_them(stage: Stage) -> None:
+    endpoint = stage.start()
+    endpoint.until_answer((422, "DurationTooShort"), "a", 60)
+
+    def without_pods() -> Explanation | None:
+        answer = explain(asyncio.run(ask_nodes(Connection((stage.node,), None, PATIENCE_S), stage.name)))
+        return answer if answer.candidates else None
+
+    relayed = until("the node knows the refusal", without_pods)
+    direct = stage.expect(endpoint, "DurationUnfit")
+    assert (relayed.reason, relayed.advice, relayed.candidates) == (direct.reason, direct.advice, direct.candidates)
+    assert len(direct.candidates) == 1
+
+
 def test_refusals_that_follow_from_the_declaration_end_with_it(stage: Stage) -> None:
     endpoint = stage.start()
     for spec, answer, reason in (

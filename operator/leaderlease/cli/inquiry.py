@@ -72,6 +72,7 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         nodes=tuple(NodeFacts(one.endpoint, one.status, failure=one.failure) for one in answers),
         unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
+        endpoint_refusals=tuple(refusal for one in details for refusal in one.endpoint_refusals),
         names=await _other_names(connection, latest.endpoint, name) if is_unknown else frozenset(),
         terms=tuple(terms),
         now_ms=round(time.time() * 1_000),

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts
+from leaderlease.diagnosis.refusals import relayed_cause
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.diagnosis.similar import similar_leases, similar_words
 from leaderlease.wire.session import Applicant
@@ -39,10 +40,18 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
             others.append((who.identity, cause))
             seen.add(who.pod_uid)
     names = {name for name, _ in (*found, *others)}
+    others += [(name, cause) for name, cause in relayed_causes(facts).items() if name not in names]
     for pod in facts.pods or ():
         if pod.uid not in seen and pod.name not in names and (cause := _pod_cause(facts, pod)) is not None:
             others.append((pod.name, cause))
     return found + sorted(others, key=lambda one: one[0])
+
+
+def relayed_causes(facts: Facts) -> dict[str, Cause]:
+    """Return the obstacles that endpoints have reported to the nodes, by identity. Known pods speak for themselves."""
+    refusals = facts.endpoint_refusals if facts.pods is None else ()
+    found = ((one.identity, relayed_cause(facts, one, is_managed=is_managed(facts))) for one in refusals)
+    return {name: cause for name, cause in found if cause is not None}
 
 
 def pods_to_ask(facts: Facts) -> set[str]:

@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.diagnosis import causes, commands, endpoints
-from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, is_managed
+from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, is_managed, relayed_causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
@@ -173,20 +173,20 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         return Cause(
             causes.HELD, f"{message}{gone}. This permanent lock does not expire, even if its holder dies", advice
         )
-    if (
-        obstacle := seal_warning(facts) or _holders_obstacle(facts, pod) or _commonest_obstacle(candidates)
-    ) is not None:
+    obstacle = seal_warning(facts) or _holders_obstacle(facts, holder, pod) or _commonest_obstacle(candidates)
+    if obstacle is not None:
         return replace(obstacle, reason=causes.HELD, message=f"{message}, but {obstacle.message}")
     if lease.spec is not None and lease.spec.mode != "Active":
         return Cause(causes.HELD, f"{message}, but the mode is {lease.spec.mode}, so nobody can follow")
     return Cause(causes.HELD, message)
 
 
-def _holders_obstacle(facts: Facts, pod: PodFacts | None) -> Cause | None:
+def _holders_obstacle(facts: Facts, holder: Leader, pod: PodFacts | None) -> Cause | None:
     """Return why the program in the holder's pod does not lead, although its sidecar holds the lease."""
     if pod is None:
-        return None
-    cause = endpoints.without_endpoint(facts, pod) or endpoints.refused_request(facts, pod)
+        cause = relayed_causes(facts).get(holder.name)
+    else:
+        cause = endpoints.without_endpoint(facts, pod) or endpoints.refused_request(facts, pod)
     return cause and replace(cause, message=f"it {cause.message}")
 
 
@@ -286,6 +286,8 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         return facts.reported
     if unknown:
         return _about(unknown)
+    if unsealed := [(name, cause) for name, cause in candidates if cause.reason == causes.NOT_SEALED]:
+        return _about(unsealed)
     if facts.replaces and facts.pods is None:
         return _unseen_endpoints(facts, lease)
     spec = lease.spec

@@ -4,7 +4,7 @@ import msgspec
 
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Leader, Term
-from leaderlease.wire.session import Applicant, NodeStatus, Spec
+from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec
 from leaderlease.wire.standing import Standing
 
 
@@ -175,6 +175,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         unasked: The members whose candidates are unknown.
         endpoints: The nodes of the lease's quorum, as its sidecars should name them. Empty if unknown.
         applicants: The clients that wait at the nodes, or were refused there. None if the nodes were not asked.
+        endpoint_refusals: The refusals that Lease endpoints have reported to the nodes.
         pods: The pods of the namespace that have neither ended nor been deleted. None if they are unknown.
         workloads: The workloads of the namespace. They are read only if no pod explains why nobody leads.
         names: The names of other leases.
@@ -195,6 +196,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     unasked: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = ()
     applicants: tuple[Applicant, ...] | None = None
+    endpoint_refusals: tuple[EndpointRefusal, ...] = ()
     pods: tuple[PodFacts, ...] | None = None
     workloads: tuple[WorkloadFacts, ...] = ()
     names: frozenset[str] = frozenset()

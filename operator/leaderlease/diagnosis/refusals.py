@@ -7,11 +7,14 @@ and counts only if the other facts do not show that the cause is gone.
 import re
 from typing import Final
 
+from msgspec.structs import replace
+
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts, RefusalReport
 from leaderlease.parsing.endpoint import Code
 from leaderlease.wire.reasons import NOT_DECLARED
+from leaderlease.wire.session import EndpointRefusal, Spec
 
 ORDINARY: Final = frozenset(
     {Code.HELD_ELSEWHERE, Code.BUSY, Code.OTHER_CLAIMANT, Code.NO_HOLDER, Code.OUTDATED_VERSION, Code.ALREADY_EXISTS}
@@ -50,9 +53,59 @@ def refusal_cause(facts: Facts, pod: PodFacts, refusal: RefusalReport) -> Cause 
         return _node_refusal(facts, pod, refusal.message)
     if refusal.code in ABOUT_THE_DECLARATION:
         return _wrong_duration(facts, refusal.message)
-    advice = next((text for code, text in ADVICE.items() if code == refusal.code), ADVICE_FOR_NEW_CODES)
+    advice = _advice(refusal.code)
     message = f"has a program whose request the endpoint refused ({refusal.code}): {refusal.message}"
     return Cause(causes.REQUEST_REFUSED, message, f"{advice}. To see the log", commands.sidecar_log(facts, pod.name))
+
+
+def relayed_cause(facts: Facts, refusal: EndpointRefusal, *, is_managed: bool) -> Cause | None:
+    """Return what an endpoint's report to a node says, or None if that no longer applies.
+
+    Args:
+        is_managed: Whether a LeaderLease declares the lease. Otherwise, the advice needs no Kubernetes.
+    """
+    if refusal.code in (Code.NOT_OPEN, Code.OPEN_FOR_OTHER_LEASE):
+        return _not_open(facts, refusal.serve_as, is_managed=is_managed)
+    if refusal.other_lease:
+        message = f"has a program that uses the Lease {refusal.other_lease} instead of {refusal.serve_as}"
+        advice = (
+            "Create a LeaderLease that replaces the program's Lease, and name both in the pod template"
+            if is_managed
+            else f"Start the endpoint with --serve-as {refusal.other_lease}, or correct the program's settings"
+        )
+        return Cause(causes.OTHER_LEASE, f"{message}, so it cannot lead", advice)
+    pod = PodFacts(name=refusal.identity, uid=refusal.pod_uid)
+    cause = refusal_cause(facts, pod, RefusalReport(refusal.code, refusal.message))
+    if cause is None or is_managed:
+        return cause
+    if cause.reason == causes.DURATION_UNFIT and (found := _LEAST_DURATION.search(refusal.message)):
+        spec = replace(facts.spec or Spec(None), duration_ms=int(found[1]) * 1_000)
+        advice = "Shorten the program's own lease duration, or else declare a duration that fits"
+        if refusal.code == Code.PERMANENT_LOCK:
+            advice = "Declare a duration that fits"
+        return Cause(cause.reason, cause.message, advice, commands.declare(facts, spec))
+    return Cause(cause.reason, cause.message, _advice(refusal.code))
+
+
+def _not_open(facts: Facts, serve_as: str, *, is_managed: bool) -> Cause | None:
+    if facts.replaces == serve_as:
+        return None  # The lease is open now, or its LeaderLease says why it is not.
+    describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name) if is_managed else ""
+    if facts.replaces:
+        message = f"has an endpoint for the Lease {serve_as}, but {facts.name} replaces {facts.replaces}"
+        advice = "Find out which Lease the program uses, and correct the endpoint's annotation or --serve-as"
+        return Cause(causes.REPLACES_MISMATCH, message, advice, describe)
+    message = f"has an endpoint that refuses its program (NotOpen) until the operator has sealed the Lease {serve_as}"
+    advice = (
+        "Check spec.replaces, and read the condition Sealed"
+        if is_managed
+        else "Outside Kubernetes, start the endpoint without --sealed; otherwise create the LeaderLease"
+    )
+    return Cause(causes.NOT_SEALED, message, advice, describe)
+
+
+def _advice(code: str) -> str:
+    return next((text for known, text in ADVICE.items() if known == code), ADVICE_FOR_NEW_CODES)
 
 
 def _node_refusal(facts: Facts, pod: PodFacts, message: str) -> Cause | None:

@@ -22,6 +22,7 @@ from leaderlease.endpoint.http.server import Server
 from leaderlease.endpoint.idle import IDLE, Idle
 from leaderlease.endpoint.kubeconfig import write_kubeconfig
 from leaderlease.endpoint.messages import Election
+from leaderlease.endpoint.reporter import report_refusals
 from leaderlease.http.server import Server as PodServer
 from leaderlease.log_fields import about
 from leaderlease.parsing.files import read_token
@@ -147,6 +148,8 @@ class LeaseEndpoint:
         if pass_through is not None:
             self._start(pass_through.run())
         api = LeaseApi(election, lease=config.lease, serve_as=config.serve_as, passes_through=pass_through is not None)
+        if not config.is_idle:
+            self._start(report_refusals(api.activity, self._client, config))
         server = Server(api, pass_through, on_connect=self._elector.notice_client)
         await self._open("--listen", server, config.listen, partial(server.listen, on_bound=self._write_kubeconfig))
         if config.listen_pod is not None:

@@ -1,5 +1,6 @@
 """What the program has asked of the endpoint, for the log, the metrics and ``why``."""
 
+import asyncio
 import logging
 from collections import Counter
 from collections.abc import Callable
@@ -18,6 +19,8 @@ ORDINARY: Final = frozenset(
     {Code.HELD_ELSEWHERE, Code.BUSY, Code.OTHER_CLAIMANT, Code.NO_HOLDER, Code.OUTDATED_VERSION, Code.ALREADY_EXISTS}
 )
 """The refusals that occur in a healthy election."""
+FROM_THE_NODES: Final = frozenset({Code.HELD_ELSEWHERE, Code.NODE_REFUSED})
+"""The refusals of a write that has passed all checks of the endpoint."""
 
 log = logging.getLogger("leaderlease.endpoint.api")
 
@@ -39,6 +42,8 @@ class Activity:
         requests: The number of requests for the served Lease.
         requested_s: The time of the latest one.
         refused: The latest refusal, unless a write was accepted after it.
+        lasting: The latest refusal that the nodes know nothing of, until the program gets past it.
+        lasting_changed: Set whenever ``lasting`` is changed or repeated.
         other_leases: The other Leases that the program has named most recently.
         answers: The number of answers, by HTTP status and the code of the refusal, which is empty for 200.
     """
@@ -47,6 +52,8 @@ class Activity:
         self.requests = 0
         self.requested_s: float | None = None
         self.refused: Refused | None = None
+        self.lasting: Refusal | None = None
+        self.lasting_changed = asyncio.Event()
         self.other_leases: list[str] = []
         self.answers: Counter[tuple[int, str]] = Counter()
         self._lease = lease
@@ -61,6 +68,8 @@ class Activity:
         """Record the arrival of a request for the served Lease."""
         if not self.requests:
             log.info("%s: received the first request for its Lease", self._lease, extra=about(self._lease))
+            if self.lasting is not None and self.lasting.code is Code.UNKNOWN_PATH:
+                self._set_lasting(None)
         self.requests += 1
         self.requested_s = self._clock()
 
@@ -80,10 +89,17 @@ class Activity:
         if self._warned is not None:
             log.info("%s: accepted a write", self._lease, extra=about(self._lease))
         self.refused = self._warned = None
+        self._set_lasting(None)
 
     def note_refusal(self, refusal: Refusal) -> None:
         """Record a refusal, and log it unless it repeats the previous one."""
         self.answers[STATUS[refusal.code], refusal.code.value] += 1
+        # A program that has found its Lease may also try to post Events.
+        is_harmless = refusal.code in ORDINARY or (refusal.code is Code.UNKNOWN_PATH and self.requests)
+        if refusal.code in FROM_THE_NODES:
+            self._set_lasting(None)
+        elif not is_harmless and refusal.code is not Code.NO_MAJORITY:
+            self._set_lasting(refusal)
         previous, self.refused = self.refused, Refused(refusal, self._clock())
         if previous is not None and previous.refusal == refusal:
             return
@@ -92,6 +108,11 @@ class Activity:
             level, self._warned = logging.WARNING, self.refused
         text = "%s: refused a request (%s): %s"
         log.log(level, text, self._lease, refusal.code, refusal.message, extra=about(self._lease))
+
+    def _set_lasting(self, refusal: Refusal | None) -> None:
+        if refusal is not None or self.lasting is not None:
+            self.lasting = refusal
+            self.lasting_changed.set()
 
     def _has_just_warned(self, refused: Refused) -> bool:
         # A client that names another Lease alternates between a GET and a POST for as long as it runs.

@@ -57,10 +57,12 @@ from leaderlease.wire.session.queries import (
     Applicant,
     Details,
     DetailsRequest,
+    EndpointRefusal,
     GetRequest,
     LeaseInfo,
     Leases,
     ListRequest,
+    NoteRefusalRequest,
     Transition,
     UnwatchRequest,
     Verified,
@@ -92,6 +94,7 @@ __all__ = [
     "Details",
     "DetailsRequest",
     "Done",
+    "EndpointRefusal",
     "Failed",
     "GetRequest",
     "GoAway",
@@ -107,6 +110,7 @@ __all__ = [
     "Lost",
     "NodeMessage",
     "NodeStatus",
+    "NoteRefusalRequest",
     "Refused",
     "ReleaseRequest",
     "ResumeRequest",
@@ -141,6 +145,7 @@ ClientMessage = (
     | UnwatchRequest
     | VerifyRequest
     | DetailsRequest
+    | NoteRefusalRequest
     | DeclareRequest
     | KeysRequest
     | SpecsRequest

@@ -142,6 +142,31 @@ class Applicant(msgspec.Struct, frozen=True, array_like=True):
     refusal: str = ""
 
 
+class EndpointRefusal(msgspec.Struct, frozen=True, array_like=True):
+    """A request that a Lease endpoint has refused by itself. ``identity`` and ``pod_uid`` are those of the endpoint.
+
+    Attributes:
+        code: The endpoint's code for the refusal.
+        serve_as: The Kubernetes Lease that the endpoint serves.
+        other_lease: The Lease that the program has asked for instead, if any.
+    """
+
+    identity: str
+    pod_uid: str = ""
+    code: str = ""
+    message: str = ""
+    serve_as: str = ""
+    other_lease: str = ""
+
+
+class NoteRefusalRequest(SessionMessage, frozen=True, tag="note"):
+    """Ask a node to list a refusal in ``Details``. An empty ``refusal.code`` withdraws the endpoint's previous one."""
+
+    request: int
+    name: str
+    refusal: EndpointRefusal
+
+
 class Details(SessionMessage, frozen=True, tag="DE"):
     """The response to ``DetailsRequest``.
 
@@ -150,6 +175,7 @@ class Details(SessionMessage, frozen=True, tag="DE"):
         is_automatic: Whether this node grants leases that are not declared.
         transitions: The recent transitions that this node has seen, oldest first.
         applicants: The first candidates in this node's queue, and those that it has recently refused.
+        endpoint_refusals: The refusals that Lease endpoints have recently reported to this node.
     """
 
     request: int
@@ -157,3 +183,4 @@ class Details(SessionMessage, frozen=True, tag="DE"):
     is_automatic: bool
     transitions: tuple[Transition, ...] = ()
     applicants: tuple[Applicant, ...] = ()
+    endpoint_refusals: tuple[EndpointRefusal, ...] = ()

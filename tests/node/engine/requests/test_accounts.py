@@ -63,6 +63,7 @@ CHANGES = [
     (wire.ResumeRequest(1, (("system/lock", ALICE.nonce, 1),)), "renew"),
     (wire.ReleaseRequest(1, "system/lock", ALICE.nonce), "release"),
     (wire.StepDownRequest(1, "system/lock"), "transfer"),
+    (wire.NoteRefusalRequest(1, "system/lock", wire.EndpointRefusal("x")), "report"),
     (wire.RevokeRequest(1, "system/lock", 1), "revoke"),
     (wire.DeclareRequest(1, "system/lock", None), "declaration"),
     (wire.ConfirmLocksRequest(1, 1), "locks"),

@@ -1,6 +1,8 @@
 """What a node remembers for ``why``: refused candidates, and the time without a leader."""
 
-from leaderlease.node.engine.requests.refusals import KEPT_MS, LEASES_MAX, Refusals
+import msgspec
+
+from leaderlease.node.engine.requests.refusals import KEPT_MS, LEASES_MAX, TEXT_CHARS_MAX, Refusals
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.nodes import ALICE, NAME, Cluster, declare, holding, renew_for
@@ -48,6 +50,36 @@ def test_refusals_are_bounded_in_number_and_age() -> None:
     assert [one.identity for one in refusals.of("a/1")] == [str(n) for n in range(100 - wire.CANDIDATES_SHOWN, 100)]
     now_ms += KEPT_MS
     assert refusals.of("a/1") == ()
+
+
+def test_refusal_of_an_endpoint_is_plain_and_bounded_until_its_own_pod_withdraws_it() -> None:
+    cluster = Cluster()
+    client = cluster[1].client()
+    client.tell(wire.NoteRefusalRequest(1, NAME, wire.EndpointRefusal("web\x1b", "uid", *["a\n" * 9_000] * 4)))
+    client.tell(wire.NoteRefusalRequest(2, NAME, wire.EndpointRefusal("web\x1b", "another-uid")))
+    answer = details(cluster)
+    (refusal,) = answer.endpoint_refusals
+    assert all(text.isprintable() and 0 < len(text) <= TEXT_CHARS_MAX for text in msgspec.structs.astuple(refusal))
+    assert answer.applicants == ()
+    client.tell(wire.NoteRefusalRequest(3, NAME, wire.EndpointRefusal("web\x1b", "uid")))
+    assert details(cluster).endpoint_refusals == ()
+
+
+def test_refusals_of_endpoints_are_bounded_in_number_and_age() -> None:
+    now_ms = 0
+    refusals = Refusals(lambda: now_ms)
+    for number in range(100):
+        refusals.note(NAME, wire.EndpointRefusal(str(number), code="Malformed"))
+    assert len(refusals.of_endpoints(NAME)) == wire.CANDIDATES_SHOWN
+    now_ms += KEPT_MS
+    assert refusals.of_endpoints(NAME) == ()
+
+
+def test_client_of_level_5_decodes_details_with_the_refusal_of_an_endpoint() -> None:
+    fields = wire.Details.__struct_fields__
+    earlier = msgspec.defstruct("Earlier", fields[: fields.index("applicants") + 1], array_like=True, tag="DE")
+    answer = wire.Details(7, None, False, endpoint_refusals=(wire.EndpointRefusal("web", code="Malformed"),))
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(answer), type=earlier) == earlier(7, None, False, [], [])
 
 
 def test_details_need_a_majority() -> None:

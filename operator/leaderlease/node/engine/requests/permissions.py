@@ -58,11 +58,12 @@ def own_pod(pod: Principal, message: wire.AcquireRequest) -> str:
 
     Eligibility under the lease declaration is checked separately.
     """
-    if text := _check_namespace(pod, message.name):
-        return text
-    if message.holder.pod_uid != pod.pod_uid:
-        return f"{message.name}: pod uid {message.holder.pod_uid!r} does not belong to {pod}"
-    return ""
+    return _check_pod(pod, message.name, message.holder.pod_uid)
+
+
+def own_refusal(pod: Principal, message: wire.NoteRefusalRequest) -> str:
+    """Allow a pod to report a refusal only in its own namespace and under its own UID."""
+    return _check_pod(pod, message.name, message.refusal.pod_uid)
 
 
 def own_leases(pod: Principal, message: wire.ResumeRequest) -> str:
@@ -71,6 +72,12 @@ def own_leases(pod: Principal, message: wire.ResumeRequest) -> str:
     The request renews only the leases that the pod actually holds.
     """
     return next(filter(None, (_check_namespace(pod, name) for name, _, _ in message.leases)), "")
+
+
+def _check_pod(pod: Principal, name: str, pod_uid: str) -> str:
+    if text := _check_namespace(pod, name):
+        return text
+    return "" if pod_uid == pod.pod_uid else f"{name}: pod uid {pod_uid!r} does not belong to {pod}"
 
 
 def _check_namespace(pod: Principal, wanted: str) -> str:

@@ -198,6 +198,7 @@ class Queries:
                 is_automatic=self._declarations.is_automatic,
                 transitions=tuple(_hide_nonce(session, one) for one in self._driver.chosen.history(name)),
                 applicants=(*queued, *self._refusals.of(name)),
+                endpoint_refusals=self._refusals.of_endpoints(name),
             )
             session.push(details)
 

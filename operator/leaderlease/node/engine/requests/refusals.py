@@ -1,13 +1,16 @@
 """Remembers the candidates that this node has recently refused, so that ``why`` can name them.
 
 A refused candidate is in no queue. Without this record, it would look as if nobody had asked.
+A Lease endpoint refuses some requests of its program by itself, and reports those.
 """
 
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.parsing.values import plain_line
 from leaderlease.paxos.lease import Holder
-from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant
+from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, EndpointRefusal
 
 LEASES_MAX: Final = 256
 """Maximum number of leases with a record. The lease whose last refusal is the oldest is dropped first."""
@@ -21,14 +24,34 @@ class Refusals:
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
-        self._leases: dict[str, dict[str, tuple[int, Applicant]]] = {}
+        self._leases: dict[str, dict[str, tuple[int, Applicant | EndpointRefusal]]] = {}
         """The time and the refusal, by lease name and identity. Both levels are ordered from oldest to newest."""
 
     def add(self, name: str, holder: Holder, text: str) -> None:
         """Record that a request for the lease ``name`` was refused."""
+        self._keep(name, Applicant(holder.name, holder.pod_uid, refusal=text[:TEXT_CHARS_MAX]))
+
+    def note(self, name: str, reported: EndpointRefusal) -> None:
+        """Record the refusal that a Lease endpoint reports, or withdraw its previous one if there is no code."""
+        refusal = EndpointRefusal(
+            identity=plain_name(reported.identity),
+            pod_uid=plain_name(reported.pod_uid),
+            code=plain_name(reported.code),
+            message=_plain_text(reported.message),
+            serve_as=_plain_text(reported.serve_as),
+            other_lease=_plain_text(reported.other_lease),
+        )
+        if refusal.code:
+            self._keep(name, refusal)
+            return
+        _, previous = self._leases.get(name, {}).get(refusal.identity, (0, None))
+        if isinstance(previous, EndpointRefusal) and previous.pod_uid == refusal.pod_uid:
+            del self._leases[name][refusal.identity]
+
+    def _keep(self, name: str, refusal: Applicant | EndpointRefusal) -> None:
         refused = self._leases[name] = self._leases.pop(name, {})
-        refused.pop(holder.name, None)
-        refused[holder.name] = (self._now_ms(), Applicant(holder.name, holder.pod_uid, refusal=text[:TEXT_CHARS_MAX]))
+        refused.pop(refusal.identity, None)
+        refused[refusal.identity] = (self._now_ms(), refusal)
         if len(refused) > CANDIDATES_SHOWN:
             del refused[next(iter(refused))]
         if len(self._leases) > LEASES_MAX:
@@ -40,6 +63,17 @@ class Refusals:
             self._leases[name].pop(holder.name, None)
 
     def of(self, name: str) -> tuple[Applicant, ...]:
-        """Return the recent refusals for a lease, oldest first."""
+        """Return this node's recent refusals for a lease, oldest first."""
+        return tuple(one for one in self._recent(name) if isinstance(one, Applicant))
+
+    def of_endpoints(self, name: str) -> tuple[EndpointRefusal, ...]:
+        """Return the recent refusals of a lease's endpoints, oldest first."""
+        return tuple(one for one in self._recent(name) if isinstance(one, EndpointRefusal))
+
+    def _recent(self, name: str) -> tuple[Applicant | EndpointRefusal, ...]:
         since_ms = self._now_ms() - KEPT_MS
         return tuple(refusal for at_ms, refusal in self._leases.get(name, {}).values() if at_ms > since_ms)
+
+
+def _plain_text(text: str) -> str:
+    return plain_line(text[:TEXT_CHARS_MAX])[:TEXT_CHARS_MAX]

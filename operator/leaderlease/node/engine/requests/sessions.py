@@ -48,6 +48,7 @@ from leaderlease.wire.session import (
     KeysRequest,
     ListRequest,
     NodeStatus,
+    NoteRefusalRequest,
     ReleaseRequest,
     ResumeRequest,
     RevokeRequest,
@@ -137,6 +138,7 @@ class Sessions:
             RevokeRequest: Route(self._on_revoke, permissions.administrators, viewers.denied("revoke a lock")),
             GetRequest: Route(self.queries.on_get, permissions.own_lease, viewers.allowed),
             DetailsRequest: Route(self.queries.on_details, permissions.own_lease, viewers.allowed),
+            NoteRefusalRequest: Route(self._on_refusal, permissions.own_refusal, viewers.denied("report a refusal")),
             ListRequest: Route(self.queries.on_list, permissions.own_prefix, viewers.allowed),
             WatchRequest: Route(self.queries.on_watch, permissions.own_prefix, viewers.allowed),
             UnwatchRequest: Route(self.queries.on_unwatch, permissions.own_session, viewers.allowed),
@@ -244,6 +246,11 @@ class Sessions:
     def _on_acquire(self, session: Session, message: AcquireRequest) -> None:
         self._record_activity(session, message.seq)
         self.admission.on_acquire(session, message)
+
+    def _on_refusal(self, session: Session, message: NoteRefusalRequest) -> None:
+        parse_name(message.name)
+        self.admission.refusals.note(message.name, message.refusal)
+        session.push(Done(message.request))
 
     def _on_cancel(self, session: Session, message: CancelRequest) -> None:
         key = session.waits.pop(message.request, None)
