@@ -54,10 +54,19 @@ class Replica(Program):
     def writes(self, api: ApiServer, since: int = 0) -> list[tuple[str, str, int]]:
         """Return the replica's write requests, starting at entry ``since`` of the audit log."""
         return [
-            (entry["verb"], entry["requestURI"], entry["responseStatus"]["code"])
+            (entry["verb"], _object_uri(entry), entry["responseStatus"]["code"])
             for entry in api.audit()[since:]
             if entry["user"]["username"] == self.user and entry["verb"] not in READS
         ]
+
+
+def _object_uri(entry: dict[str, Any]) -> str:
+    """Return the URI of a request. For a POST to a collection, it also has the name of the new object."""
+    path, mark, query = entry["requestURI"].partition("?")
+    target = entry.get("objectRef") or {}
+    if target.get("name") and path.endswith(f"/{target['resource']}") and entry["verb"] == "create":
+        path += f"/{target['name']}"
+    return path + mark + query
 
 
 def condition(body: dict[str, Any] | None, kind: str) -> tuple[str, str]:
