@@ -75,8 +75,15 @@ def test_l7_pod_must_serve_the_lease_that_its_leaderlease_replaces(
         find(manager, label, **({"lease_endpoint": served} if served else {}))
     refused(error.value, "invalid", (f"shop/{label}", *told))
     assert find(manager, "replacing", lease_endpoint="shop/old").warnings == ()
-    assert find(manager, "not-there-yet", lease_endpoint="shop/old").missing == ("not-there-yet",)
+    assert find(manager, "not-there-yet", lease_endpoint="shop/new").missing == ("not-there-yet",)
     assert find(manager, "of-other", lease_endpoint="shop/old") is None
+
+
+def test_endpoint_with_a_misspelled_label_is_refused_if_a_leaderlease_replaces_its_lease(manager: Manager) -> None:
+    put(manager.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old", leaseDuration="16s")
+    with pytest.raises(ConfigError) as error:
+        find(manager, "replacing-2", lease_endpoint="shop/old")
+    refused(error.value, "invalid", ("shop/replacing-2", "shop/old", "leaderlease.dev/inject: replacing"))
 
 
 def test_endpoint_is_warned_about_a_leaderlease_that_keeps_it_from_leading(manager: Manager) -> None:

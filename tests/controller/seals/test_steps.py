@@ -236,6 +236,7 @@ def test_l24_refused_lease_is_not_written(
     done = Round(lease, CLOSED, **changes)
     assert (done.lease, done.declared.spec, done.view.has_finalizer) == (lease, CLOSED, False)
     assert (done.verdict.reason, words in done.verdict.message) == (reason, True)
+    assert not done.verdict.message.startswith("the API server elects"), "the running pods cannot lead there"
     done = Round(lease, OPEN, **changes)
     assert (done.lease, done.declared.spec) == (lease, CLOSED)
 

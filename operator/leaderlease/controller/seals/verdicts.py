@@ -3,7 +3,7 @@
 from typing import Final
 
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, LABEL_SEALED, SealReason
-from leaderlease.controller.seals.values import LeaseRecord, Verdict, View
+from leaderlease.controller.seals.values import Endpoints, LeaseRecord, Verdict, View
 
 QUOTE_CHARS_MAX: Final = 253
 """How much of a holder or an annotation is quoted. Anybody who may write the Lease chooses these texts."""
@@ -132,7 +132,10 @@ def failed(view: View, doing: str, why: str) -> Verdict:
 
 
 def _refusal(reason: SealReason, view: View, why: str) -> Verdict:
-    return Verdict(reason, f"the API server elects, and Lease {view.replaces} is not sealed, because {why}")
+    who = "the API server elects"
+    if view.endpoints is not Endpoints.NONE:
+        who = "no pod with the endpoint can lead, because only the API server elects"
+    return Verdict(reason, f"{who}; Lease {view.replaces} is not sealed, because {why}")
 
 
 def _allow(view: View) -> str:
