@@ -6,8 +6,6 @@ import msgspec
 
 from leaderlease.parsing.endpoint import Code
 
-ANSWER_MAX_MS: Final = 500
-"""The longest time between a request for the Lease and its answer (L11)."""
 STATUS: Final = {
     Code.HELD_ELSEWHERE: 409,
     Code.BUSY: 409,

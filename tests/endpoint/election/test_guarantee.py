@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from leaderlease.endpoint.election import effects, events, machine
-from leaderlease.endpoint.messages import ANSWER_MAX_MS, Record, Refusal, Write
-from leaderlease.parsing.endpoint import Code
+from leaderlease.endpoint.messages import Record, Refusal, Write
+from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
 from leaderlease.paxos.lease import validity_ms
 from support.elections import CLOSED, DURATION_MS, GRACE_MS, OPEN, Election
 

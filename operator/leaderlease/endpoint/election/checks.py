@@ -3,12 +3,13 @@
 from typing import Final
 
 from leaderlease.endpoint.election.state import Settings
-from leaderlease.endpoint.messages import ANSWER_MAX_MS, Refusal
+from leaderlease.endpoint.messages import Refusal
 from leaderlease.parsing.bounds import DURATION_MAX_MS
-from leaderlease.parsing.endpoint import Code
+from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
 from leaderlease.paxos.lease import validity_ms
+from leaderlease.wire.endpoint_duration import least_duration_s, outlasts_program
 from leaderlease.wire.reasons import NOT_DECLARED
 from leaderlease.wire.spec import Spec
 
@@ -17,17 +18,6 @@ FOREIGN_PREFIX: Final = "leaderlease/"
 CLAIMANT_CHARS_MAX: Final = 512
 """The longest ``holderIdentity``. The saved claim must fit into one record of the state directory."""
 _WITHOUT_OPERATOR: Final = "outside Kubernetes, start the endpoint without --sealed"
-
-
-def least_duration_s(asked_s: int, rho_ppm: int) -> int | None:
-    """Return the least whole seconds that a lease needs for this ``leaseDurationSeconds``, or None if none do."""
-    candidates = range(asked_s, DURATION_MAX_MS // 1_000 + 1)
-    return next((seconds for seconds in candidates if _covers(seconds * 1_000, asked_s, rho_ppm)), None)
-
-
-def _covers(duration_ms: int, asked_s: int, rho_ppm: int) -> bool:
-    # A client counts from the answer, and the validity counts from before the renewal.
-    return validity_ms(duration_ms, rho_ppm) >= asked_s * 1_000 + ANSWER_MAX_MS
 
 
 def check_claimant(claimant: str) -> Refusal | None:
@@ -58,7 +48,7 @@ def check_asked(asked_s: int | None, rho_ppm: int) -> Refusal | None:
 
 def check_duration(duration_ms: int | None, asked_s: int, settings: Settings) -> Refusal | None:
     """Return why a lease of this duration does not outlast the client's belief, or None."""
-    if duration_ms is not None and _covers(duration_ms, asked_s, settings.rho_ppm):
+    if duration_ms is not None and outlasts_program(duration_ms, asked_s, settings.rho_ppm):
         return None
     remedy = f"set the duration of {settings.lease} to at least {least_duration_s(asked_s, settings.rho_ppm)}s"
     if duration_ms is None:

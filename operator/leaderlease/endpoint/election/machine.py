@@ -34,10 +34,11 @@ from leaderlease.endpoint.election.effects import (
     Store,
 )
 from leaderlease.endpoint.election.state import Claim, Context, Pending, Phase, Stage, State
-from leaderlease.endpoint.messages import ANSWER_MAX_MS, Refusal, Write
-from leaderlease.parsing.endpoint import Code
+from leaderlease.endpoint.messages import Refusal, Write
+from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
+from leaderlease.wire.endpoint_duration import least_duration_s
 from leaderlease.wire.spec import Spec
 
 Step = tuple[State, tuple[Effect, ...]]
@@ -183,7 +184,7 @@ def _on_declaration(state: State, claim: Claim, spec: Spec | None, context: Cont
 
 
 def _duration_to_ask_s(claim: Claim, context: Context) -> int:
-    return checks.least_duration_s(claim.asked_s, context.settings.rho_ppm) or claim.asked_s
+    return least_duration_s(claim.asked_s, context.settings.rho_ppm) or claim.asked_s
 
 
 def _on_granted(state: State, asked: Claim, grant: events.Granted, context: Context) -> Step:
