@@ -6,6 +6,7 @@ import errno
 import threading
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import TypeVar
 
 Result = TypeVar("Result")
@@ -33,6 +34,12 @@ def call_in_thread(work: Callable[[], Result], *, name: str, on_done: Callable[[
         threading.Thread(target=run, name=name, daemon=True).start()
     except RuntimeError as error:  # The pod has no process IDs left.
         loop.call_soon(on_done, OSError(errno.EAGAIN, str(error)))
+
+
+def name_thread() -> None:
+    """Tell the kernel the name of the current thread, so that ``ps -T`` shows which thread hangs."""
+    with contextlib.suppress(OSError):
+        Path("/proc/thread-self/comm").write_text(threading.current_thread().name)
 
 
 def call_on_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:

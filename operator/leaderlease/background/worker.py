@@ -20,10 +20,9 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from functools import partial
 from itertools import islice
-from pathlib import Path
 from typing import Final, TypeVar
 
-from leaderlease.background.threads import call_on_loop
+from leaderlease.background.threads import call_on_loop, name_thread
 
 BRIEF_S: Final = 0.1
 """The time budget for brief waits (rule 2), which is also the longest single wait."""
@@ -174,9 +173,7 @@ class Worker:
                 self._jobs.pop(outcome, None)
 
     def _serve(self) -> None:
-        with contextlib.suppress(OSError):
-            # `ps -T` then shows which thread hangs.
-            Path("/proc/thread-self/comm").write_text(self._name)
+        name_thread()
         while (job := self._next()) is not None:
             try:
                 job()
