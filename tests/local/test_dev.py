@@ -19,6 +19,7 @@ from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.pipes import Pipe
 from support.refusals import names
+from support.vanishing import contents
 from support.waiting import PATIENCE_S, until
 from support.wrappers import children
 
@@ -61,7 +62,8 @@ def test_terms_and_ports_survive_restart_with_same_data_directory(
 def test_dev_command_restarts_a_killed_node(command: Start, first_port: int) -> None:
     dev = command("dev", "--port", str(first_port))
     dev.said(said.DEV_IS_READY)
-    nodes = [pid for pid in dev.processes() if b"node-1" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")]
+    commands = contents(Path(f"/proc/{pid}/cmdline") for pid in dev.processes())
+    nodes = [int(path.parent.name) for path, words in commands.items() if b"node-1" in words.split(b"\0")]
     os.kill(nodes[0], signal.SIGKILL)
     dev.said("SIGKILL")
     dev.said(f"node-1 {said.STARTED_AGAIN}")

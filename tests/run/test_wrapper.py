@@ -20,6 +20,7 @@ from support import messages as said
 from support.mirror import renewals
 from support.processes import boot_ms
 from support.refusals import names, raises
+from support.vanishing import open_files
 from support.waiting import PATIENCE_S, until
 from support.wrappers import SHELL, WORKER, Runs, children, end, next_line, worked
 
@@ -248,7 +249,7 @@ def test_wrapper_stops_waiting_for_the_lease_on_a_timeout_or_signal(runs: Runs) 
 
 def sockets(pid: int) -> bool:
     """Return whether the process has an established TCP connection."""
-    own = {str(fd.readlink()) for fd in Path(f"/proc/{pid}/fd").iterdir() if fd.is_symlink()}
+    own = open_files(pid)
     tcp = Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]
     return any(f"socket:[{line.split()[9]}]" in own and line.split()[3] == "01" for line in tcp)
 

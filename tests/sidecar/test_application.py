@@ -1,7 +1,6 @@
 """Tests of how a sidecar tracks its application's lifecycle, with real sidecars, nodes and applications."""
 
 import json
-import os
 import resource
 import signal
 import socket
@@ -17,6 +16,7 @@ from leaderlease.parsing.sidecar import FILE_TERMINATING
 from leaderlease.sidecar.signs import is_listening
 from support.application import Application
 from support.sidecars import Sidecar, Sidecars
+from support.vanishing import contents, open_files
 from support.waiting import until
 
 LONG = ("--duration", "10m")
@@ -42,7 +42,7 @@ def _pair(sidecars: Sidecars, lease: str, *options: str, shared: tuple[str, ...]
 
 def _has_recorded(sidecar: Sidecar, sign: str, value: bool = True) -> None:
     def read() -> bool:
-        return any(json.loads(path.read_text())[sign] is value for path in sidecar.state.glob("*.nonce"))
+        return any(json.loads(record)[sign] is value for record in contents(sidecar.state.glob("*.nonce")).values())
 
     until(f"the record has {sign}", read)
 
@@ -226,8 +226,7 @@ def test_sidecar_keeps_the_lease_when_the_application_replaces_its_lock_file(
     lock.unlink()
     new = applications().start(lock)
     old.kill()
-    handles = Path(f"/proc/{first.process.pid}/fd")
-    until("it opens the new file", lambda: any(os.path.realpath(one) == str(lock) for one in handles.iterdir()))
+    until("it opens the new file", lambda: str(lock) in open_files(first.process.pid))
     assert first.document()["token"] == 1
     new.kill()
     second.until_leader()

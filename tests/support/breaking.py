@@ -10,6 +10,7 @@ from pathlib import Path
 from support.levels import require
 from support.processes import Node
 from support.program import Program
+from support.vanishing import contents, of_threads
 from support.waiting import until
 
 FSYNC = "fsync,fdatasync"
@@ -87,7 +88,7 @@ class Tracer:
         require("process", os.geteuid() == 0, "not root")
         require("process", shutil.which("strace"), "no strace")
         self._log = log
-        self._tasks = _disk_threads(node)
+        self._tasks = _wait_for_disk_threads(node)
         options = [option for task in self._tasks for option in ("-p", task.name)]
         inject = f"inject={calls}:{injection}"
         self._tracer = Program("strace", log.with_suffix(".strace"))
@@ -96,9 +97,8 @@ class Tracer:
         until("strace is attached", self._is_attached)
 
     def _is_attached(self) -> bool:
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            return all("TracerPid:\t0\n" not in (task / "status").read_text() for task in self._tasks)
-        return True  # a thread has exited
+        statuses = contents(task / "status" for task in self._tasks)
+        return all(b"TracerPid:\t0\n" not in status for status in statuses.values())
 
     @property
     def count(self) -> int:
@@ -113,17 +113,18 @@ class Tracer:
         return self.count
 
 
-def _disk_threads(node: Node) -> list[Path]:
-    """Wait until the process has Python threads other than the event loop and the logger, and return them."""
-    assert node.process is not None
-    pid = node.process.pid
+def disk_threads(pid: int) -> list[Path]:
+    """Return the ``/proc`` folders of the threads that write to a node's database."""
+    return [thread for thread, name in of_threads(pid, "comm").items() if name == b"storage\n"]
 
-    def others() -> list[Path]:
+
+def _wait_for_disk_threads(node: Node) -> list[Path]:
+    def look() -> list[Path]:
+        assert node.process is not None
         assert node.is_running, f"{node.name} ended:\n{node.tail()}"
-        tasks = [task for task in Path(f"/proc/{pid}/task").iterdir() if task.name != str(pid)]
-        return [task for task in tasks if (task / "comm").read_text() not in ("libuv-worker\n", "log\n")]
+        return disk_threads(node.process.pid)
 
-    return until(f"{node.name} has a thread for its disk", others)
+    return until(f"{node.name} has a thread for its disk", look)
 
 
 class WallClock:

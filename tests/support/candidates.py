@@ -20,6 +20,7 @@ from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
 from support.fakenode import FakeQuorum
 from support.slow_disk import SlowDisk
+from support.vanishing import contents
 from support.virtual_time import clock
 
 NAME, ME = "shop/billing", "pod-a"
@@ -27,7 +28,7 @@ NAME, ME = "shop/billing", "pod-a"
 
 def records(directory: Path) -> list[Record]:
     """Return the lease records that the sidecar has saved in ``directory`` for use after a restart."""
-    return [msgspec.json.decode(path.read_bytes(), type=Record) for path in directory.glob("*.nonce")]
+    return [msgspec.json.decode(saved, type=Record) for saved in contents(directory.glob("*.nonce")).values()]
 
 
 def save(state: StateDir, lease: str, identity: str, nonce: str, number: int, left_ms: float, now: Instant) -> None:

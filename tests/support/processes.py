@@ -26,6 +26,7 @@ from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.storage.inspect import inspect
 from support.checkers.history import Event, Kind, read_history, show
 from support.program import Program, free_ports
+from support.vanishing import of_threads
 from support.waiting import PATIENCE_S, until
 
 T = TypeVar("T")
@@ -95,7 +96,8 @@ class Process(Program):
         """Return whether all threads of the process are stopped."""
         assert self.process is not None
         assert self.is_running, f"the process exited unexpectedly:\n{self.tail()}"
-        return all(_state(task) in "Tt" for task in Path(f"/proc/{self.process.pid}/task").iterdir())
+        stats = of_threads(self.process.pid, "stat").values()
+        return all(stat.rpartition(b")")[2].split()[0] in b"Tt" for stat in stats)
 
     def go_on(self) -> None:
         """Resume the process with SIGCONT."""
@@ -330,13 +332,6 @@ class Quorum:
         """Kill all holders and nodes."""
         for process in (*self.holders, *self.nodes):
             process.kill()
-
-
-def _state(task: Path) -> str:
-    try:
-        return (task / "stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
-        return "T"
 
 
 def enter_network(namespace: Path) -> None:

@@ -15,6 +15,7 @@ from typing import NamedTuple, Self
 
 from support.processes import boot_ms
 from support.promise import Down, Pause, Stall
+from support.vanishing import GONE
 
 MACHINE = "the machine"
 """The name for pauses of the whole machine, which affect every process."""
@@ -156,8 +157,11 @@ class _Thread(NamedTuple):
 
 
 def _threads(pid: int) -> Iterator[_Thread]:
-    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        for thread in os.listdir(f"/proc/{pid}/task"):  # noqa: PTH208  (see _read)
+    threads = []
+    with contextlib.suppress(*GONE):
+        threads = os.listdir(f"/proc/{pid}/task")  # noqa: PTH208  (see _read)
+    for thread in threads:
+        with contextlib.suppress(*GONE):
             ran_ns, waited_ns, _ = _read(f"/proc/{pid}/task/{thread}/schedstat").split()
             state = _read(f"/proc/{pid}/task/{thread}/stat").rpartition(b")")[2][1:2]
             yield _Thread(thread, int(ran_ns) / 1e6, int(waited_ns) / 1e6, state in (b"D", b"t"))

@@ -1,7 +1,6 @@
 """Starts `leaderlease run` with a real child process, and observes both from outside."""
 
 import asyncio
-import contextlib
 import os
 import signal
 import subprocess
@@ -13,6 +12,7 @@ from typing import Any
 
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
+from support.vanishing import GONE, of_threads
 from support.waiting import PATIENCE_S
 
 WORKER = Path(__file__).with_name("working_command.py")
@@ -29,11 +29,7 @@ def worked(path: Path, term: int | None = None) -> list[tuple[int, float]]:
 
 def children(pid: int) -> list[int]:
     """Return the PIDs of a process's children that have not been reaped."""
-    found = []
-    for thread in Path(f"/proc/{pid}/task").iterdir():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            found += map(int, (thread / "children").read_text().split())
-    return found
+    return [int(child) for listed in of_threads(pid, "children").values() for child in listed.split()]
 
 
 def descendants(pid: int) -> list[int]:
@@ -45,7 +41,7 @@ def is_alive(pid: int) -> bool:
     """Return whether a process exists and is not a zombie."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
+    except GONE:
         return False
 
 

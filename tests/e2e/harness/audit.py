@@ -3,6 +3,7 @@
 E2E_AUDIT_LOG names the API server's log. It has one JSON event per line, at level Metadata, for every request.
 """
 
+import contextlib
 import itertools
 import json
 import os
@@ -11,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import yaml
 
@@ -123,11 +124,19 @@ def _wait_for_the_log() -> None:
     )
 
 
-def _read(began: str, word: bytes, convert: Any) -> Iterator[Any]:
+def _open_logs(stack: contextlib.ExitStack) -> list[BinaryIO]:
+    """Open all logs, oldest first. The API server may rename a full log to audit-<time>.log at any moment."""
     log = Path(os.environ[LOG_VARIABLE])
-    # A full log is renamed to audit-<time>.log.
-    for path in sorted(log.parent.glob(f"{log.stem}*{log.suffix}")):
-        with path.open("rb") as file:
+    current = []
+    with contextlib.suppress(FileNotFoundError):
+        current.append(stack.enter_context(log.open("rb")))
+    full = [stack.enter_context(path.open("rb")) for path in sorted(log.parent.glob(f"{log.stem}-*{log.suffix}"))]
+    return list({os.fstat(file.fileno()).st_ino: file for file in (*full, *current)}.values())
+
+
+def _read(began: str, word: bytes, convert: Any) -> Iterator[Any]:
+    with contextlib.ExitStack() as stack:
+        for file in _open_logs(stack):
             for line in file:
                 if word in line and line.endswith(b"\n"):
                     event = json.loads(line)

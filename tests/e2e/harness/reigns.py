@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import IO
 
 from e2e.harness import kube
+from support.vanishing import contents, entries
 
 ACQUIRED = re.compile(rb"^(\d{4})-\S+ std\w+ F I(\d{4} [\d:.]+) .*successfully acquired lease", re.IGNORECASE)
 """A line of the container runtime's log. The groups are the year, and the rest of the time as klog writes it."""
@@ -61,11 +62,8 @@ def process_in(uid: str, word: str) -> int | None:
 
 def _log_folders() -> list[Path]:
     """Return /var/log/pods as each kubelet sees it."""
-    found = []
-    for name in Path("/proc").glob("[0-9]*/comm"):
-        with contextlib.suppress(OSError):
-            if name.read_text() == "kubelet\n":
-                found.append(name.parent / "root/var/log/pods")
+    names = contents(process / "comm" for process in entries(Path("/proc")) if process.name.isdigit())
+    found = [path.parent / "root/var/log/pods" for path, name in names.items() if name == b"kubelet\n"]
     assert found, "no kubelet runs on this machine's kernel"
     return found
 

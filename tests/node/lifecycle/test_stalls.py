@@ -5,7 +5,6 @@ They also check that a node reports when it is waiting for the previous owner of
 
 import asyncio
 import contextlib
-import shutil
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -29,6 +28,7 @@ from leaderlease.wire.standing import WAITING, Inquiry
 from support.nodes import CLUSTER
 from support.threads import no_new_threads
 from support.three import WAIT_S, Three, running
+from support.vanishing import copy_in_use
 from support.waiting import until_async
 
 
@@ -125,7 +125,7 @@ async def test_known_clusters_file_is_read_even_if_no_thread_can_be_started(thre
 async def test_node_accepts_no_peers_while_another_process_may_still_be_using_its_disk(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shutil.copytree(three.data[1], crashed := three.data[1].with_name("crashed"))
+    crashed = copy_in_use(three.data[1], three.data[1].with_name("crashed"))
     await three.stop(1)
     three.data[1] = crashed
     monkeypatch.setattr(opening, "kernel", lambda: "after a reboot")
