@@ -5,8 +5,9 @@ reject connections, respond to probes or open its data files.
 """
 
 import logging
-import resource
 from typing import Final
+
+from leaderlease.open_files import raise_limit
 
 CONNECTIONS_MAX: Final = 20_000
 """Maximum number of client connections per node."""
@@ -21,13 +22,8 @@ def raise_descriptor_limit() -> int:
 
     The soft limit is never increased beyond the hard limit.
     """
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = CONNECTIONS_MAX + RESERVED
-    reachable = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-    if soft != resource.RLIM_INFINITY and soft < reachable:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (reachable, hard))
-        soft = reachable
-    limit = wanted if soft == resource.RLIM_INFINITY else min(wanted, soft)
+    limit = raise_limit(wanted)
     if limit == wanted:
         return CONNECTIONS_MAX
     fitting = max(limit - RESERVED, limit // 2)

@@ -1,8 +1,9 @@
 """How many connections the endpoint keeps open, given the process's limit of open files."""
 
 import logging
-import resource
 from typing import Final, NamedTuple
+
+from leaderlease.open_files import raise_limit
 
 UPSTREAM_MAX: Final = 1_000
 """The most connections to the API server (L18)."""
@@ -31,14 +32,14 @@ def fitting(descriptors: int) -> Limits:
 def raise_descriptor_limit() -> Limits:
     """Raise the soft limit of open files as far as needed and allowed, and return the limits that fit it."""
     wanted = CLIENTS_MAX + UPSTREAM_MAX + RESERVED
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    reachable = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-    if soft != resource.RLIM_INFINITY and soft < reachable:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (reachable, hard))
+    reachable = raise_limit(wanted)
     if reachable == wanted:
         return Limits(clients=CLIENTS_MAX, upstream=UPSTREAM_MAX)
     limits = fitting(reachable)
     log.info(
-        "at most %d client connections, not %d: the hard limit of open files is %d", limits.clients, CLIENTS_MAX, hard
+        "at most %d client connections, not %d: the hard limit of open files is %d",
+        limits.clients,
+        CLIENTS_MAX,
+        reachable,
     )
     return limits
