@@ -114,7 +114,9 @@ async def living(
     """Run a candidate, and simulate a crash of its process when the context exits."""
     async with leaderlease.connect([quorum.nodes[0].endpoint]) as client:
         gate = GateConfig("tcp", "127.0.0.1", 1) if is_checked else None
-        config = SidecarConfig((NAME,), ME, duration=duration, step_down_grace_s=grace_s, gate=gate, **settings)
+        config = SidecarConfig(
+            (NAME,), identity=ME, duration=duration, step_down_grace_s=grace_s, gate=gate, **settings
+        )
         life = Boot(client, directory, config, is_lock_new)
         try:
             yield life

@@ -4,10 +4,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.sidecar.config import LinkConfig
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class EndpointConfig:
+class EndpointConfig(LinkConfig):
     """The validated settings. The command's ``--help`` describes them.
 
     Attributes:
@@ -16,16 +17,11 @@ class EndpointConfig:
 
     lease: str
     serve_as: str
-    identity: str
-    pod_uid: str
-    endpoints: str | None
     listen: Endpoint
     listen_pod: Endpoint | None
     kubeconfig: Path | None
     pass_through: Path | None
     state_dir: Path | None
-    token_file: Path | None
-    tls: tuple[str | None, str | None, str] | None
     grace_s: float
     is_sealed: bool
     releases_on_exit: bool

@@ -5,9 +5,9 @@ import itertools
 import logging
 import math
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final, assert_never
+from typing import Final, assert_never
 
 from leaderlease.client.core.clock import Clock
 from leaderlease.client.lease import Denied, Lease
@@ -21,8 +21,7 @@ from leaderlease.parsing.endpoint import Code
 from leaderlease.parsing.values import shown
 from leaderlease.sidecar.identity import Record as SavedClaim
 from leaderlease.sidecar.identity import StateDir
-
-Start = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
+from leaderlease.sidecar.tasks import Tasks
 
 log = logging.getLogger("leaderlease.endpoint")
 
@@ -31,12 +30,7 @@ TIMER_MIN_S: Final = 0.001
 
 
 class Elector:
-    """The ``Election`` of a running endpoint.
-
-    Args:
-        start: Runs a coroutine as a task, and stops the endpoint if that fails.
-        fail: Stops the endpoint after a bug.
-    """
+    """The ``Election`` of a running endpoint."""
 
     def __init__(
         self,
@@ -45,15 +39,13 @@ class Elector:
         client: Client,
         directory: StateDir,
         clock: Clock,
-        start: Start,
-        fail: Callable[[BaseException], None],
+        tasks: Tasks,
     ) -> None:
         self._settings = settings
         self._client = client
         self._directory = directory
         self._clock = clock
-        self._start = start
-        self._fail = fail
+        self._tasks = tasks
         self._state = State()
         self._lease: Lease | None = None
         self._saved: SavedClaim | None = None
@@ -162,7 +154,7 @@ class Elector:
                 self._carry_out(effect)
         except Exception as error:  # noqa: BLE001
             # After half a step, the SDK could renew a lease that the election has forgotten.
-            self._fail(error)
+            self._tasks.fail(error)
             return
         if self._timer is not None:
             self._timer.cancel()
@@ -176,13 +168,13 @@ class Elector:
             case effects.Answer():
                 self._answer(effect.request, effect.answer)
             case effects.ReadDeclaration():
-                self._asking = self._start(self._ask(effect.attempt, partial(self._read_declaration, effect)))
+                self._asking = self._tasks.start(self._ask(effect.attempt, partial(self._read_declaration, effect)))
             case effects.Acquire():
-                self._asking = self._start(self._ask(effect.attempt, partial(self._acquire, effect)))
+                self._asking = self._tasks.start(self._ask(effect.attempt, partial(self._acquire, effect)))
             case effects.Resume():
-                self._asking = self._start(self._ask(effect.attempt, partial(self._resume, effect)))
+                self._asking = self._tasks.start(self._ask(effect.attempt, partial(self._resume, effect)))
             case effects.Renew():
-                self._start(self._renew(self._held(), effect))
+                self._tasks.start(self._renew(self._held(), effect))
             case effects.Announce():
                 self._elected += 1
                 self._log(logging.INFO, self._held(), "elected, term %d, for %s", shown(effect.claim.claimant))
@@ -282,7 +274,7 @@ class Elector:
                 self._log(logging.WARNING, lease, "the release of term %d is not confirmed yet: %s", error)
 
         self._log(logging.INFO, lease, "releasing term %d: %s", reason)
-        task = self._start(release())
+        task = self._tasks.start(release())
         self._releases.add(task)
         task.add_done_callback(self._releases.discard)
 
@@ -312,7 +304,7 @@ class Elector:
             )
 
         if self._read is None or self._read.done():
-            self._read = self._start(read())
+            self._read = self._tasks.start(read())
         return self._read
 
     # --- helpers ---------------------------------------------------------------------------------------------

@@ -46,6 +46,11 @@ Without it, ``MACHINE_ID`` is not trusted, because in a container the ID may com
 """
 SINCE: Final = "since"
 """Name of the file that records when a sidecar first started with this state directory."""
+DISK_TIMEOUT_S: Final = 1.0
+"""How long to wait for disk writes before an exit or a release.
+
+After this timeout, the lease is left to expire. The release request is still sent once the writes finish.
+"""
 RECORD_BYTES_MAX: Final = 4_096
 FOREVER_MS: Final = 1e15
 """A stand-in for infinity, used as the expiry of a permanent lock."""

@@ -10,7 +10,7 @@ from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
 from leaderlease.log_fields import about
-from leaderlease.sidecar.identity import StateDir
+from leaderlease.sidecar.identity import DISK_TIMEOUT_S, StateDir
 from leaderlease.sidecar.lease.state import Term
 from leaderlease.sidecar.successor import choose_successor
 from leaderlease.sidecar.view import View
@@ -25,11 +25,6 @@ SUCCESSOR_TIMEOUT_S: Final = 0.3
 """Timeout for looking up a successor before releasing a lease."""
 CONFIRM_TIMEOUT_S: Final = 2.0
 """How long a majority may take to confirm that a released term has ended."""
-DISK_TIMEOUT_S: Final = 1.0
-"""How long to wait for disk writes before a release. After this timeout, the lease is left to expire.
-
-The release request is still sent once the writes finish.
-"""
 DISK_HANGS: Final = "the disk of --state-dir or --file is not responding"
 
 T = TypeVar("T")
