@@ -94,6 +94,14 @@ def operator(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Replica
 
 
 @pytest.fixture
+def own_operator(api: ApiServer, replicas: list[Replica], tmp_path: Path, namespace: str) -> Replica:
+    """An active operator replica that sees only the test's namespace, so that its metrics count no earlier test."""
+    replica = start(api, replicas, tmp_path, "--watch-namespace", namespace)
+    until("it writes", lambda: replica.is_active)
+    return replica
+
+
+@pytest.fixture
 def proxy(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Iterator[ApiProxy]:
     """A proxy in front of the API server. It stops after the replicas that use it."""
     made = ApiProxy(api, tmp_path / "proxy", f"proxied-{next(_numbers)}")

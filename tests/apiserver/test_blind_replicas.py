@@ -86,7 +86,7 @@ def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterato
         client.acquire(f"{namespace}/billing", "billing-0", timeout=60)
         until("ready", lambda: condition(scene.world.lease(), "Ready") == ELECTED)
         until("all members are known", lambda: (api.get(PATH).get("status") or {}).get("summary") == "3/3")
-        scene.since = len(api.audit())
+        scene.since = api.audit_end()
         yield scene
 
 

@@ -9,12 +9,14 @@ from typing import Any
 import pytest
 import trustme
 
+from leaderlease.controller.seals.lease_object import sealed_lease
 from leaderlease.local.quorum import LocalQuorum
-from support.apiserver import ApiServer
+from support.apiserver import ApiError, ApiServer
 from support.certificates import issue_files
 from support.mirror import GROUP, World, serving, start
 from support.operators import Replica
 from support.program import free_ports
+from support.seals import Migrating, enforcing
 from support.waiting import until
 
 QUORUM = "evictions"
@@ -113,7 +115,7 @@ class Shop(World):
 
     def requests(self, path: str, since: int = 0) -> int:
         """Count the audited requests for a path relative to ``self.path``."""
-        return sum(one["requestURI"] == f"{self.path}/{path}" for one in self.api.audit()[since:])
+        return sum(one["requestURI"] == f"{self.path}/{path}" for one in self.api.audit(since))
 
     def wait_skipped(self, name: str, why: str) -> None:
         """Wait for an EvictionSkipped Event that contains ``why``, and check that the pod still exists."""
@@ -192,7 +194,7 @@ def test_evictions_continue_as_long_as_replacement_pods_get_a_sidecar(shop: Shop
         shop.create("web-0")
         shop.select()
         until("it is evicted", lambda: not shop.names())
-        since = len(shop.api.audit())
+        since = shop.api.audit_end()
         shop.create("web-1")
         until("the operator has read it", lambda: shop.requests("web-1", since), poll_s=0.5)  # noqa: B023
         shop.api.request("DELETE", f"{shop.path}/web-1")
@@ -211,10 +213,52 @@ def test_evictions_stop_if_replacement_pods_never_get_a_sidecar(shop: Shop) -> N
     shop.wait_skipped("web-3", "got no sidecar either")
 
 
-def test_pod_without_its_lease_endpoint_is_evicted_only_if_its_replacement_can_lead(shop: Shop) -> None:
+@pytest.fixture
+def policy(api: ApiServer) -> Iterator[None]:
+    if api.version < (1, 30):
+        pytest.skip("admission policies need Kubernetes 1.30")
+    with enforcing(api):
+        yield
+
+
+def test_l15_controller_cannot_create_an_endpoint_pod_that_could_not_lead(policy: None, shop: Shop) -> None:
+    """Nothing waits for the status: a new or corrected LeaderLease counts for the very next pod."""
+    app = Migrating(shop)
+    endpoint = {"lease-endpoint": app.replaces, "pass-through": "false"}
+
+    def refusal(kind: str = "ReplicaSet", **annotations: str) -> str:
+        try:
+            made = shop.create("web-0", kind, "?dryRun=All", **annotations)
+        except ApiError as error:
+            return str(error)
+        return "" if "initContainers" in made["spec"] else "not injected"
+
+    shop.select()
+    assert app.elect("old", duration_s=15)
+    assert "does not exist" in refusal(**endpoint)
+    assert (refusal("", **endpoint), refusal()) == ("", "")
+
+    app.apply(leaseDuration="15s")
+    assert "at least 16s" in refusal(**endpoint)
+    assert refusal("", **endpoint) == ""
+    app.apply(leaseDuration="16s")
+    assert refusal(**endpoint) == ""
+
+    other = Migrating(shop, "sealed")
+    shop.api.request("POST", other.path.rpartition("/")[0], sealed_lease(other.replaces, owner=other.name, token="1"))
+    shop.delete()
+    until("the cache has lost the LeaderLease", lambda: refusal() == "")
+    assert refusal(**endpoint | {"lease-endpoint": other.replaces}) == ""
+
+
+def test_pod_without_its_lease_endpoint_is_evicted_only_if_its_replacement_can_lead(policy: None, shop: Shop) -> None:
+    app = Migrating(shop, "old")
+    assert app.elect("right-a", duration_s=15)
     for name, lease in (("right-a", "old"), ("wrong-a", "other")):
         shop.create(name, **{"lease-endpoint": f"{shop.namespace}/{lease}", "pass-through": "false"})
     shop.select()
-    shop.apply(leaseDuration="16s", replaces=f"{shop.namespace}/old")
+    app.apply(leaseDuration="15s")
+    shop.wait_skipped("right-a", "at least 16s")
+    app.apply(leaseDuration="16s")
     until("the pod is evicted", lambda: "no Lease endpoint" in shop.notes("EvictedForInjection").get("right-a", ""))
     shop.wait_skipped("wrong-a", "could never lead")

@@ -85,13 +85,13 @@ class Site:
         return self.owner_uid in {one["uid"] for one in owners}
 
     def requests(self, since: int) -> list[tuple[str, str]]:
-        """Return the verb and resource of each operator request, starting at audit log entry ``since``."""
-        entries = [one for one in self.api.audit()[since:] if one["user"]["username"] == self.name]
+        """Return the verb and resource of each operator request, from position ``since`` of the audit log."""
+        entries = [one for one in self.api.audit(since) if one["user"]["username"] == self.name]
         return [(one["verb"], one.get("objectRef", {}).get("resource", "")) for one in entries]
 
     def check_again(self) -> None:
         """Change an unrelated LeaderQuorum annotation and wait until the operator starts to check the nodes again."""
-        since = len(self.api.audit())
+        since = self.api.audit_end()
         self.patch(self.quorum, {"metadata": {"annotations": {"example.com/seen": str(since)}}})
         until("a check has begun", lambda: ("get", "statefulsets") in self.requests(since))
 
@@ -138,7 +138,7 @@ def test_objects_restored_from_backup_are_adopted_without_repeated_writes(api: A
         until(f"{path} is adopted", lambda path=path: site.is_adopted(path))
     until("the obsolete key is removed", lambda: "restart" not in api.get(f"{site.maps}/node-clusters")["data"])
     site.check_again()
-    since = len(api.audit())
+    since = api.audit_end()
     for _ in range(3):
         site.check_again()
     assert ("patch", "configmaps") not in site.requests(since)

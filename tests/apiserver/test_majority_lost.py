@@ -60,7 +60,7 @@ def test_loss_of_majority_is_reported_exactly_once(api: ApiServer, namespace: st
                     client.acquire(f"{namespace}/{name}", "billing-0")
                 until("ready", lambda: ready(world) == {("True", "LeaderElected")})
                 until("its role", lambda: world.role("billing-0") == "leader")
-                since, began = len(api.audit()), time.monotonic()
+                since, began = api.audit_end(), time.monotonic()
                 for node in nodes.nodes[:2]:
                     nodes.kill(node)
                 until("told", lambda: ready(world) == {NO_MAJORITY})

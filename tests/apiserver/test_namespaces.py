@@ -63,8 +63,8 @@ class Tenants:
         return replica
 
     def requests(self, world: World, since: int) -> list[str]:
-        """Return the URIs of the operator's requests in a namespace, starting at audit log entry ``since``."""
-        ours = (one["requestURI"] for one in self.api.audit()[since:] if one["user"]["username"] == self.user)
+        """Return the URIs of the operator's requests in a namespace, from position ``since`` of the audit log."""
+        ours = (one["requestURI"] for one in self.api.audit(since) if one["user"]["username"] == self.user)
         return [uri for uri in ours if f"/namespaces/{world.namespace}/" in uri]
 
 
@@ -99,7 +99,7 @@ def test_missing_namespace_does_not_block_reconciliation_of_other_namespaces(
     with served(tenants.main, client):
         until("reported", lambda: tenants.preview.namespace in reported(api))
         assert "forbidden" in reported(api)
-        since = len(api.audit())
+        since = api.audit_end()
         until("it has tried again", lambda: len(tenants.requests(tenants.preview, since)) >= 2, poll_s=0.5)
         assert all(uri.endswith("/leaderleases?limit=1") for uri in tenants.requests(tenants.preview, since))
         assert not [uri for uri in tenants.requests(tenants.main, since) if "limit=500" in uri]
@@ -130,7 +130,7 @@ def test_restarted_operator_keeps_leases_declared_in_a_namespace_it_cannot_read(
     assert first.stop() == 0
     preview.delete("gone")
     tenants.grant(preview, without="pods")
-    since = len(api.audit())
+    since = api.audit_end()
     tenants.start()
     with served(tenants.main, client):
         until("the refused kind is reported", lambda: "pods is forbidden" in reported(api))
@@ -151,7 +151,7 @@ def test_leases_stay_declared_when_the_operator_stops_watching_their_namespace(
     preview.apply()
     until("declared", lambda: declared(preview))
     assert first.stop() == 0
-    since = len(api.audit())
+    since = api.audit_end()
     tenants.start(tenants.main)
     with served(tenants.main, client):
         pass

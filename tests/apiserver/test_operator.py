@@ -204,9 +204,8 @@ def test_idle_operator_writes_nothing(
     """
     operator, second = (start(api, replicas, tmp_path, "--resync", "1") for _ in range(2))
     world.pod("billing-0", "10.0.0.10")
-    times = {"leaseDuration": "60s", "retryPeriod": "500ms"}  # reading the audit log can pause this process's renewals
     for name in ("billing", "let-go", "new"):
-        world.apply(name, leaderService={**SERVICE, "name": f"{name}-leader"}, **times)
+        world.apply(name, leaderService={**SERVICE, "name": f"{name}-leader"}, retryPeriod="500ms")
         until("declared", lambda: declared(world, name))  # noqa: B023
     held, gone = (client.acquire(f"{world.namespace}/{name}", "billing-0") for name in ("billing", "let-go"))
     until("the whole status", lambda: holder(world) == "billing-0" and world.role("billing-0") == "leader")
@@ -230,7 +229,7 @@ def test_idle_operator_writes_nothing(
         return total / series(scrapes[0], "leaderlease_reconcile_leases")
 
     def stretch(rounds: int) -> list[tuple[str, str, int]]:
-        since, began, looked = len(api.audit()), renewals(quorum), looks()
+        since, began, looked = api.audit_end(), renewals(quorum), looks()
         until("leases are renewed", lambda: renewals(quorum) >= began + rounds, STRETCH_MAX_S)
         until("leases are looked at", lambda: looks() >= looked + LOOKS, STRETCH_MAX_S)
         return writes(since)

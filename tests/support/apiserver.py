@@ -20,6 +20,8 @@ from support.program import Program, free_ports
 from support.waiting import until
 
 READY_TIMEOUT_S = 90.0
+AUDIT_MB_MAX = 10_000
+"""More than a session writes. By default, the API server begins a new audit log after 100 MB."""
 ASSETS_VARIABLE = "KUBEBUILDER_ASSETS"
 APPLY = "application/apply-patch+yaml"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
@@ -110,6 +112,7 @@ class ApiServer:
             # No controller creates service accounts here, so only a test that creates them can use the plugin.
             *(() if self._mounts_accounts else ("--disable-admission-plugins=ServiceAccount",)),
             *(audit if is_audited else ()),
+            f"--audit-log-maxsize={AUDIT_MB_MAX}",
             *("--audit-log-mode=blocking", "--endpoint-reconciler-type=none"),
         )
         until("the API server is ready", self._is_ready, READY_TIMEOUT_S)
@@ -171,10 +174,20 @@ class ApiServer:
         name = body["metadata"]["name"]
         return self.request("PATCH", f"{path}/{name}?fieldManager={manager}&force=true", dict(body), content=APPLY)
 
-    def audit(self) -> list[dict[str, Any]]:
-        """Return the audit log entries of all completed requests."""
-        with self.audit_log.open() as lines:
-            entries = [json.loads(line) for line in lines if line.endswith("\n")]
+    def audit_end(self) -> int:
+        """Return the position of the audit log's end, for ``since``."""
+        return self.audit_log.stat().st_size
+
+    def audit(self, since: int = 0) -> list[dict[str, Any]]:
+        """Return the audit log entries of the requests that were completed after the position ``since``.
+
+        Parsing the whole log of a session takes seconds, in which the clients of this process may not renew.
+        """
+        with self.audit_log.open("rb") as lines:
+            if since:
+                lines.seek(since - 1)
+                lines.readline()  # the position may lie in an entry that was being written
+            entries = [json.loads(line) for line in lines.read().split(b"\n")[:-1]]
         return [entry for entry in entries if entry["stage"] == "ResponseComplete"]
 
     # --- inside ----------------------------------------------------------------------------------------------

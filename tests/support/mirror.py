@@ -17,6 +17,8 @@ LEASES = "/apis/coordination.k8s.io/v1/namespaces/{}/leases"
 QUORUM = "operators"
 SERVICE = {"name": "billing-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
 """A ``leaderService``."""
+DURATION = "60s"
+"""The ``leaseDuration`` unless a test gives one. On a busy machine, a test's client can miss the default of 3 s."""
 
 
 class World:
@@ -33,7 +35,7 @@ class World:
             "apiVersion": "leaderlease.dev/v1alpha1",
             "kind": "LeaderLease",
             "metadata": {"name": name, "namespace": self.namespace},
-            "spec": {"quorum": self.quorum, **spec},
+            "spec": {"quorum": self.quorum, "leaseDuration": DURATION, **spec},
         }
         return dict(self.api.apply(body, f"{GROUP}/namespaces/{self.namespace}/leaderleases"))
 
@@ -92,6 +94,12 @@ class World:
 def holder(world: World, name: str = "billing") -> str:
     """Return the holder's identity from the LeaderLease status."""
     return str((world.status(name).get("holder") or {}).get("identity", ""))
+
+
+def holders(world: World) -> list[str]:
+    """Return the holder's identity from the status of each LeaderLease in the namespace that has a holder."""
+    items = world.api.request("GET", f"{GROUP}/namespaces/{world.namespace}/leaderleases")["items"]
+    return [found["identity"] for item in items if (found := item.get("status", {}).get("holder"))]
 
 
 def declared(world: World, name: str = "billing") -> bool:

@@ -52,10 +52,10 @@ class Replica(Program):
         return sum(float(line.split()[-1]) for line in lines if label in line)
 
     def writes(self, api: ApiServer, since: int = 0) -> list[tuple[str, str, int]]:
-        """Return the replica's write requests, starting at entry ``since`` of the audit log."""
+        """Return the replica's write requests, from position ``since`` of the audit log."""
         return [
             (entry["verb"], _object_uri(entry), entry["responseStatus"]["code"])
-            for entry in api.audit()[since:]
+            for entry in api.audit(since)
             if entry["user"]["username"] == self.user and entry["verb"] not in READS
         ]
 

@@ -42,7 +42,7 @@ class Tenant(World):
 
     def create(self, **spec: Any) -> None:
         """Apply the LeaderLease."""
-        self.apply(**{"leaseDuration": "60s", "leaderService": SERVICE, **spec})
+        self.apply(**{"leaderService": SERVICE, **spec})
 
     def elect(self) -> None:
         """Give the lease to whichever pod is not the current leader."""
