@@ -11,7 +11,11 @@ silent for the whole duration (L6), or has ended (L8). In every other case it st
 | a check or request ends | -        | FREE            | -              | -                 |
 | the lease is lost       | -        | FREE            | FREE           | FREE              |
 | its time has come       | -        | -               | release, FREE  | release, FREE     |
-| the program has ended   |          | FREE            | CLOSING        |                   |
+| the program has ended   |          | FREE (1)        | CLOSING (1)    |                   |
+| a client connects       |          |                 |                | expire, FREE (2)  |
+
+(1) Nothing changes if the claim is that of the previous process, and the claimant has not written since.
+(2) Only if the lease is closing because the endpoint exits: the connection shows that the program still runs.
 """
 
 import math
