@@ -24,7 +24,7 @@ ENDPOINT_PASS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]
      "fresh.symlink_to(self._account / name)", "fresh.write_bytes((self._account / name).read_bytes())",
      (f"{FILES}l15_token_follows_the_kubelets",)),
     ("the real service account is overwritten", "L15", "PassThrough._prepare",
-     "self._directory.samefile(self._account)", "self._directory == self._account",
+     "self.directory.samefile(self._account)", "self.directory == self._account",
      (f"{FILES}l15_real_service_account_is_never_overwritten",)),
     ("the endpoint's certificate is a CA", "L16", "issue",
      "x509.BasicConstraints(ca=False, path_length=None), critical=True)\n.add_extension(usage,",

@@ -205,7 +205,7 @@ class Served:
         self._context = None
         if passing is not None:
             asyncio.run_coroutine_threadsafe(passing.run(), self.loop)
-            self._context = ssl.create_default_context(cafile=passing.certificate.with_name("ca.crt"))
+            self._context = ssl.create_default_context(cafile=passing.directory / "ca.crt")
             self._context.verify_flags |= ssl.VERIFY_X509_STRICT
             self._context.options &= ~getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
             self._context.set_alpn_protocols(["h2", "http/1.1"])

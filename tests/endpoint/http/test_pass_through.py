@@ -34,8 +34,13 @@ def mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
+def own_certificate(passing: PassThrough) -> bytes:
+    """Return the first certificate in ``ca.crt``."""
+    return b"".join((passing.directory / "ca.crt").read_bytes().partition(b"-----END CERTIFICATE-----\n")[:2])
+
+
 def test_l16_certificate_lasts_ten_years_and_can_sign_nothing(passing: PassThrough) -> None:
-    certificate = x509.load_pem_x509_certificate(passing.certificate.read_bytes())
+    certificate = x509.load_pem_x509_certificate(own_certificate(passing))
     certificate.verify_directly_issued_by(certificate)
     extension = certificate.extensions.get_extension_for_class
     assert not extension(x509.BasicConstraints).value.ca
@@ -50,13 +55,13 @@ def test_l16_everyone_can_read_the_certificates_and_only_the_owner_the_key(
     shared, state = tmp_path / "shared", tmp_path / "state"
     before = os.umask(0o077)
     try:
-        own = PassThrough(shared, state, "127.0.0.1").certificate
+        own = own_certificate(PassThrough(shared, state, "127.0.0.1"))
     finally:
         os.umask(before)
-    assert sorted(path.name for path in shared.iterdir()) == ["ca.crt", "endpoint.crt", "namespace", "token"]
-    assert [mode(path) for path in (shared, shared / "ca.crt", own, state / FILE_KEY)] == [0o755, 0o644, 0o644, 0o600]
-    assert (shared / "ca.crt").read_bytes() == own.read_bytes() + api.authority.cert_pem.bytes()
-    assert b"PRIVATE" not in own.read_bytes()
+    assert sorted(path.name for path in shared.iterdir()) == ["ca.crt", "namespace", "token"]
+    assert [mode(path) for path in (shared, shared / "ca.crt", state / FILE_KEY)] == [0o755, 0o644, 0o600]
+    assert (shared / "ca.crt").read_bytes() == own + api.authority.cert_pem.bytes()
+    assert b"PRIVATE" not in own
 
 
 def test_l15_token_follows_the_kubelets(passing: PassThrough, tmp_path: Path) -> None:
@@ -79,8 +84,8 @@ def test_l15_moved_service_account_comes_before_the_usual_one(
 
 
 def test_l16_restart_keeps_the_certificate(passing: PassThrough, tmp_path: Path, state_dir: Path) -> None:
-    before = passing.certificate.read_bytes()
-    assert PassThrough(tmp_path / "shared", state_dir, "127.0.0.1").certificate.read_bytes() == before
+    before = own_certificate(passing)
+    assert own_certificate(PassThrough(tmp_path / "shared", state_dir, "127.0.0.1")) == before
 
 
 def _pair(host: str = "127.0.0.1", now: datetime.datetime = NOW) -> list[bytes]:
@@ -108,7 +113,7 @@ def test_l16_unusable_key_file_is_replaced(
     path = write(tmp_path / FILE_KEY, DAMAGES[damage]())
     passing = PassThrough(tmp_path / "shared", tmp_path, "127.0.0.1")
     assert str(path) in caplog.text
-    assert path.read_bytes().endswith(passing.certificate.read_bytes())
+    assert path.read_bytes().endswith(own_certificate(passing))
     assert Served(stack, passing).connect().ask(request("GET", LEASE)).status == 200
 
 
@@ -140,7 +145,7 @@ def test_l16_new_ca_of_the_cluster_is_published_and_trusted_and_a_damaged_one_is
     served, published = Served(stack, passing), tmp_path / "shared/ca.crt"
     api.certify(trustme.CA(), "127.0.0.1")
     write(tmp_path / "account/ca.crt", ca := api.authority.cert_pem.bytes())
-    wanted = passing.certificate.read_bytes() + ca
+    wanted = own_certificate(passing) + ca
     until("the new CA is published", lambda: published.read_bytes() == wanted)
     write(tmp_path / "account/ca.crt", ca[:100])
     until("the damage is logged", lambda: str(tmp_path / "account/ca.crt") in caplog.text)
@@ -191,7 +196,7 @@ def test_directory_whose_links_other_users_cannot_follow_is_logged(
     passing: PassThrough, state_dir: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The root of an emptyDir in memory has this mode, and belongs to root."""
-    shared = passing.certificate.parent
+    shared = passing.directory
     shared.chmod(0o1777)
     monkeypatch.setattr(os, "geteuid", lambda: shared.stat().st_uid + 1)
     PassThrough(shared, state_dir, "127.0.0.1")

@@ -23,7 +23,6 @@ from leaderlease.wire.tls import PEM_BYTES_MAX
 
 VARIABLE_ACCOUNT: Final = "LEADERLEASE_SERVICE_ACCOUNT_DIR"
 FILE_CA: Final = "ca.crt"
-FILE_CERTIFICATE: Final = "endpoint.crt"
 LINKS: Final = ("token", "namespace")
 CHECK_S: Final = 5.0
 """How often the cluster's CA is read."""
@@ -38,7 +37,6 @@ class PassThrough:
         host: The host that the endpoint listens on.
 
     Attributes:
-        certificate: The file with the endpoint's own certificate.
         context: The TLS context of the endpoint's port.
 
     Raises:
@@ -47,12 +45,11 @@ class PassThrough:
 
     def __init__(self, directory: Path, state_dir: Path | None, host: str) -> None:
         address = read_address(os.environ)
-        self._directory = directory.absolute()
+        self.directory = directory.absolute()
         self._account = _find_account()
         self._ca = self._read_ca()
         self.upstream = Upstream(*address, self._trusting(self._ca))
         self.context, self._own = load_or_issue(state_dir, host)
-        self.certificate = self._directory / FILE_CERTIFICATE
         self._trouble = ""
         try:
             self._prepare()
@@ -69,33 +66,32 @@ class PassThrough:
         await relay(self.upstream, client, head, target)
 
     def _prepare(self) -> None:
-        if not self._directory.is_dir():
-            self._directory.mkdir(parents=True)
-            self._directory.chmod(0o755)
-        if self._directory.samefile(self._account):
+        if not self.directory.is_dir():
+            self.directory.mkdir(parents=True)
+            self.directory.chmod(0o755)
+        if self.directory.samefile(self._account):
             raise ConfigError(
-                f"--pass-through {self._directory} is the directory of the service account itself; "
+                f"--pass-through {self.directory} is the directory of the service account itself; "
                 f"use another directory, or set {VARIABLE_ACCOUNT} to the real service account"
             )
-        found = self._directory.stat()
+        found = self.directory.stat()
         if found.st_mode & stat.S_ISVTX and found.st_mode & stat.S_IWOTH and found.st_uid != os.geteuid():
             log.warning(
                 "--pass-through %s has the sticky bit, so Linux may forbid other users to follow the link to the "
                 "token; use a subdirectory",
-                self._directory,
+                self.directory,
             )
         for name in LINKS:
             # The kubelet replaces the token, so a copy would expire.
-            fresh = self._directory / f".{name}.tmp"
+            fresh = self.directory / f".{name}.tmp"
             fresh.unlink(missing_ok=True)
             fresh.symlink_to(self._account / name)
-            fresh.replace(self._directory / name)
-        write_atomically(self.certificate, self._own, 0o644)
+            fresh.replace(self.directory / name)
         self._publish(self._ca)
 
     def _publish(self, ca: bytes) -> None:
         # A client that reads only the first certificate needs the endpoint's.
-        write_atomically(self._directory / FILE_CA, self._own + ca, 0o644)
+        write_atomically(self.directory / FILE_CA, self._own + ca, 0o644)
 
     async def _check(self, worker: Worker) -> None:
         try:
@@ -144,7 +140,7 @@ class PassThrough:
         return context
 
     def _unwritable(self, error: OSError) -> ConfigError:
-        return ConfigError(f"could not write to --pass-through {self._directory}: {error.strerror}")
+        return ConfigError(f"could not write to --pass-through {self.directory}: {error.strerror}")
 
 
 def _find_account() -> Path:
