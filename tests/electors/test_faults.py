@@ -26,6 +26,7 @@ def test_l8_leader_keeps_its_term_when_the_endpoint_restarts(world: World, libra
     """Python's library ends at the first refused connection: see ``test_libraries.py``."""
     first, second = world.leader_and_standby(library, DEFAULT, "--release-on-exit")
     term = world.term()
+    first.endpoint.until_saved()
     first.endpoint.signal(how)
     first.endpoint.exit_code()
     first.endpoint.start()

@@ -91,6 +91,7 @@ def test_library_ends_at_a_refused_connection_and_the_restarted_program_keeps_th
 ) -> None:
     first, _ = world.leader_and_standby(library, ENDLESS)
     term = world.term()
+    first.endpoint.until_saved()
     first.endpoint.kill()
     assert first.elector.exit_code() == 1
     assert "urllib3.exceptions" in first.elector.output

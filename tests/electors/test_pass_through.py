@@ -61,6 +61,11 @@ def reconciled(pod: Pod) -> list[str]:
     return [one.detail for one in pod.elector.entries if one.event == "reconciled"]
 
 
+def requested(account: Account) -> list[str]:
+    """Return the URIs of the account's requests that the API server has logged, which it does after it has answered."""
+    return [one["requestURI"] for one in account.api.audit() if account.namespace in one["user"]["username"]]
+
+
 def leader_and_warm_standby(world: World, account: Account) -> list[Pod]:
     """The managers make their own lock and identity."""
     pods = [world.pod(name, account=account) for name in "ab"]
@@ -82,9 +87,8 @@ def test_l17_warm_standby_watches_through_the_endpoint_and_takes_over(world: Wor
     create_config_map(account, "later")
     second.elector.until("reconciled", "later")
     assert (reconciled(first), reconciled(second)) == (["listed", "watched"], ["later"])
-    paths = [one["requestURI"] for one in account.api.audit() if account.namespace in one["user"]["username"]]
-    assert any("/configmaps/later" in path for path in paths)
-    assert not any("/leases" in path for path in paths)
+    until("the write is in the audit log", lambda: any("/configmaps/later" in path for path in requested(account)))
+    assert not any("/leases" in path for path in requested(account))
 
 
 @each(in_ci=IN_CI)
@@ -112,6 +116,7 @@ def test_l18_managers_keep_their_roles_and_watch_again_after_the_endpoints_resta
     world.declare(DEFAULT)
     first, second = leader_and_warm_standby(world, account)
     create_config_map(account, "before")
+    first.endpoint.until_saved()
     for pod in (first, second):
         pod.elector.until("seen", "before")
         pod.endpoint.kill()

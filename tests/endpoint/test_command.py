@@ -102,7 +102,7 @@ def test_l8_restarted_endpoint_continues_the_term_whatever_is_declared_by_then(
     declare(quorum.endpoints, lease, Spec(600_000, replaces=lease))
     endpoint = endpoints.start("pod", lease, "--sealed", *NO_GRACE)
     term = endpoint.until_accepted("a", 60)
-    until("the claim is saved", lambda: list(endpoint.state.glob("*.nonce")))
+    endpoint.until_saved()
     endpoint.signal(number)
     assert endpoint.exit_code() == (0 if number == signal.SIGTERM else -number)
     declare(quorum.endpoints, lease, Spec(3_000, mode="Paused"))
@@ -119,7 +119,9 @@ def test_l8_closing_lease_is_neither_resumed_nor_released_by_the_next_process(
 ) -> None:
     endpoint = endpoints.start("pod", lease, "--step-down-grace", "10m")
     endpoint.until_accepted("a")
+    endpoint.until_saved()
     assert code_of(endpoint.put("")) == (200, "")
+    until("the claim is erased", lambda: not list(endpoint.state.glob("*.nonce")))
     assert endpoint.stop() == 0
     endpoint.start().until_answer((409, "HeldElsewhere"), "a")
 
@@ -142,6 +144,7 @@ def test_l8_signal_for_the_endpoint_alone_releases_nothing(endpoints: LeaseEndpo
         return json.loads(connection.getresponse().read())["kind"] == "Lease"
 
     until("a write is accepted", is_renewed)
+    endpoint.until_saved()
     assert endpoint.stop() == 0
     connection.close()
     assert endpoint.start().until_accepted("a") == term
@@ -163,7 +166,7 @@ def test_l8_program_that_reads_during_the_exit_keeps_the_lease_from_being_releas
 def test_l8_signal_right_after_a_restart_releases_nothing(endpoints: LeaseEndpoints, lease: str) -> None:
     endpoint = endpoints.start("pod", lease, "--release-on-exit", *NO_GRACE)
     term = endpoint.until_accepted("a")
-    until("the claim is saved", lambda: list(endpoint.state.glob("*.nonce")))
+    endpoint.until_saved()
     endpoint.kill()
     assert endpoint.start().stop() == 0
     assert endpoint.start().until_accepted("a") == term

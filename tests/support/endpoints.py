@@ -130,6 +130,10 @@ class LeaseEndpoint(Program):
         """Repeat a write until it is accepted, and return the term."""
         return int(self.until_answer((200, ""), holder, duration_s).json["metadata"]["resourceVersion"])
 
+    def until_saved(self) -> None:
+        """Wait until the claim is in the state directory. The endpoint answers the program before that."""
+        until(f"{self.identity} has saved its claim", lambda: list(self.state.glob("*.nonce")))
+
     def report(self) -> dict[str, Any]:
         """Return the document of the read-only port."""
         return ask(self.pod_port, "GET", f"/v1/leases/{self.lease.partition('/')[2]}").json
