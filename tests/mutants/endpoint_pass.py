@@ -55,7 +55,7 @@ ENDPOINT_PASS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]
      "server.channel.begin_idle()", "server.channel.close()\nclient.channel.close()",
      (f"{UPSTREAM}l17_upstream_that_closes_while_idle_does_not_disturb_a_write_on_that_connection",)),
     ("back pressure counts as a dead connection", "L17", "review",
-     "0 if is_held_back else ", "", (f"{RELAY}l17_back_pressure_outlasts_the_timeout_for_dead_connections",)),
+     "0 if is_held_back else ", "", (f"{RELAY}l17_back_pressure_suspends_the_timeout_for_dead_connections",)),
     ("passed requests do not give way to the Lease", "L18", "Server._answer",
      "if self._pass_through is not None:", "if False:",
      (f"{UPSTREAM}l18_passed_requests_give_way_to_a_write_but_do_not_stop",)),

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import logging
 import select
 import socket
 import ssl
@@ -38,6 +39,12 @@ def request(method: str, target: str, *lines: str, body: bytes = b"") -> bytes:
 def chunk(data: bytes) -> bytes:
     """Return one chunk of a body. Without data, it is the end of the body."""
     return b"%x\r\n%b\r\n" % (len(data), data)
+
+
+def logged(records: list[logging.LogRecord], level: int = logging.WARNING) -> list[str]:
+    """Return the endpoint's messages from that level up. What an earlier test has left behind may log too."""
+    ours = (record for record in records if record.name.startswith("leaderlease.endpoint") and record.levelno >= level)
+    return [logging.Formatter().format(record) for record in ours]
 
 
 @dataclass
@@ -140,11 +147,14 @@ class ScriptedApiServer:
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.set_alpn_protocols(["h2", "http/1.1"])
         self.context.options |= getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
+        # An endpoint that closes before it has read a ticket would reset the connection, where a test expects its end.
+        self.context.num_tickets = 0
         authority.issue_cert(*names).configure_cert(self.context)
 
     def accept(self) -> Wire:
         accepted, _ = self.listener.accept()
         accepted.settimeout(PATIENCE_S)
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         wire = Wire(self.context.wrap_socket(accepted, server_side=True))
         self._stack.callback(wire.close)
         return wire

@@ -79,7 +79,8 @@ def _refusal(response: Response) -> tuple[int, str]:
 
 
 def _logged(caplog: pytest.LogCaptureFixture) -> list[tuple[str, str]]:
-    return [(record.levelname, record.getMessage().removeprefix(f"{LEASE}: ")) for record in caplog.records]
+    ours = (record for record in caplog.records if record.name == "leaderlease.endpoint.api")
+    return [(record.levelname, record.getMessage().removeprefix(f"{LEASE}: ")) for record in ours]
 
 
 # --- answers -------------------------------------------------------------------------------------------------

@@ -20,7 +20,7 @@ from leaderlease.endpoint.http.self_signed import issue
 from leaderlease.endpoint.http.server import Server
 from leaderlease.errors import ConfigError
 from support.certificates import write
-from support.pass_through import LEASE, ScriptedApiServer, Served, request
+from support.pass_through import LEASE, ScriptedApiServer, Served, logged, request
 from support.waiting import until
 
 NOW = datetime.datetime.now(datetime.UTC)
@@ -164,7 +164,7 @@ def test_plain_request_at_the_tls_port_is_logged_once_and_a_probe_is_not(
             client.end_output()
         with contextlib.suppress(ConnectionResetError):
             assert not client.read().startswith(b"HTTP")
-    assert ["HTTPS" in record.getMessage() for record in caplog.records] == [True]
+    assert ["HTTPS" in message for message in logged(caplog.records)] == [True]
 
 
 @pytest.mark.parametrize(

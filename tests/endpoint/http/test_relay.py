@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from leaderlease.endpoint.http import liveness, relay
+from leaderlease.endpoint.http.channel import Channel
 from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, request
 from support.waiting import until
 
@@ -190,7 +191,6 @@ def test_l17_early_answer_reaches_a_client_that_is_still_sending(
 ) -> None:
     body = bytes(32 << 20)
     client, server = begin(served, api, request("POST", PODS, f"Content-Length: {len(body)}"))
-    server.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     with ThreadPoolExecutor() as pool:
         sending = pool.submit(client.send, body)
         server.read(1 << 20)
@@ -339,6 +339,26 @@ def test_l17_slow_reader_stops_the_sender_and_loses_nothing(served: Served, api:
     assert hashlib.sha256(reader.read(count)).digest() == sent.digest()
 
 
+def test_l17_back_pressure_suspends_the_timeout_for_dead_connections(
+    served: Served, api: ScriptedApiServer, opened: list[Channel], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(liveness, "UNACKNOWLEDGED_MAX_MS", 600_000)
+    monkeypatch.setattr(liveness, "REVIEW_S", 0.05)
+    client, server = tunnel(served, api)
+
+    def timeout_ms() -> int:
+        return opened[0].socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
+
+    data = bytes(16 << 20)
+    with ThreadPoolExecutor() as pool:
+        sending = pool.submit(client.send, data)
+        until("the timeout is suspended", lambda: not timeout_ms())
+        assert server.read(len(data)) == data
+        sending.result()
+    assert until("the timeout applies again", timeout_ms) == 600_000
+
+
+@pytest.mark.nightly
 def test_l17_back_pressure_outlasts_the_timeout_for_dead_connections(
     served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -2,9 +2,7 @@
 
 import asyncio
 import contextlib
-import gc
 import socket
-import ssl
 import threading
 from collections import Counter
 from pathlib import Path
@@ -17,7 +15,20 @@ from leaderlease.endpoint.http import limits, upstream
 from leaderlease.endpoint.http.channel import Channel
 from leaderlease.endpoint.http.pass_through import PassThrough
 from leaderlease.endpoint.http.turns import Turns
-from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, point_at, request
+from leaderlease.endpoint.http.upstream import CONNECT_MAX_S
+from support.pass_through import (
+    CHUNKED,
+    CLAIM,
+    LEASE,
+    OK,
+    ScriptedApiServer,
+    Served,
+    Wire,
+    chunk,
+    logged,
+    point_at,
+    request,
+)
 from support.waiting import until, until_async
 
 PODS = request("GET", "/api/v1/pods")
@@ -55,17 +66,27 @@ def test_l16_unverified_upstream_gets_no_request(served: Served, api: ScriptedAp
     assert (answer.status, "certificate" in answer.json["message"]) == (502, True)
 
 
+@pytest.mark.usefixtures("api")
 def test_l18_refused_connection_gives_502_and_one_warning(
-    served: Served, api: ScriptedApiServer, caplog: pytest.LogCaptureFixture
+    stack: contextlib.ExitStack,
+    tmp_path: Path,
+    state_dir: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
-    api.listener.shutdown(socket.SHUT_RD)
+    # The port stays bound, so that no other process can listen there.
+    closed = stack.enter_context(socket.socket())
+    closed.bind(("127.0.0.1", 0))
+    port = closed.getsockname()[1]
+    monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(port))
+    served = Served(stack, PassThrough(tmp_path / "shared", state_dir, "127.0.0.1"))
     client = served.connect()
     for data in (PODS, request("POST", "/api/v1/pods", body=b"{}")):
         answer = client.ask(data)
         assert (answer.status, answer.json["kind"], answer.json["code"]) == (502, "Status", 502)
-        assert f"127.0.0.1:{api.port}" in answer.json["message"]
+        assert f"127.0.0.1:{port}" in answer.json["message"]
         assert client.ask(PUT).status == 200
-    assert [record.levelname for record in caplog.records] == ["WARNING"]
+    assert len(logged(caplog.records)) == 1
     assert served.upstream_connections() == 0
 
 
@@ -79,11 +100,11 @@ def test_upstream_that_fails_and_works_in_turns_does_not_flood_the_log(
         api.listener.accept()[0].close()
         assert client.message().status == 502
         pass_one(client, api)
-    assert [record.levelname for record in caplog.records].count("WARNING") == 1
+    assert len(logged(caplog.records)) == 1
 
 
 def test_l18_hung_handshake_gives_502(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert upstream.CONNECT_MAX_S < 5
+    assert CONNECT_MAX_S < 5
     monkeypatch.setattr(upstream, "CONNECT_MAX_S", 0.1)
     assert served.connect().ask(PODS).status == 502
 
@@ -135,6 +156,14 @@ def test_l17_upstream_that_closes_while_idle_does_not_disturb_a_write_on_that_co
     pass_one(client, api)
 
 
+def test_l17_session_ticket_does_not_end_a_connection(served: Served, api: ScriptedApiServer) -> None:
+    api.context.num_tickets = 2
+    client = served.connect()
+    server = pass_one(client, api)
+    client.send(PODS)
+    assert server.head().line == "GET /api/v1/pods HTTP/1.1"
+
+
 def test_l17_unanswered_request_is_not_retried(served: Served, api: ScriptedApiServer) -> None:
     """On a reused connection the client sees what it would see at the API server, and decides itself."""
     client = served.connect()
@@ -169,14 +198,12 @@ def test_upstream_that_closes_right_after_the_handshake_gives_502(
     assert client.message().status == 502
 
 
-def test_l18_upstream_connection_has_keepalive_and_a_user_timeout(served: Served, api: ScriptedApiServer) -> None:
+def test_l18_upstream_connection_has_keepalive_and_a_user_timeout(
+    served: Served, api: ScriptedApiServer, opened: list[Channel]
+) -> None:
     """``process/test_endpoint_dead_link.py`` waits for their effect."""
-    address = pass_one(served.connect(), api).socket.getpeername()
-    (connection,) = (
-        one
-        for one in gc.get_objects()
-        if type(one) is ssl.SSLSocket and one.fileno() >= 0 and one.getsockname() == address
-    )
+    pass_one(served.connect(), api)
+    connection = opened[0].socket
     assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
     idle_s, timeout_ms = (
         connection.getsockopt(socket.IPPROTO_TCP, name) for name in (socket.TCP_KEEPIDLE, socket.TCP_USER_TIMEOUT)
@@ -223,7 +250,6 @@ def test_l18_busy_watches_share_a_few_reads_in_each_iteration_of_the_loop(
         client = served.connect()
         client.send(PODS)
         server = api.accept()
-        server.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         server.head()
         server.send(CHUNKED)
         client.head()
