@@ -63,7 +63,10 @@ def test_election_moves_to_the_quorum_and_back_after_the_leaderlease_is_deleted(
 ) -> None:
     world = app.world
     assert app.elect("old", labels={"team": "a"}, annotations={"note": "b"})
-    app.apply(candidates={"podSelector": {"matchLabels": {"app": "billing"}}})
+    app.apply()
+    app.wait_for("DurationTooShort")
+    assert ("at least 614s" in app.message(), app.condition("Ready")) == (True, ("True", "ApiServerElects"))
+    app.apply(leaseDuration="614s", candidates={"podSelector": {"matchLabels": {"app": "billing"}}})
     app.wait_for("ApiServerElects")
     assert (app.condition("Ready"), app.condition("LeaderElected")[0]) == (("True", "ApiServerElects"), "Unknown")
 
@@ -81,7 +84,7 @@ def test_election_moves_to_the_quorum_and_back_after_the_leaderlease_is_deleted(
     assert metadata["annotations"] == {"note": "b", ANNOTATION_SEALED_BY: app.name}
     assert app.finalizers == [FINALIZER_UNSEAL]
 
-    since = len(api.audit())
+    since = api.audit_end()
     lease = client.acquire(app.name, "new-1")
     until("the status shows the leader", lambda: holder(world) == "new-1")
     world.delete()
@@ -102,7 +105,9 @@ def test_election_moves_to_the_quorum_and_back_after_the_leaderlease_is_deleted(
     assert app.elect("old")
     assert (app.lease()["metadata"]["labels"], app.lease()["metadata"]["annotations"]) == ({"team": "a"}, {"note": "b"})
     until("the declaration is withdrawn", lambda: client.declaration(app.name).spec is None)
-    assert [one for one in world.reasons() if not one.startswith("Leader")] == ["Sealed", "Opened", "Unsealed"]
+    switches = [one for one in world.reasons() if not one.startswith("Leader")]
+    # An operator that loses its own lease before the opening seals again (L23).
+    assert switches == [*["Sealed"] * max(1, switches.count("Sealed")), "Opened", "Unsealed"]
     assert world.reasons().count("LeaderElected") == 1
 
 
@@ -123,7 +128,7 @@ def test_program_that_creates_the_lease_just_before_the_seal_keeps_it(
 ) -> None:
     app.start_pod("new-1")
     proxy.before(nth("POST", app.path.rpartition("/")[0], 2), lambda: app.elect("old") and None)  # the first is dry
-    app.apply()
+    app.apply(leaseDuration="11m")
     app.wait_for("WaitingForHolder")
     assert (app.is_sealed, is_open(client, app), app.lease()["spec"]["holderIdentity"]) == (False, False, "old")
 

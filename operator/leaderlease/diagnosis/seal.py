@@ -10,6 +10,7 @@ DELETING: Final = "the LeaderLease is being deleted, which waits until no pod ha
 _CHECK_OPERATOR: Final = "If this lasts, check that the operator is running, and read the conditions"
 ADVICE: Final = {
     causes.WAITING_FOR_HOLDER: "This is normal during a rolling update. If it lasts, check the operator and the pods",
+    causes.DURATION_UNFIT: "Correct that before a pod gets the endpoint. To see the conditions",
     causes.SEAL_NOT_ALLOWED: "Ask the administrator of the chart for that value. To see the conditions",
     causes.POLICY_MISSING: "Tell the cluster's administrator, and give no pod the endpoint yet. To see the conditions",
     causes.LEASE_TAKEN: "Keep only one LeaderLease for this Lease. To see the conditions",

@@ -75,6 +75,7 @@ def test_every_reason_of_the_condition_sealed_has_its_cause() -> None:
     assert {reason: one.reason for reason, one in found.items()} == {
         "QuorumElects": "Electing",
         "WaitingForHolder": "WaitingForHolder",
+        "DurationTooShort": "DurationUnfit",
         "NotAllowed": "SealNotAllowed",
         **{same: same for same in ("ApiServerElects", "LeaseTaken", "PolicyMissing")},
         **dict.fromkeys(("Sealing", "Unsealing", "SealBroken", "RequestFailed"), "NotSealed"),

@@ -36,6 +36,13 @@ def test_l22_holder_gets_its_whole_duration_or_a_long_default(stored: int | None
     assert (record_of(body, assumed - 0.1).is_free, record_of(body, assumed).is_free) == (False, True)
 
 
+def test_only_a_program_that_holds_the_lease_tells_its_duration() -> None:
+    held = {"holderIdentity": "old", "leaseDurationSeconds": 15}
+    released, without = held | {"holderIdentity": ""}, {"holderIdentity": "old"}
+    bodies = (lease(held), lease(released), lease(without), lease(held, labels={LABEL_LEASE: "lock"}))
+    assert [record_of(body).asked_s for body in bodies] == [15, None, None, None]
+
+
 def test_l20_seal_has_every_field_and_neither_owner_nor_marks_of_a_mirror() -> None:
     found = lease({"leaseTransitions": 4}, labels={LABEL_LEASE: "lock", "app.kubernetes.io/managed-by": "Helm"})
     patch = sealing_patch(found, sealed_lease("shop/lock", owner="shop/billing", token="abc"))

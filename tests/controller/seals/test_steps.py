@@ -279,3 +279,21 @@ def test_opening_that_loses_against_another_write_just_starts_again() -> None:
         Step.IN_EXPLAIN: Declared(OPEN, 9, "node"),
     }
     assert Round(FREE, CLOSED, answers).steps[-1] is Step.IN_EXPLAIN
+
+
+@pytest.mark.parametrize("endpoints", Endpoints)
+@pytest.mark.parametrize("quiet_s", [0.0, 15.0, 15.0 + ABANDONED_S])
+def test_l24_too_short_duration_changes_the_report_and_no_step(endpoints: Endpoints, quiet_s: float) -> None:
+    held = replace(HELD, quiet_s=quiet_s)
+    fit, short = (Round(replace(held, asked_s=asked_s), CLOSED, endpoints=endpoints) for asked_s in (15, 60))
+    assert (short.steps, short.rest, short.declared) == (fit.steps, fit.rest, fit.declared)
+    assert fit.verdict.reason is not SealReason.DURATION_TOO_SHORT
+    if fit.verdict.reason is SealReason.QUORUM_ELECTS:
+        assert short.verdicts == fit.verdicts
+    else:
+        assert short.verdict.reason is SealReason.DURATION_TOO_SHORT
+        assert "at least 62s" in short.verdict.message
+
+
+def test_program_that_no_duration_outlasts_is_told_to_shorten_its_own() -> None:
+    assert "shorten the program's own" in Round(replace(HELD, asked_s=2**31 - 1), CLOSED).verdict.message

@@ -22,6 +22,8 @@ class SealReason(StrEnum):
     """No pod has the endpoint, and the Lease is not sealed."""
     WAITING_FOR_HOLDER = "WaitingForHolder"
     """A pod has the endpoint, but another program still renews the Lease at the API server."""
+    DURATION_TOO_SHORT = "DurationTooShort"
+    """In place of the two above: the endpoint would refuse the Lease's holder, for a too short ``leaseDuration``."""
     SEALING = "Sealing"
     UNSEALING = "Unsealing"
     NOT_ALLOWED = "NotAllowed"
@@ -37,4 +39,4 @@ class SealReason(StrEnum):
 
 
 SEAL_REFUSALS: Final = (SealReason.NOT_ALLOWED, SealReason.LEASE_TAKEN, SealReason.POLICY_MISSING)
-"""The reasons that last until somebody acts."""
+"""The reasons for which the operator does not seal until somebody acts."""

@@ -23,6 +23,7 @@ SEAL_CAUSES: Final[Mapping[str, str]] = {
     SealReason.QUORUM_ELECTS: "",
     SealReason.API_SERVER_ELECTS: causes.API_SERVER_ELECTS,
     SealReason.WAITING_FOR_HOLDER: causes.WAITING_FOR_HOLDER,
+    SealReason.DURATION_TOO_SHORT: causes.DURATION_UNFIT,
     SealReason.NOT_ALLOWED: causes.SEAL_NOT_ALLOWED,
     SealReason.LEASE_TAKEN: causes.LEASE_TAKEN,
     SealReason.POLICY_MISSING: causes.POLICY_MISSING,

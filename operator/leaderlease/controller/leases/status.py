@@ -119,6 +119,8 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
         ready = Condition(READY, FALSE, WRITE_FAILED, traffic.message)
     elif elected.reason in ELECTS_ELSEWHERE:
         ready = Condition(READY, TRUE, elected.reason, elected.message)
+    elif elected.reason == SealReason.DURATION_TOO_SHORT:
+        ready = Condition(READY, TRUE, SealReason.API_SERVER_ELECTS.value, elected.message)
     elif elected.status == FALSE and seen.spec.ready_when == "Declared":
         ready = Condition(READY, TRUE, "Declared", f"the quorum has stored this spec; {elected.message}")
     else:

@@ -24,6 +24,7 @@ def record_of(body: Json | None, quiet_s: float = 0.0) -> LeaseRecord:
         version=metadata["resourceVersion"],
         holder=spec.get("holderIdentity") or "",
         duration_s=duration_s if duration_s > 0 else DURATION_UNKNOWN_S,
+        asked_s=duration_s if duration_s > 0 and spec.get("holderIdentity") and not mirrored_by(body) else None,
         sealed_by=(metadata.get("annotations") or {}).get(ANNOTATION_SEALED_BY, "") if is_sealed else None,
         mirrored_by=mirrored_by(body),
         quiet_s=quiet_s,

@@ -16,13 +16,11 @@ from typing import Final
 from leaderlease.backoff import doubled
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache, Key
-from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import Json, LeaseSpec, declaration, is_gone
+from leaderlease.controller.kube.resource import Json, LeaseSpec, is_gone
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.seals.pods import endpoints_of
 from leaderlease.controller.seals.requests import Requests
 from leaderlease.controller.seals.steps import RECHECK_S, START, State, Step, advance
 from leaderlease.controller.seals.values import (
@@ -35,6 +33,7 @@ from leaderlease.controller.seals.values import (
     Verdict,
     View,
 )
+from leaderlease.controller.seals.views import view_of
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
@@ -140,24 +139,13 @@ class Seals:
         return is_known and link is not None and (link.declared or {}).get(view.name) != migration.declared
 
     def _view(self, key: Key, uid: str) -> View | None:
-        namespace, name = key
+        namespace, _ = key
         entry = self._cache.lease(key)
         if entry is None or entry.spec is None or not entry.spec.replaces or not self._may_write(namespace):
             return None
-        metadata = entry.body["metadata"]
-        if metadata["uid"] != uid or is_gone(entry.body):
+        if entry.body["metadata"]["uid"] != uid or is_gone(entry.body):
             return None
-        pods = self._cache.pods(namespace)
-        pair = (f"{namespace}/{name}", entry.spec.replaces)
-        return View(
-            name=pair[0],
-            replaces=pair[1],
-            wanted=declaration(entry.spec, pods),
-            endpoints=endpoints_of(pods, name, entry.spec.replaces),
-            is_allowed=pair[1].startswith(f"{namespace}/") or pair in self._settings.allow_replace,
-            is_deleted="deletionTimestamp" in metadata,
-            has_finalizer=FINALIZER_UNSEAL in (metadata.get("finalizers") or ()),
-        )
+        return view_of(entry.body, entry.spec, pods=self._cache.pods(namespace), allowed=self._settings.allow_replace)
 
     async def _run(self, key: Key, quorum: str, migration: Migration) -> None:
         def link() -> QuorumLink:

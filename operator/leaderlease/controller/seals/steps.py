@@ -47,6 +47,8 @@ from leaderlease.controller.seals.values import (
     is_unsealing,
     unsealing_spec,
 )
+from leaderlease.paxos.lease import RHO_PPM_DEFAULT
+from leaderlease.wire.endpoint_duration import least_duration_s, outlasts_program
 from leaderlease.wire.session import Spec
 
 RECHECK_S: Final = 10.0
@@ -172,7 +174,7 @@ def _choose(state: State, declared: Declared, view: View) -> State:
     if lease is None:
         return _report_unread_lease(state, declared, view)
     is_open = _is_open(declared, view)
-    state = replace(state, refusal=_why_refused(lease, view, is_open=is_open))
+    state = replace(state, refusal=why_refused(lease, view, is_open=is_open))
     if not is_open and lease.sealed_by != view.name:
         return _while_unsealed(state, lease, view)
     if view.endpoints is Endpoints.NONE:
@@ -186,7 +188,7 @@ def _choose(state: State, declared: Declared, view: View) -> State:
     return _ask(state, Step.IN_CHECK_POLICY, CheckPolicy(lease))
 
 
-def _why_refused(lease: LeaseRecord, view: View, *, is_open: bool) -> Verdict | None:
+def why_refused(lease: LeaseRecord, view: View, *, is_open: bool) -> Verdict | None:
     """Return why the Lease must not be sealed (L24)."""
     if not view.is_allowed:
         return verdicts.not_allowed(view)
@@ -196,6 +198,15 @@ def _why_refused(lease: LeaseRecord, view: View, *, is_open: bool) -> Verdict | 
     if lease.mirrored_by not in ("", view.name):
         return verdicts.mirror_of_another(view, lease.mirrored_by)
     return None
+
+
+def why_too_short(lease: LeaseRecord, view: View) -> Verdict | None:
+    """Return why the endpoint would refuse the program that holds the Lease (L12). No step depends on this."""
+    asked_s, duration_ms = lease.asked_s, view.wanted.duration_ms
+    if asked_s is None or duration_ms is None or outlasts_program(duration_ms, asked_s, RHO_PPM_DEFAULT):
+        return None
+    least_s = least_duration_s(asked_s, RHO_PPM_DEFAULT)
+    return verdicts.too_short(view, duration_ms=duration_ms, asked_s=asked_s, least_s=least_s)
 
 
 def _while_unsealed(state: State, lease: LeaseRecord, view: View) -> State:
@@ -220,11 +231,12 @@ def _report_unsealed(state: State, is_enforced: bool, view: View) -> State:
     lease, _ = _known(state)
     if not is_enforced:
         return _rest(RECHECK_S, verdicts.policy_missing(view))
+    too_short = why_too_short(lease, view)
     if view.endpoints is Endpoints.NONE:
-        return _rest(RECHECK_S, verdicts.api_server_elects(view))
+        return _rest(RECHECK_S, too_short or verdicts.api_server_elects(view))
     if view.endpoints is Endpoints.NOT_RUNNING:
-        return _rest(RECHECK_S, verdicts.not_running(view))
-    return _rest(POLL_S, verdicts.waiting_for_holder(view, lease) if lease.holder else None)
+        return _rest(RECHECK_S, too_short or verdicts.not_running(view))
+    return _rest(POLL_S, (too_short or verdicts.waiting_for_holder(view, lease)) if lease.holder else None)
 
 
 # --- In (L22), and restoring a seal (L24) --------------------------------------------------------------------

@@ -48,6 +48,7 @@ class LeaseRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         version: Its resourceVersion, or an empty string if it does not exist.
+        asked_s: The ``leaseDurationSeconds`` of the program that holds it, if that is known.
         sealed_by: If it has the seal's label, the LeaderLease that its annotation names, which can be empty.
         mirrored_by: The LeaderLease that it mirrors, if any.
         quiet_s: For how long this operator has seen the same version.
@@ -56,6 +57,7 @@ class LeaseRecord(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""
     holder: str = ""
     duration_s: int = DURATION_UNKNOWN_S
+    asked_s: int | None = None
     sealed_by: str | None = None
     mirrored_by: str = ""
     quiet_s: float = 0.0

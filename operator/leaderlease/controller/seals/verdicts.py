@@ -4,6 +4,7 @@ from typing import Final
 
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, LABEL_SEALED, SealReason
 from leaderlease.controller.seals.values import Endpoints, LeaseRecord, Verdict, View
+from leaderlease.parsing.times import format_duration
 
 QUOTE_CHARS_MAX: Final = 253
 """How much of a holder or an annotation is quoted. Anybody who may write the Lease chooses these texts."""
@@ -44,6 +45,19 @@ def waiting_for_holder(view: View, lease: LeaseRecord) -> Verdict:
         f"the API server elects: {lease.holder[:QUOTE_CHARS_MAX]!r} holds Lease {view.replaces}; the operator seals it "
         f"when it is released, or not renewed for {lease.duration_s} s; finish the rollout, or if this holder has "
         "stopped and the wait is too long, delete the Lease",
+    )
+
+
+def too_short(view: View, *, duration_ms: int, asked_s: int, least_s: int | None) -> Verdict:
+    """Return the verdict for a ``leaseDuration`` with which the endpoint would refuse the program (L12)."""
+    remedy = f"set spec.leaseDuration to at least {least_s}s"
+    if least_s is None:
+        remedy = "no leaseDuration is long enough, so shorten the program's own lease duration"
+    return Verdict(
+        SealReason.DURATION_TOO_SHORT,
+        f"the API server elects, and no pod with the endpoint could lead: leaseDuration "
+        f"{format_duration(duration_ms)} is too short for the program that holds Lease {view.replaces} with "
+        f"leaseDurationSeconds {asked_s}; {remedy}",
     )
 
 
