@@ -238,17 +238,15 @@ def test_l15_controller_cannot_create_an_endpoint_pod_that_could_not_lead(policy
     assert "does not exist" in refusal(**endpoint)
     assert (refusal("", **endpoint), refusal()) == ("", "")
 
+    other = Migrating(shop, "sealed")
+    shop.api.request("POST", other.path.rpartition("/")[0], sealed_lease(other.replaces, owner=other.name, token="1"))
+    assert refusal(**endpoint | {"lease-endpoint": other.replaces}) == ""
+
     app.apply(leaseDuration="15s")
     assert "at least 16s" in refusal(**endpoint)
     assert refusal("", **endpoint) == ""
     app.apply(leaseDuration="16s")
     assert refusal(**endpoint) == ""
-
-    other = Migrating(shop, "sealed")
-    shop.api.request("POST", other.path.rpartition("/")[0], sealed_lease(other.replaces, owner=other.name, token="1"))
-    shop.delete()
-    until("the cache has lost the LeaderLease", lambda: refusal() == "")
-    assert refusal(**endpoint | {"lease-endpoint": other.replaces}) == ""
 
 
 def test_pod_without_its_lease_endpoint_is_evicted_only_if_its_replacement_can_lead(policy: None, shop: Shop) -> None:

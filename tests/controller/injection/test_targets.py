@@ -93,3 +93,9 @@ def test_endpoint_is_warned_about_a_leaderlease_that_keeps_it_from_leading(manag
     sealing, duration = find(manager, "replacing", lease_endpoint="shop/old").warnings
     assert "needs 1.30" in sealing
     assert "default leaseDuration 3s" in duration
+
+    status = {"conditions": [{"type": "Sealed", "reason": "DurationTooShort", "message": "at least 16s"}]}
+    metadata = metadata | {"resourceVersion": "2"}
+    manager.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {"replaces": "shop/old"}, "status": status})
+    (duration,) = find(manager, "replacing", lease_endpoint="shop/old").warnings
+    assert "at least 16s" in duration

@@ -1,0 +1,51 @@
+"""Reads the LeaderLease and the Lease of a new pod with a Lease endpoint for the webhook.
+
+The cache would not do: it has no replaced Lease, and may lack a LeaderLease that was created a moment ago. These reads
+also let every replica of the operator decide the same.
+"""
+
+import asyncio
+import logging
+from collections.abc import Container
+
+import msgspec
+
+from leaderlease.controller.injection.obstacles import Found, obstacle
+from leaderlease.controller.injection.parameters import Parameters
+from leaderlease.controller.kube.apiserver import FORBIDDEN, Api, ApiError
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE
+from leaderlease.controller.seals.lease_object import record_of
+from leaderlease.controller.seals.values import LeaseRecord
+from leaderlease.log_fields import about
+
+logger = logging.getLogger("leaderlease.operator.webhook")
+
+
+async def read_obstacle(
+    api: Api, allowed: Container[tuple[str, str]], namespace: str, asked: Parameters, timeout_s: float
+) -> str:
+    """Return why a pod's endpoint could not lead, or an empty string if it may, or if that cannot be read in time."""
+    if api.pause_s:
+        return ""
+    name = f"{namespace}/{asked.leases[0]}"
+    try:
+        async with asyncio.timeout(timeout_s):
+            body = await api.get(LEADER_LEASE, namespace, asked.leases[0])
+            lease = await _read_lease(api, asked.serves)
+        return obstacle(Found(name=name, serves=asked.serves, body=body, lease=lease), allowed)
+    except (ApiError, TimeoutError, msgspec.ValidationError) as error:
+        why = str(error) or f"timed out after {timeout_s:g} s"
+        logger.warning(
+            "%s: could not check that a new pod can lead, so it is admitted: %s", name, why, extra=about(name)
+        )
+        return ""
+
+
+async def _read_lease(api: Api, lease: str) -> LeaseRecord | None:
+    namespace, _, name = lease.partition("/")
+    try:
+        return record_of(await api.get(LEASE, namespace, name))
+    except ApiError as error:
+        if error.status == FORBIDDEN:
+            return None
+        raise

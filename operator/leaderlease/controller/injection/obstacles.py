@@ -1,0 +1,87 @@
+"""Decides whether a new pod with a Lease endpoint could not lead until somebody acts (L15). Performs no I/O.
+
+Such a pod becomes ready all the same, so a rolling update would replace the leader with it.
+
+Rule 1: while the Lease is sealed, by whichever LeaderLease, or the quorum may elect for it, nothing is an obstacle.
+        No old leader is left to protect, and the pod may be needed as a replacement.
+Rule 2: only a certain cause is an obstacle.
+Rule 3: a cause that the LeaderLease and the Lease show themselves does not wait for the status. One ``helm upgrade``
+        creates the first pod before the operator has written it. A correction counts at once for the same reason.
+"""
+
+from collections.abc import Container
+from typing import Final
+
+import msgspec
+
+from leaderlease.controller.kube import conditions
+from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, SEAL_REFUSALS, SealReason
+from leaderlease.controller.kube.resource import Json, is_gone, lease_spec
+from leaderlease.controller.seals.steps import why_refused, why_too_short
+from leaderlease.controller.seals.values import LeaseRecord, View
+from leaderlease.controller.seals.views import view_of
+
+_UNSEALED: Final = (
+    None,
+    SealReason.API_SERVER_ELECTS,
+    SealReason.WAITING_FOR_HOLDER,
+    SealReason.DURATION_TOO_SHORT,
+    *SEAL_REFUSALS,
+)
+"""The reasons of ``Sealed`` that leave no doubt that the quorum does not elect. None stands for a new LeaderLease."""
+
+
+class Found(msgspec.Struct, frozen=True, kw_only=True):
+    """What the API server has returned for the label and the annotation of a pod.
+
+    Attributes:
+        name: The LeaderLease that the label names, as ``namespace/name``.
+        serves: The Lease that the annotation names, as ``namespace/name``.
+        body: That LeaderLease, or None if it does not exist.
+        lease: That Lease, or None if the operator has no right to read it.
+    """
+
+    name: str
+    serves: str
+    body: Json | None
+    lease: LeaseRecord | None
+
+
+def obstacle(found: Found, allowed: Container[tuple[str, str]]) -> str:
+    """Return why the pod could not lead, with the remedy, or an empty string if it may.
+
+    Args:
+        allowed: The pairs of a LeaderLease and a Lease in another namespace that it may replace (L24).
+
+    Raises:
+        msgspec.ValidationError: The installed CRD does not match this operator.
+    """
+    if found.lease is not None and found.lease.sealed_by is not None:
+        return ""
+    if found.body is None or is_gone(found.body):
+        return f"LeaderLease {found.name} does not exist; create it with spec.replaces: {found.serves}"
+    spec = lease_spec(found.body)
+    if spec.replaces != found.serves:  # the LeaderLease is newer than the cache, which explains this in detail
+        return f"spec.replaces of LeaderLease {found.name} must be {found.serves}, as in {ANNOTATION_ENDPOINT}"
+    view = view_of(found.body, spec, pods=(), allowed=allowed)
+    why = _why_not_taking_over(view, found.body.get("status") or {}, found.lease)
+    return f"LeaderLease {found.name} cannot take over: {why}" if why else ""
+
+
+def _why_not_taking_over(view: View, status: Json, lease: LeaseRecord | None) -> str:
+    sealed = conditions.find(status, conditions.SEALED)
+    is_quorum_away = conditions.find(status, conditions.QUORUM_AVAILABLE).get("status") == conditions.FALSE
+    if view.has_finalizer or is_quorum_away or sealed.get("reason") not in _UNSEALED:
+        return ""
+    lease = lease or LeaseRecord()
+    if (refusal := why_refused(lease, view, is_open=False)) is not None:
+        return refusal.message
+    if sealed.get("reason") == SealReason.POLICY_MISSING:
+        return str(sealed.get("message"))
+    too_short = why_too_short(lease, view)
+    return too_short.message if too_short is not None else ""
+
+
+def is_retried(pod: Json) -> bool:
+    """Return whether a controller creates the pod. It reports a refusal, and tries again."""
+    return any(owner.get("controller") for owner in (pod.get("metadata") or {}).get("ownerReferences") or ())
