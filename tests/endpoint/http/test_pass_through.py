@@ -154,6 +154,27 @@ def test_l16_new_ca_of_the_cluster_is_published_and_trusted_and_a_damaged_one_is
     assert api.accept().head().line == "GET /api HTTP/1.1"
 
 
+def test_l16_first_ca_is_trusted_again_after_one_that_could_not_be_published(
+    stack: contextlib.ExitStack,
+    passing: PassThrough,
+    api: ScriptedApiServer,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    monkeypatch.setattr(pass_through, "CHECK_S", 0.01)
+    served = Served(stack, passing)
+    passing.directory.rename(tmp_path / "away")
+    write(passing.directory, b"not a directory")
+    write(tmp_path / "account/ca.crt", trustme.CA().cert_pem.bytes())
+    until("the failure is logged", lambda: f"--pass-through {passing.directory}" in caplog.text)
+    between = passing.upstream.context.get_ca_certs()
+    write(tmp_path / "account/ca.crt", api.authority.cert_pem.bytes())
+    until("the first CA is loaded", lambda: passing.upstream.context.get_ca_certs() != between)
+    served.connect().send(request("GET", "/api"))
+    assert api.accept().head().line == "GET /api HTTP/1.1"
+
+
 def test_plain_request_at_the_tls_port_is_logged_once_and_a_probe_is_not(
     served: Served, caplog: pytest.LogCaptureFixture
 ) -> None:

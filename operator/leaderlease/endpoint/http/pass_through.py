@@ -47,12 +47,15 @@ class PassThrough:
         address = read_address(os.environ)
         self.directory = directory.absolute()
         self._account = _find_account()
-        self._ca = self._read_ca()
-        self.upstream = Upstream(*address, self._trusting(self._ca))
+        ca = self._read_ca()
+        self._ca: bytes | None = ca
+        """The CA that is both trusted and published, or None while these may differ."""
+        self.upstream = Upstream(*address, self._trusting(ca))
         self.context, self._own = load_or_issue(state_dir, host)
         self._trouble = ""
         try:
             self._prepare()
+            self._publish(ca)
         except OSError as error:
             raise self._unwritable(error) from error
 
@@ -87,7 +90,6 @@ class PassThrough:
             fresh.unlink(missing_ok=True)
             fresh.symlink_to(self._account / name)
             fresh.replace(self.directory / name)
-        self._publish(self._ca)
 
     def _publish(self, ca: bytes) -> None:
         # A client that reads only the first certificate needs the endpoint's.
@@ -108,6 +110,7 @@ class PassThrough:
         if ca == self._ca:
             return
         self.upstream.context = self._trusting(ca)
+        self._ca = None
         try:
             self._publish(ca)
         except OSError as error:
