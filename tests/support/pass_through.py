@@ -2,11 +2,13 @@
 
 import asyncio
 import contextlib
+import fcntl
 import json
 import logging
 import select
 import socket
 import ssl
+import termios
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import dataclass, field
@@ -106,6 +108,10 @@ class Wire:
             return not self.read(1)
         except (ConnectionError, ssl.SSLEOFError):
             return True
+
+    def is_acknowledged(self) -> bool:
+        """Return whether the peer's kernel has received all output."""
+        return not any(fcntl.ioctl(self.socket, termios.TIOCOUTQ, bytes(4)))
 
     def end_output(self) -> None:
         socket.socket.shutdown(self.socket, socket.SHUT_WR)

@@ -1,5 +1,6 @@
 """What passes between a client and the API server (L14, L16, L17)."""
 
+import asyncio
 import contextlib
 import gzip
 import hashlib
@@ -304,6 +305,7 @@ def test_l17_closing_the_client_closes_its_upstream_even_if_that_hangs(
     served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch, answer: bytes
 ) -> None:
     monkeypatch.setattr(relay, "HALF_CLOSED_S", 0.05)
+    before = served.call(asyncio.all_tasks)
     client, server = begin(served, api, request("GET", PODS, *UPGRADE))
     server.send(answer)
     assert len(client.read(len(answer))) == len(answer)
@@ -311,6 +313,7 @@ def test_l17_closing_the_client_closes_its_upstream_even_if_that_hangs(
     client.close()
     assert server.is_closed_by_peer()
     until("the connection is closed", lambda: not served.upstream_connections())
+    until("its tasks have ended", lambda: len(served.call(asyncio.all_tasks)) <= len(before))
 
 
 @pytest.mark.parametrize("way", ["response", "request", "tunnel down", "tunnel up"])

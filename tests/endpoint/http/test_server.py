@@ -27,6 +27,27 @@ def test_pipelined_requests_are_answered_in_order(either: Served) -> None:
     assert client.message().status == 200
 
 
+def test_l11_pipelined_requests_do_not_hold_up_another_connection(either: Served) -> None:
+    eager, other = either.connect(), either.connect()
+    assert (eager.ask(GET).status, other.ask(GET).status) == (200, 200)
+    count = 20
+
+    def send_both() -> None:
+        eager.send(PUT * count)
+        other.send(PUT.replace(b'"one"', b'"two"'))
+        until("both have arrived", lambda: all(client.is_acknowledged() for client in (eager, other)))
+
+    # On the server's loop, so that it finds both at once.
+    either.call(send_both)
+    assert [client.message().status for client in [eager] * count + [other]] == [200] * (count + 1)
+    assert [write.holder for write in either.election.arrived].index("two") < count // 2
+
+
+def test_l17_escapes_and_a_query_do_not_hide_the_lease(either: Served) -> None:
+    target = LEASE.replace("controller", "%63ontroller") + "?timeout=5s&fieldManager=a%2Fb"
+    assert either.connect().ask(request("PUT", target, body=CLAIM)).json["spec"]["holderIdentity"] == "one"
+
+
 def test_chunked_write_gets_100_continue(either: Served) -> None:
     client = either.connect()
     assert client.ask(request("PUT", LEASE, "Transfer-Encoding: chunked", "Expect: 100-continue")).status == 100
