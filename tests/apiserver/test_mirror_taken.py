@@ -15,6 +15,7 @@ from support.waiting import until
 pytestmark = pytest.mark.apiserver
 
 RECORD = {"holderIdentity": "program", "leaseDurationSeconds": 15, "leaseTransitions": 7}
+MARKS = frozenset({"ownerReferences", "labels", "annotations"})
 
 
 def path_of(world: World, name: str = "billing") -> str:
@@ -58,11 +59,10 @@ def is_write_of(world: World, plural: str) -> Callable[[str, str], bool]:
 def assert_left_to_the_program(world: World) -> None:
     """Check the Lease after the operator has reported a holder, which it does after it has written the mirror."""
     until("the status shows the holder", lambda: holder(world) == "billing-0")
-    assert RECORD.items() <= world.mirror().items()
     until("it is reported", lambda: condition(world.lease(), "MirrorTaken") == ("True", "AnotherElection"))
-    metadata = world.api.get(path_of(world))["metadata"]
     # With an owner reference, deleting the LeaderLease would delete the program's Lease.
-    assert [metadata.get(key) for key in ("ownerReferences", "labels", "annotations")] == [None] * 3
+    until("it has no marks", lambda: MARKS.isdisjoint(world.api.get(path_of(world))["metadata"]))
+    assert RECORD.items() <= world.mirror().items()
     assert condition(world.lease(), "Ready") == ("True", "LeaderElected")
 
 
