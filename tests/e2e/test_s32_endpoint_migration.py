@@ -110,6 +110,32 @@ def test_pod_that_missed_the_webhook(manager: Start) -> None:
     assert controller.leader(has_endpoint=False).pod == name
 
 
+def test_rollout_that_comes_too_early_waits_beside_the_old_leader(manager: Start) -> None:
+    """First the LeaderLease is missing, then its duration is too short. With one replica, one new pod would end it."""
+    controller = manager(has_endpoint=False, replicas=1)
+    old = controller.leader()
+
+    def wait_refused(words: str) -> None:
+        events = ("get", "events", "--field-selector=reason=FailedCreate", "-o", "jsonpath={.items[*].message}")
+        kube.until(f"a new pod is refused: {words}", lambda: words in controller.kubectl(*events), poll_s=0.3)
+        assert [pod["metadata"]["name"] for pod in controller.pods()] == [old.pod]
+        assert controller.reigns.all == [old] == [controller.reigns.current()]
+
+    controller.patch(template={"metadata": controller.marks()})
+    wait_refused("does not exist")
+    controller.kubectl("wait", f"deployment/{controller.name}", "--for=condition=ReplicaFailure", "--timeout=60s")
+
+    controller.declare(stock.DURATION_S - 1)
+    controller.wait_reason("DurationTooShort")
+    assert f"at least {stock.DURATION_S}s" in controller.sealed()["message"]
+    wait_refused(f"at least {stock.DURATION_S}s")
+    controller.kubectl("wait", f"leaderlease/{controller.name}", "--for=condition=Ready", "--timeout=60s")
+
+    controller.declare()
+    controller.wait_rolled_out()
+    controller.leader(has_endpoint=True)
+
+
 def test_default_duration_is_refused_with_the_remedy(manager: Start) -> None:
     """A LeaderLease as long as the program's own 15 s is the first mistake that a user makes."""
     controller = manager(has_endpoint=True, duration_s=15)
