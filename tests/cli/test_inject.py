@@ -179,3 +179,29 @@ def test_annotation_for_a_lease_endpoint_that_has_no_effect_gets_a_warning(
     code, _, err = run_inject(yaml.safe_dump(body))
     assert code == 0
     assert told in err
+
+
+@pytest.mark.parametrize("is_labelled", [True, False])
+@pytest.mark.parametrize("is_on_pod", [True, False])
+@pytest.mark.parametrize(
+    ("key", "is_misspelt"),
+    [
+        ("leaderlease.io/lease-endpoint", True),
+        ("leaderleases.dev/lease-endpoint", True),
+        ("LeaderLease.dev/lease-endpoint", True),
+        ("leaderlease/lease-endpoint", True),
+        ("example.com/lease-endpoint", False),
+        ("leaderlease.io/lease", False),
+    ],
+)
+def test_annotation_for_a_lease_endpoint_under_a_misspelt_domain_gets_a_warning(
+    run_inject: Cli, is_labelled: bool, is_on_pod: bool, key: str, is_misspelt: bool
+) -> None:
+    body = workload("Deployment")
+    template = body["spec"]["template"]
+    (template if is_on_pod else body)["metadata"]["annotations"] = {key: "shop/old"}
+    if not is_labelled:
+        del template["metadata"]["labels"]
+    code, out, err = run_inject(yaml.safe_dump(body))
+    assert (code, "initContainers" in out) == (0, is_labelled)
+    assert (key in err, "leaderlease.dev/lease-endpoint" in err) == (is_misspelt, is_misspelt)
