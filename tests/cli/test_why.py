@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from leaderlease import LeaseRefused, blocking
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
+from node.engine.requests.test_auth import ISSUER, KEY, Secured, jwks, token
 from support.certificates import issue_files
 from support.commands import Candidate, Cli
 from support.endpoints import LeaseEndpoints, declare
@@ -113,6 +115,41 @@ def test_misspelt_name_leads_to_the_declared_one(cli: Cli, strict: str, name: st
     assert answer["reason"] == "NotDeclared"
     assert answer["message"].endswith("similar names: shop/billing")
     assert shlex.split(answer["command"])[:3] == ["leaderlease", "why", "shop/billing"]
+
+
+def test_withdrawn_lease_is_not_a_similar_name(cli: Cli, strict: str) -> None:
+    with blocking.connect(strict) as client:
+        client.declare("deleted/payroll", duration="1m")
+        client.acquire("deleted/payroll", "alice").release()
+        assert "deleted/payroll" in why(cli, "other/payroll", strict)["message"]
+        client.withdraw("deleted/payroll")
+    for name in ("other/payroll", "deleted/payrol"):
+        assert "deleted/payroll" not in why(cli, name, strict)["message"]
+
+
+def test_pod_gets_the_similar_names_that_are_still_declared(cli: Cli, tmp_path: Path) -> None:
+    secured = Secured(tmp_path)
+    tls = (secured.cert, secured.key, secured.ca)
+    (tmp_path / "token").write_text(token(now_s=time.time()))
+    with secured.quorum, blocking.connect(secured.quorum.endpoints, tls=tls, timeout=PATIENCE_S) as admin:
+        admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
+        for name in ("shop/payroll-a", "shop/payroll-b"):
+            admin.declare(name, duration="1m")
+            admin.acquire(name, "alice").release()
+        admin.withdraw("shop/payroll-a")
+        options = ("--tls-ca", str(secured.ca), "--token-file", str(tmp_path / "token"), "-o", "json")
+        ask = ("why", "shop/payroll", "--endpoints", ",".join(secured.quorum.endpoints), *options)
+        answer = until("a name is similar", lambda: "shop/payroll-b" in (out := cli(*ask).out) and out)
+    assert "shop/payroll-a" not in answer
+
+
+def test_lease_that_was_granted_automatically_is_a_similar_name(cli: Cli, quorum: LocalQuorum) -> None:
+    with blocking.connect(quorum.endpoints[0]) as client:
+        client.acquire("automatic/payroll", "alice").release()
+    until(
+        "the node lists the lease",
+        lambda: "automatic/payroll" in why(cli, "automatic/payrol", quorum.endpoints[0])["message"],
+    )
 
 
 def test_lease_needs_no_declaration_at_nodes_that_declare_automatically(cli: Cli, endpoints: str) -> None:

@@ -65,7 +65,10 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         holder = info.holder.name if info.holder is not None else ""
         terms.append(Term(info.term, holder, acquired_at_ms=(info.acquired_at_ms or None) if holder else None))
     unasked = sorted({name for one in statuses.values() for name, member, _, _ in one.peers if member not in statuses})
-    is_unknown = lease.spec is None and lease.holder is None
+    names: frozenset[str] = frozenset()
+    if lease.spec is None and lease.holder is None:
+        may_be_automatic = lease.is_automatic or latest.is_old
+        names = await _other_names(connection, latest.endpoint, name, may_be_automatic=may_be_automatic)
     return Facts(
         name=name,
         lease=lease,
@@ -73,7 +76,7 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
         endpoint_refusals=tuple(refusal for one in details for refusal in one.endpoint_refusals),
-        names=await _other_names(connection, latest.endpoint, name) if is_unknown else frozenset(),
+        names=names,
         terms=tuple(terms),
         now_ms=round(time.time() * 1_000),
         notes=_notes(confirmed, unasked),
@@ -162,15 +165,27 @@ def _notes(confirmed: list[_Answer], unasked: list[str]) -> tuple[str, ...]:
     return tuple(notes)
 
 
-async def _other_names(connection: Connection, endpoint: str, name: str) -> frozenset[str]:
-    """Return the names of the lease's namespace, and if none is similar, those of all namespaces."""
+async def _other_names(connection: Connection, endpoint: str, name: str, *, may_be_automatic: bool) -> frozenset[str]:
+    """Return the usable names of the lease's namespace, and if none is similar, those of all namespaces.
+
+    The nodes still list a lease after its declaration was withdrawn. It is usable only with ``--auto-declare``.
+    """
     names: set[str] = set()
-    # A pod may list only its own namespace, and only the leases that have been held.
     with contextlib.suppress(LeaderLeaseError, TimeoutError):
         async with asyncio.timeout(NAMES_TIMEOUT_S), connection.connected([endpoint]) as client:
             for prefix in (name.partition("/")[0] + "/", ""):
-                names.update(info.name for info in await client.list(prefix))
-                names.update(await client.declared(prefix))
+                if may_be_automatic:
+                    names.update(info.name for info in await client.list(prefix))
+                names.update(await _declared_names(client, prefix, name))
                 if similar_leases(name, names):
                     break
     return frozenset(names)
+
+
+async def _declared_names(client: Client, prefix: str, name: str) -> list[str]:
+    try:
+        return list(await client.declared(prefix))
+    except LeaseRefused:
+        # A pod may list only the leases of its namespace that have been held, and read their declarations one by one.
+        similar = similar_leases(name, (info.name for info in await client.list(prefix)))
+        return [other for other in similar if (await client.declaration(other)).spec is not None]
