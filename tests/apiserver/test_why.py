@@ -138,7 +138,7 @@ def policy(api: ApiServer) -> Iterator[None]:
 def test_each_stage_of_a_migration_is_explained(policy: None, readers: Readers, operator: Replica) -> None:
     app = readers.app
     assert app.elect("old")
-    app.apply(leaseDuration="10m")
+    app.apply(leaseDuration="11m")
     readers.expect("ApiServerElects", app.replaces)
 
     endpoint = readers.start_pod("new")
@@ -163,7 +163,9 @@ def test_faults_of_the_program_and_a_missing_operator_are_explained(
     policy: None, readers: Readers, operator: Replica
 ) -> None:
     app = readers.app
-    app.apply()
+    app.apply(mode="Paused")
+    readers.expect("ApiServerElects", "Paused")
+    app.apply(mode="Active")
     endpoint = readers.start_pod("new")
     readers.expect("EndpointUnused", "never asked")
     endpoint.until_answer((422, "DurationTooShort"), "program", 15)

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from diagnosis.test_explain import explained, pod, unlabelled
+from diagnosis.test_explain import NOTHING, explained, pod, unlabelled
+from leaderlease.controller.seals.values import unsealing_spec
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Explanation, Leader, Term
 from leaderlease.diagnosis.facts import (
@@ -18,13 +19,14 @@ from leaderlease.diagnosis.facts import (
     SidecarReport,
     WorkloadFacts,
 )
-from leaderlease.diagnosis.sidecars import FORMER, SILENT, parse_report
-from leaderlease.wire.session import Spec
+from leaderlease.diagnosis.sidecars import FORMER, SILENT, parse_report, report_in_log
+from leaderlease.wire.session import EndpointRefusal, Spec
 
 SERVED = "kube-system/controller"
 CLOSED = LeaseFacts(spec=Spec(16_000, source="kubernetes"))
 OPEN = LeaseFacts(spec=Spec(16_000, source="kubernetes", replaces=SERVED))
 HELD = replace(OPEN, holder=Leader("web-0", "uid-web-0"), term=4)
+BY_HAND = LeaseFacts(spec=Spec(16_000))
 SEALED = Replacement(SERVED)
 UNSEALED = Replacement(SERVED, "ApiServerElects", "the API server elects")
 
@@ -117,7 +119,7 @@ def test_pod_of_another_workload_is_not_a_candidate() -> None:
     [
         (reading(), "Electing"),
         (reading(last_request_ms=61_000), "EndpointUnused"),
-        (reading(requests=0, last_request_ms=None, other_leases=("kube-node-lease/host",)), "EndpointUnused"),
+        (reading(requests=0, last_request_ms=None), "EndpointUnused"),
         (reading(requests=0, last_request_ms=None, other_leases=("shop/other",)), "OtherLease"),
         (reading(other_leases=("shop/other",)), "Electing"),
         (reading("InternalError"), "RequestRefused"),
@@ -189,3 +191,113 @@ def test_report_of_an_endpoint_is_bounded_and_printable() -> None:
     report = parse_report(json.dumps({"state": "waiting", "endpoint": sent}).encode()).endpoint
     assert (report.refusal.code + report.refusal.message).isprintable()
     assert (len(report.refusal.message) < 1_200, report.other_leases) == (True, ("shop/x",) * 7)
+
+
+@pytest.mark.parametrize("mode", ["Paused", "ObserveOnly"])
+@pytest.mark.parametrize("reason", ["ApiServerElects", "WaitingForHolder", "PolicyMissing"])
+def test_mode_does_not_hide_that_the_api_server_elects(mode: str, reason: str) -> None:
+    def inactive(lease: LeaseFacts) -> LeaseFacts:
+        return replace(lease, spec=replace(lease.spec, mode=mode))
+
+    found = why(lease=inactive(CLOSED), replacement=Replacement(SERVED, reason, "words"))
+    assert (found.reason, found.message.startswith("words"), mode in found.message) == (reason, True, True)
+    assert why(endpoint(), lease=inactive(OPEN)).reason == mode
+
+
+def test_broken_seal_is_named_also_without_a_leader_or_with_one_that_is_not_ready() -> None:
+    broken = Replacement(SERVED, "NotSealed", "both sides may elect")
+    assert "both sides may elect" in why(endpoint(is_ready=False), lease=HELD, replacement=broken).message
+    assert ["both sides may elect" in note for note in why(endpoint(), replacement=broken).notes] == [True]
+
+
+@pytest.mark.parametrize("code", ["NoMajority", "OtherClaimant", "OutdatedVersion", "Malformed"])
+@pytest.mark.parametrize("is_ready", [True, False])
+def test_refused_program_of_the_holder_is_named(code: str, is_ready: bool) -> None:
+    found = why(endpoint(report=reading(code, "words"), is_ready=is_ready), lease=HELD)
+    assert (found.reason, f"({code}): words" in found.message, bool(found.command)) == ("Held", True, True)
+
+
+@pytest.mark.parametrize(
+    ("code", "has_info", "is_named"),
+    [("NoMajority", True, True), ("NoMajority", False, False), ("OtherClaimant", True, False)],
+)
+def test_holders_refusal_in_a_log_counts_only_if_its_end_would_be_logged(
+    code: str, has_info: bool, is_named: bool
+) -> None:
+    said = [*["elected, term 4, for 'a'"] * has_info, f"refused a request ({code}): words"]
+    log = "\n".join(json.dumps({"logger": "leaderlease.endpoint", "msg": f"shop/billing: {text}"}) for text in said)
+    assert (code in why(endpoint(report=report_in_log(log, "shop/billing")), lease=HELD).message) == is_named
+
+
+@pytest.mark.parametrize(
+    ("words", "still"),
+    [
+        ("shop/billing does not admit web-1: its declaration allows only web-0", {"identities": ("web-0",)}),
+        ("shop/billing admits only the service accounts db, not shop/web", {"service_accounts": ("db",)}),
+        ("shop/billing: shop/web is not a pod that candidates.podSelector matches", {"pods": ("uid-web-0",)}),
+    ],
+)
+def test_standby_is_no_longer_refused_once_the_declaration_admits_it(words: str, still: dict[str, Any]) -> None:
+    pods = (endpoint(), endpoint("web-1", report=reading("NodeRefused", words)))
+    assert reasons(why(*pods, lease=replace(HELD, spec=replace(HELD.spec, **still)))) == ["Held", "NotAdmitted"]
+    listing = replace(HELD.spec, identities=("web-1",), service_accounts=("web",), pods=("uid-web-1",))
+    for spec in (HELD.spec, listing):
+        assert reasons(why(*pods, lease=replace(HELD, spec=spec))) == ["Held", "Waiting"]
+
+
+@pytest.mark.parametrize("lease", [LeaseFacts(spec=None), LeaseFacts(spec=None, is_automatic=True), BY_HAND])
+def test_sealed_endpoint_without_a_leaderlease_needs_one_with_replaces(lease: LeaseFacts) -> None:
+    found = why(endpoint(report=reading("NotOpen")), lease=lease, replacement=None, has_resource=False, names=NOTHING)
+    assert (found.reason, f"replaces: {SERVED}" in found.advice) == ("NotDeclared", True)
+    assert "next attempt" not in found.candidates[0].message
+
+
+def test_advice_for_a_lease_that_was_declared_by_hand_names_no_leaderlease() -> None:
+    short = endpoint(sidecar="own", report=reading("DurationTooShort", "set the duration to at least 62s"))
+    found = why(short, lease=BY_HAND, replacement=None, has_resource=False)
+    assert (found.reason, "leaderlease" in found.advice.lower()) == ("DurationUnfit", False)
+
+
+@pytest.mark.parametrize(
+    ("pods", "uid", "expected"),
+    [
+        ((endpoint(report=None),), "uid-web-0", ["RequestRefused"]),
+        ((endpoint(report=SidecarReport(SILENT)),), "uid-web-0", ["RequestRefused"]),
+        ((), "", ["RequestRefused"]),
+        ((endpoint(),), "uid-web-0", ["Waiting"]),
+        ((), "uid-web-0", []),
+        ((endpoint(report=None),), "uid-of-its-predecessor", ["Unknown"]),
+    ],
+    ids=["unreadable", "silent", "no pod", "fresher report", "deleted pod", "replaced pod"],
+)
+def test_refusal_at_a_node_counts_for_an_endpoint_that_cannot_be_asked(pods: Any, uid: str, expected: Any) -> None:
+    relayed = (EndpointRefusal("web-0", uid, "Malformed", "words", SERVED),)
+    assert reasons(why(*pods, endpoint_refusals=relayed)) == expected
+    held = why(*pods, lease=replace(HELD, holder=Leader("web-0", uid)), endpoint_refusals=relayed)
+    assert ("(Malformed)" in held.message) == (expected == ["RequestRefused"])
+
+
+@pytest.mark.parametrize(("identity", "has_command"), [("web-0", True), ("--server=x", False), ("My laptop", False)])
+def test_identity_is_part_of_a_command_only_if_it_can_name_a_pod(identity: str, has_command: bool) -> None:
+    relayed = (EndpointRefusal(identity, "uid", "Malformed", "words", SERVED),)
+    found = why(pods=None, endpoint_refusals=relayed)
+    assert (found.reason, bool(found.command)) == ("RequestRefused", has_command)
+
+
+@pytest.mark.parametrize(
+    "known",
+    [{"replacement": Replacement(SERVED, "NotSealed", "unsealing")}, {"replacement": None, "has_resource": None}],
+)
+def test_operator_that_wins_the_lease_to_remove_the_seal_is_not_a_leader(known: dict[str, Any]) -> None:
+    won = LeaseFacts(spec=unsealing_spec(CLOSED.spec), holder=Leader("leaderlease/unseal"), term=5)
+    for lease in (won, replace(won, holder=None)):
+        found = why(lease=lease, **known)
+        assert (found.reason, found.holder, found.candidates) == ("NotSealed", None, ())
+    assert why(lease=replace(won, spec=BY_HAND.spec), replacement=None, has_resource=False).reason == "Held"
+
+
+@pytest.mark.parametrize(("before", "gap_ms"), [("web-1", 90_000), ("leaderlease/unseal", None), ("", None)])
+def test_time_in_which_the_api_server_may_have_elected_is_not_time_without_a_leader(before: str, gap_ms: Any) -> None:
+    terms = (Term(4, "web-0", leaderless_ms=90_000), Term(3, before, ended_by="released", leaderless_ms=20))
+    found = why(endpoint(), lease=HELD, terms=(*terms, Term(2, "web-2")))
+    assert [term.leaderless_ms for term in found.transitions] == [gap_ms, 20, None]

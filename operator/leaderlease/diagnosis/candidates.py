@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts
-from leaderlease.diagnosis.refusals import relayed_cause
+from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.diagnosis.similar import similar_leases, similar_words
 from leaderlease.wire.session import Applicant
@@ -47,13 +47,6 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
     return found + sorted(others, key=lambda one: one[0])
 
 
-def relayed_causes(facts: Facts) -> dict[str, Cause]:
-    """Return the obstacles that endpoints have reported to the nodes, by identity. Known pods speak for themselves."""
-    refusals = facts.endpoint_refusals if facts.pods is None else ()
-    found = ((one.identity, relayed_cause(facts, one, is_managed=is_managed(facts))) for one in refusals)
-    return {name: cause for name, cause in found if cause is not None}
-
-
 def pods_to_ask(facts: Facts) -> set[str]:
     """Return the UIDs of the pods for which only their sidecar can say what they lack."""
     return {pod.uid for pod in facts.pods or () if _needs_report(facts, pod)}
@@ -67,12 +60,6 @@ def _needs_report(facts: Facts, pod: PodFacts) -> bool:
         return lease.is_copy or lease.is_in_lock_delay or bool(pod.serves)
     is_queued = any(who.pod_uid == pod.uid and not who.refusal for who in facts.applicants or ())
     return not is_queued and _exclusion(facts, pod) is None
-
-
-def is_managed(facts: Facts) -> bool:
-    """Return whether the declaration comes from a LeaderLease, so that the operator would undo ``declare``."""
-    spec = facts.spec
-    return bool(facts.has_resource) or (spec is not None and spec.source == "kubernetes")
 
 
 def _has_sidecar(facts: Facts, pod: PodFacts) -> bool:
@@ -102,7 +89,7 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
         return Cause(spec.mode, f"was refused, because the mode is {spec.mode}")
     is_unlisted = spec.service_accounts and "admits only the service accounts" in who.refusal
     if is_unlisted or (spec.pods is not None and who.pod_uid not in spec.pods):
-        edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if is_managed(facts) else ""
+        edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if facts.is_managed else ""
         return Cause(causes.NOT_ADMITTED, f"was refused: {who.refusal}", "Correct the candidates of the lease", edit)
     return None
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, SidecarReport
-from leaderlease.diagnosis.refusals import refusal_cause
+from leaderlease.diagnosis.refusals import STOP_A_HOLDER, refusal_cause, relayed_cause_of, request_refused
 from leaderlease.diagnosis.sidecars import FORMER, IDLE, SILENT, sidecar_cause
 from leaderlease.parsing.endpoint import Code
 from leaderlease.parsing.times import format_duration
@@ -19,8 +19,6 @@ from leaderlease.parsing.times import format_duration
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"
 SILENCE_MIN_MS: Final = 60_000
 """The shortest silence that counts as a fault. With cert-manager's settings, a standby sleeps for up to 33 s."""
-HEARTBEATS: Final = "kube-node-lease/"
-"""The Leases of hosts, which programs read for other purposes than an election."""
 
 
 def silence_max_ms(facts: Facts) -> int:
@@ -38,8 +36,8 @@ def wrong_lease(facts: Facts, pod: PodFacts) -> Cause | None:
     if facts.replaces:
         message = f"has an endpoint for the Lease {pod.serves}, but the LeaderLease replaces {facts.replaces}"
         advice = (
-            "Find out which Lease the program uses. Create another LeaderLease if it is the first; otherwise correct "
-            f"the annotation {ANNOTATION} in the pod template"
+            f"If the program uses {pod.serves}, create another LeaderLease for that Lease. Otherwise correct the "
+            f"annotation {ANNOTATION} in the pod template"
         )
         return Cause(causes.REPLACES_MISMATCH, message, advice, commands.edit_template(facts, pod))
     if not facts.has_resource:
@@ -84,7 +82,9 @@ def endpoint_obstacle(facts: Facts, pod: PodFacts) -> Cause | None:
 
 def refused_request(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return the cause that the endpoint's latest refusal shows, if that still applies."""
-    report = _endpoint_report(pod)
+    report = pod.report.endpoint if pod.report is not None else None
+    if report is None:
+        return relayed_cause_of(facts, pod)
     refusal = report.refusal
     if refusal is None or (refusal.code == Code.UNKNOWN_PATH and report.requests):
         return None  # A program that has found its Lease may also try to post Events.
@@ -94,6 +94,24 @@ def refused_request(facts: Facts, pod: PodFacts) -> Cause | None:
     if is_reading and not is_held and refusal.age_ms > limit_ms:
         return None  # The program would have repeated its request, so this one came from somebody else.
     return refusal_cause(facts, pod, refusal)
+
+
+def refused_holder(facts: Facts, pod: PodFacts) -> Cause | None:
+    """Return the cause if a pod's endpoint holds the lease, but has refused its program's latest write."""
+    report = _endpoint_report(pod)
+    refusal = report.refusal
+    if refusal is None or refusal.code not in STOP_A_HOLDER:
+        return refused_request(facts, pod)
+    is_slow = refusal.code == Code.NO_MAJORITY
+    # A log shows the next accepted write only at the level info, and not after an ordinary refusal.
+    if report.last_request_ms is None and not (is_slow and report.requests):
+        return None
+    advice = (
+        "If this lasts, check the nodes, their disks, and how long the pod needs to reach them"
+        if is_slow
+        else "If this lasts, check that the pod has only one elector, and that it reads the Lease before it writes"
+    )
+    return request_refused(facts, pod, refusal, advice)
 
 
 def standby(facts: Facts, pod: PodFacts) -> Cause | None:
@@ -107,9 +125,9 @@ def standby(facts: Facts, pod: PodFacts) -> Cause | None:
         reported = facts.reported.reason if facts.reported is not None else ""
         if not (is_held or facts.is_closed or reported == causes.ELECTING):
             return None
-    if facts.is_closed:
+    if facts.is_closed or (needs_seal(pod) and not facts.replaces):
         return Cause(causes.WAITING, "waits until the operator has sealed the Lease")
-    others = _other_elections(_endpoint_report(pod))
+    others = _endpoint_report(pod).other_leases
     also = f"; it also uses the Lease {others[-1]}, which the endpoint does not serve" if others else ""
     return Cause(causes.WAITING, f"waits for its program's next attempt{also}")
 
@@ -160,13 +178,9 @@ def _endpoint_report(pod: PodFacts) -> EndpointReport:
     return (pod.report and pod.report.endpoint) or EndpointReport()
 
 
-def _other_elections(report: EndpointReport) -> list[str]:
-    return [name for name in report.other_leases if not name.startswith(HEARTBEATS)]
-
-
 def _other_lease(facts: Facts, pod: PodFacts) -> Cause | None:
     report = _endpoint_report(pod)
-    if report.requests or not (others := _other_elections(report)):
+    if report.requests or not (others := report.other_leases):
         return None
     is_refused = report.refusal is not None and report.refusal.code in (Code.UNKNOWN_PATH, Code.ALREADY_EXISTS)
     result = "cannot lead" if is_refused else "still elects at the API server"

@@ -12,15 +12,17 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.diagnosis import causes, commands, endpoints
-from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, is_managed, relayed_causes
+from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
 from leaderlease.diagnosis.quorum import quorum_cause
+from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.seal import DELETING, seal_cause, seal_warning, serving
 from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import combined
+from leaderlease.diagnosis.unsealing import is_unsealing, without_api_server_time, without_unsealer
 from leaderlease.diagnosis.workloads import workload_causes
 from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
@@ -42,7 +44,7 @@ Named = list[tuple[str, Cause]]
 
 def explain(facts: Facts) -> Explanation:
     """Return who holds the lease or why nobody does, with the state of each candidate and the next step."""
-    facts = _with_fresher_holder(facts)
+    facts = without_unsealer(_with_fresher_holder(facts))
     lease = facts.lease
     candidates = [*candidate_causes(facts), *workload_causes(facts)]
     cause = _unread_cause(facts) if lease is None else _lease_cause(facts, lease, candidates)
@@ -51,6 +53,7 @@ def explain(facts: Facts) -> Explanation:
     terms = facts.terms
     if lease is not None and lease.is_in_lock_delay:
         terms = (*terms, Term(term, "", ended_at_ms=lease.expired_at_ms, ended_by="expired"))
+    terms = combined(terms, term if holder is not None else None) if lease is not None else ()
     if holder is None:
         candidates = [(name, one) for name, one in candidates if one.reason != causes.HELD]
     return Explanation(
@@ -62,19 +65,23 @@ def explain(facts: Facts) -> Explanation:
         holder=holder,
         term=term,
         candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
-        transitions=combined(terms, term if holder is not None else None) if lease is not None else (),
+        transitions=without_api_server_time(facts, terms),
         notes=(*facts.notes, *_endpoint_notes(facts, cause)),
     )
 
 
 def _endpoint_notes(facts: Facts, cause: Cause) -> list[str]:
     notes = []
-    if facts.replacement is not None and facts.replacement.is_deleting and DELETING not in cause.message:
+    replacement = facts.replacement
+    if replacement is not None and replacement.is_deleting and DELETING not in cause.message:
         notes.append(DELETING)
+    is_open_and_vacant = facts.lease is not None and not facts.is_closed and cause.reason != causes.HELD
+    if replacement is not None and replacement.reason and is_open_and_vacant:
+        notes.append(f"the condition Sealed says: {replacement.message}")
     if endpoints.doubts_status(facts):
         notes.append(LAST_SEEN_CLOSED)
     # A closed declaration does not show that its LeaderLease replaces a Lease.
-    may_replace = facts.has_resource is None and is_managed(facts)
+    may_replace = facts.has_resource is None and facts.is_managed
     if facts.pods is None and may_replace and cause.reason in (causes.NO_CANDIDATE, causes.ELECTING):
         notes.append(NODES_SEE_NO_ENDPOINT)
     return notes
@@ -126,14 +133,15 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if lease.leader is not None:
         return _held(facts, lease, lease.leader, candidates)
     spec = lease.spec
-    if spec is None and not lease.is_automatic:
+    lacks_seal = not facts.replaces and bool(_leases_to_seal(facts))
+    if (spec is None and not lease.is_automatic) or (lacks_seal and facts.has_resource is False):
         return _not_declared(facts)
+    if facts.is_closed or is_unsealing(facts) or (lacks_seal and facts.has_resource is None):
+        return _closed(facts, candidates)
     if spec is not None and spec.mode != "Active":
         return _not_active(facts, spec)
     if lease.is_in_lock_delay:
         return _lock_delay(facts, lease)
-    if facts.is_closed or (facts.has_resource is None and not facts.replaces and _endpoints_need_seal(facts)):
-        return _closed(facts, candidates)
     waiting = [name for name, cause in candidates if cause.reason == causes.WAITING]
     if era is not None and (spec.duration_ms is None if spec is not None else waiting):
         return _locks_waiting(facts, era)
@@ -142,14 +150,19 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     return _candidates_cause(facts, lease, candidates)
 
 
-def _endpoints_need_seal(facts: Facts) -> bool:
-    return any(endpoints.needs_seal(pod) and facts.is_named_by(pod) for pod in facts.pods or ())
+def _leases_to_seal(facts: Facts) -> list[str]:
+    """Return the Kubernetes Leases that the endpoints of this lease serve only while they are sealed."""
+    return sorted({pod.serves for pod in facts.pods or () if endpoints.needs_seal(pod) and facts.is_named_by(pod)})
 
 
 def _closed(facts: Facts, candidates: Named) -> Cause:
     """Return why the quorum does not elect for the replaced Lease. A pod's mistake can be what keeps it so."""
     cause = seal_cause(facts)
-    return (_commonest_obstacle(candidates) if cause.reason == causes.API_SERVER_ELECTS else None) or cause
+    cause = (_commonest_obstacle(candidates) if cause.reason == causes.API_SERVER_ELECTS else None) or cause
+    if facts.spec is None or facts.spec.mode == "Active" or cause.reason == causes.DELETING:
+        return cause
+    mode = f"The mode {facts.spec.mode} has no effect at the API server, but would stop an election at the quorum"
+    return replace(cause, message=f"{cause.message}. {mode}")
 
 
 def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) -> Cause:
@@ -163,7 +176,8 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         message = f"the status names {holder.name} as the leader of term {lease.term}, but that pod {trouble}"
         describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
         return Cause(causes.UNKNOWN, message, "If this lasts, check that the operator is running", describe)
-    if pod is not None and not pod.is_ready:
+    obstacle = seal_warning(facts) or _holders_obstacle(facts, holder, pod)
+    if obstacle is None and pod is not None and not pod.is_ready:
         describe = commands.kubectl(facts, "describe", "pod", pod.name)
         return Cause(causes.HELD, f"{message}, but its pod is not ready", "Check that its application works", describe)
     if lease.is_permanent:
@@ -173,7 +187,7 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         return Cause(
             causes.HELD, f"{message}{gone}. This permanent lock does not expire, even if its holder dies", advice
         )
-    obstacle = seal_warning(facts) or _holders_obstacle(facts, holder, pod) or _commonest_obstacle(candidates)
+    obstacle = obstacle or _commonest_obstacle(candidates)
     if obstacle is not None:
         return replace(obstacle, reason=causes.HELD, message=f"{message}, but {obstacle.message}")
     if lease.spec is not None and lease.spec.mode != "Active":
@@ -186,7 +200,7 @@ def _holders_obstacle(facts: Facts, holder: Leader, pod: PodFacts | None) -> Cau
     if pod is None:
         cause = relayed_causes(facts).get(holder.name)
     else:
-        cause = endpoints.without_endpoint(facts, pod) or endpoints.refused_request(facts, pod)
+        cause = endpoints.without_endpoint(facts, pod) or endpoints.refused_holder(facts, pod)
     return cause and replace(cause, message=f"it {cause.message}")
 
 
@@ -202,7 +216,8 @@ def _not_declared(facts: Facts) -> Cause:
     if similar := similar_leases(facts.name, facts.names):
         return _misspelt(facts, causes.NOT_DECLARED, message, similar)
     if facts.is_kubectl:
-        advice = "Create a LeaderLease with this name, or choose one of those that exist"
+        replacing = "".join(f" and with replaces: {lease}" for lease in _leases_to_seal(facts)[:1])
+        advice = f"Create a LeaderLease with this name{replacing}, or choose one of those that exist"
         return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
     return Cause(
         causes.NOT_DECLARED, message, f"Declare it, {RESTART}", commands.declare(facts, Spec(DURATION_DEFAULT_MS))
@@ -217,10 +232,10 @@ def _misspelt(facts: Facts, reason: str, message: str, similar: list[str]) -> Ca
 
 def _not_active(facts: Facts, spec: Spec) -> Cause:
     active = replace(spec, mode="Active")
-    command = commands.patch(facts, mode=active.mode) if is_managed(facts) else commands.declare(facts, active)
+    command = commands.patch(facts, mode=active.mode) if facts.is_managed else commands.declare(facts, active)
     message = f"the mode is {spec.mode}, which admits no new holder"
     advice = "Find out who set the mode. Then set it to Active"
-    return Cause(spec.mode, message, advice if is_managed(facts) else f"{advice}, {RESTART}", command)
+    return Cause(spec.mode, message, advice if facts.is_managed else f"{advice}, {RESTART}", command)
 
 
 def _lock_delay(facts: Facts, lease: LeaseFacts) -> Cause:
@@ -254,7 +269,7 @@ def _polling(facts: Facts, waiting: str = "") -> Cause:
     message = f"the Lease {facts.replaces} is vacant until a program next tries to acquire it{waiting}"
     advice = (
         f"If this lasts longer than {format_duration(endpoints.silence_max_ms(facts))} and the cause is still unknown, "
-        "read the program's log. To check again"
+        "read the program's log: the holder leaderlease/unknown means that the nodes answer too slowly. To check again"
     )
     return Cause(causes.ELECTING, message, advice, _plugins_why(facts))
 
@@ -302,7 +317,7 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         message = f"term {lease.term} {how}, and no candidate has acquired the lease since"
     if spec is None and not lease.term and (similar := similar_leases(facts.name, facts.names)):
         return _misspelt(facts, causes.NO_CANDIDATE, message, similar)
-    if facts.is_kubectl or is_managed(facts):
+    if facts.is_kubectl or facts.is_managed:
         advice = f"Check that there are pods with the label {LABEL}={facts.short_name}"
         return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))
     advice = "Start a candidate, or read the log of one that should be running"

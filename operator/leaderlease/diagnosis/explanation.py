@@ -29,6 +29,7 @@ class Term(msgspec.Struct, frozen=True):
     Attributes:
         ended_by: ``released``, ``transferred``, ``expired``, ``revoked`` or ``unknown``. Empty for the current term.
         leaderless_ms: The time without a leader before this term. After an expiry, it counts from the last renewal.
+            None if the API server may have elected a leader meanwhile.
     """
 
     term: int

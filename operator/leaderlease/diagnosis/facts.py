@@ -226,6 +226,11 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         return self.lease.spec if self.lease is not None else None
 
     @property
+    def is_managed(self) -> bool:
+        """Whether the declaration comes from a LeaderLease, so that the operator would undo ``declare``."""
+        return bool(self.has_resource) or (self.spec is not None and self.spec.source == "kubernetes")
+
+    @property
     def replaces(self) -> str:
         """The Kubernetes Lease that this lease is known to replace. A declaration names it only while it is open."""
         if self.replacement is not None:

@@ -5,6 +5,7 @@ and counts only if the other facts do not show that the cause is gone.
 """
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,7 +13,7 @@ from msgspec.structs import replace
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts, RefusalReport
-from leaderlease.parsing.endpoint import Code
+from leaderlease.parsing.endpoint import Code, is_kubernetes_lease
 from leaderlease.wire.reasons import NOT_DECLARED
 from leaderlease.wire.session import EndpointRefusal, Spec
 
@@ -20,12 +21,14 @@ ORDINARY: Final = frozenset(
     {Code.HELD_ELSEWHERE, Code.BUSY, Code.OTHER_CLAIMANT, Code.NO_HOLDER, Code.OUTDATED_VERSION, Code.ALREADY_EXISTS}
 )
 """The refusals of a healthy election."""
+STOP_A_HOLDER: Final = frozenset({Code.OTHER_CLAIMANT, Code.OUTDATED_VERSION, Code.NO_MAJORITY})
+"""A standby gets past these refusals. A holder's endpoint can keep the lease while its program gets nothing else."""
 SHOWN_BY_FRESHER_FACTS: Final = frozenset({Code.NO_MAJORITY, Code.NOT_OPEN, Code.OPEN_FOR_OTHER_LEASE})
 """The endpoint's ``reason`` and the declaration show whether these still apply."""
 ABOUT_THE_DECLARATION: Final = frozenset({Code.NODE_REFUSED, Code.PERMANENT_LOCK, Code.DURATION_TOO_SHORT})
 
 _UNSUPPORTED: Final = "Check that the program's elector is supported, as `leaderlease help lease-endpoint` says"
-ADVICE: Final = {
+ADVICE: Final[Mapping[str, str]] = {
     Code.INVALID_DURATION: "Correct the lease duration in the program's own settings",
     Code.INVALID_IDENTITY: "Correct the identity in the program's own settings",
     Code.FOREIGN_ORIGIN: "Let the program connect to 127.0.0.1 directly, without a proxy or another host name",
@@ -42,55 +45,78 @@ ADVICE_FOR_NEW_CODES: Final = "Do what this message says"
 """For the endpoint of a later release."""
 
 _LEAST_DURATION: Final = re.compile(r"to at least (\d{1,9})s")
+_IDENTITY: Final = re.compile(r"\S+ does not admit (.*?): its declaration allows only ")
 _MODE: Final = re.compile(r"\S+ is (Paused|ObserveOnly): ")
 
 
-def refusal_cause(facts: Facts, pod: PodFacts, refusal: RefusalReport) -> Cause | None:
-    """Return what a refusal says about a pod, or None if it is no obstacle, or no longer one."""
+def refusal_cause(facts: Facts, pod: PodFacts | None, refusal: RefusalReport) -> Cause | None:
+    """Return what a refusal says about an endpoint, or None if it is no obstacle, or no longer one.
+
+    Args:
+        pod: The pod of the endpoint, if it is known to have one.
+    """
     if refusal.code in ORDINARY | SHOWN_BY_FRESHER_FACTS:
         return None
     if refusal.code == Code.NODE_REFUSED:
         return _node_refusal(facts, pod, refusal.message)
     if refusal.code in ABOUT_THE_DECLARATION:
-        return _wrong_duration(facts, refusal.message)
-    advice = _advice(refusal.code)
+        return _wrong_duration(facts, refusal)
+    return request_refused(facts, pod, refusal, ADVICE.get(refusal.code, ADVICE_FOR_NEW_CODES))
+
+
+def request_refused(facts: Facts, pod: PodFacts | None, refusal: RefusalReport, advice: str) -> Cause:
+    """Return a refusal in the endpoint's own words."""
     message = f"has a program whose request the endpoint refused ({refusal.code}): {refusal.message}"
+    if pod is None:
+        return Cause(causes.REQUEST_REFUSED, message, advice)
     return Cause(causes.REQUEST_REFUSED, message, f"{advice}. To see the log", commands.sidecar_log(facts, pod.name))
 
 
-def relayed_cause(facts: Facts, refusal: EndpointRefusal, *, is_managed: bool) -> Cause | None:
-    """Return what an endpoint's report to a node says, or None if that no longer applies.
+def relayed_causes(facts: Facts) -> dict[str, Cause]:
+    """Return the obstacles that the nodes know of endpoints without a known pod, by identity."""
+    # If the pods are known, a refusal with a UID is that of one of them, or of a pod that is gone.
+    names = {pod.name for pod in facts.pods or ()}
+    podless = (
+        one for one in facts.endpoint_refusals if facts.pods is None or not (one.pod_uid or one.identity in names)
+    )
+    found = ((one.identity, _relayed_cause(facts, one, _presumed_pod(facts, one))) for one in podless)
+    return {name: cause for name, cause in found if cause is not None}
 
-    Args:
-        is_managed: Whether a LeaderLease declares the lease. Otherwise, the advice needs no Kubernetes.
-    """
+
+def relayed_cause_of(facts: Facts, pod: PodFacts) -> Cause | None:
+    """Return the obstacle that the nodes know of a pod's endpoint."""
+    own = (
+        one for one in facts.endpoint_refusals if (one.pod_uid == pod.uid if one.pod_uid else one.identity == pod.name)
+    )
+    return next(filter(None, (_relayed_cause(facts, one, pod) for one in own)), None)
+
+
+def _presumed_pod(facts: Facts, refusal: EndpointRefusal) -> PodFacts | None:
+    """Return the pod that an identity names. An endpoint chooses its identity, which may even look like a flag."""
+    # The names of pods and of Leases have the same form.
+    is_pod = facts.is_managed and facts.pods is None and is_kubernetes_lease(f"{facts.namespace}/{refusal.identity}")
+    return PodFacts(name=refusal.identity, uid=refusal.pod_uid) if is_pod else None
+
+
+def _relayed_cause(facts: Facts, refusal: EndpointRefusal, pod: PodFacts | None) -> Cause | None:
     if refusal.code in (Code.NOT_OPEN, Code.OPEN_FOR_OTHER_LEASE):
-        return _not_open(facts, refusal.serve_as, is_managed=is_managed)
-    if refusal.other_lease:
-        message = f"has a program that uses the Lease {refusal.other_lease} instead of {refusal.serve_as}"
-        advice = (
-            "Create a LeaderLease that replaces the program's Lease, and name both in the pod template"
-            if is_managed
-            else f"Start the endpoint with --serve-as {refusal.other_lease}, or correct the program's settings"
-        )
-        return Cause(causes.OTHER_LEASE, f"{message}, so it cannot lead", advice)
-    pod = PodFacts(name=refusal.identity, uid=refusal.pod_uid)
-    cause = refusal_cause(facts, pod, RefusalReport(refusal.code, refusal.message))
-    if cause is None or is_managed:
-        return cause
-    if cause.reason == causes.DURATION_UNFIT and (found := _LEAST_DURATION.search(refusal.message)):
-        spec = replace(facts.spec or Spec(None), duration_ms=int(found[1]) * 1_000)
-        advice = "Shorten the program's own lease duration, or else declare a duration that fits"
-        if refusal.code == Code.PERMANENT_LOCK:
-            advice = "Declare a duration that fits"
-        return Cause(cause.reason, cause.message, advice, commands.declare(facts, spec))
-    return Cause(cause.reason, cause.message, _advice(refusal.code))
+        return _not_open(facts, refusal.serve_as)
+    if not refusal.other_lease:
+        return refusal_cause(facts, pod, RefusalReport(refusal.code, refusal.message))
+    message = f"has a program that uses the Lease {refusal.other_lease} instead of {refusal.serve_as}"
+    advice = (
+        "Create a LeaderLease that replaces the program's Lease, and name both in the pod template"
+        if facts.is_managed
+        else f"Start the endpoint with --serve-as {refusal.other_lease}, or correct the program's settings"
+    )
+    edit = commands.edit_template(facts, pod) if pod is not None and facts.is_managed else ""
+    return Cause(causes.OTHER_LEASE, f"{message}, so it cannot lead", advice, edit)
 
 
-def _not_open(facts: Facts, serve_as: str, *, is_managed: bool) -> Cause | None:
+def _not_open(facts: Facts, serve_as: str) -> Cause | None:
     if facts.replaces == serve_as:
         return None  # The lease is open now, or its LeaderLease says why it is not.
-    describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name) if is_managed else ""
+    describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name) if facts.is_managed else ""
     if facts.replaces:
         message = f"has an endpoint for the Lease {serve_as}, but {facts.name} replaces {facts.replaces}"
         advice = "Find out which Lease the program uses, and correct the endpoint's annotation or --serve-as"
@@ -98,33 +124,43 @@ def _not_open(facts: Facts, serve_as: str, *, is_managed: bool) -> Cause | None:
     message = f"has an endpoint that refuses its program (NotOpen) until the operator has sealed the Lease {serve_as}"
     advice = (
         "Check spec.replaces, and read the condition Sealed"
-        if is_managed
+        if facts.is_managed
         else "Outside Kubernetes, start the endpoint without --sealed; otherwise create the LeaderLease"
     )
     return Cause(causes.NOT_SEALED, message, advice, describe)
 
 
-def _advice(code: str) -> str:
-    return next((text for known, text in ADVICE.items() if known == code), ADVICE_FOR_NEW_CODES)
-
-
-def _node_refusal(facts: Facts, pod: PodFacts, message: str) -> Cause | None:
-    spec = facts.spec
-    if NOT_DECLARED in message or _MODE.match(message):
+def _node_refusal(facts: Facts, pod: PodFacts | None, message: str) -> Cause | None:
+    if NOT_DECLARED in message or _MODE.match(message) or (pod is not None and _is_admitted_now(facts, pod, message)):
         return None
-    if spec is not None and spec.pods is not None and pod.uid in spec.pods and "podSelector" in message:
-        return None  # The pod had asked before the operator admitted it.
-    edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name)
+    edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if facts.is_managed else ""
     return Cause(causes.NOT_ADMITTED, f"was refused: {message}", "Correct the candidates of the lease", edit)
 
 
-def _wrong_duration(facts: Facts, message: str) -> Cause | None:
-    text = f"cannot use this lease: {message}"
-    if not (found := _LEAST_DURATION.search(message)):
-        edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name)
-        return Cause(causes.DURATION_UNFIT, text, "Correct leaseDuration", edit)
+def _is_admitted_now(facts: Facts, pod: PodFacts, message: str) -> bool:
+    """Return whether the declaration no longer excludes a pod by the field that a node's refusal names."""
     spec = facts.spec
-    if spec is not None and (spec.duration_ms or 0) >= int(found[1]) * 1_000:
+    if spec is None:
+        return False
+    if found := _IDENTITY.match(message):
+        return not spec.identities or found[1] in spec.identities
+    if "admits only the service accounts" in message:
+        return not spec.service_accounts or pod.account in spec.service_accounts
+    return "podSelector" in message and (spec.pods is None or pod.uid in spec.pods)
+
+
+def _wrong_duration(facts: Facts, refusal: RefusalReport) -> Cause | None:
+    text = f"cannot use this lease: {refusal.message}"
+    if not (found := _LEAST_DURATION.search(refusal.message)):
+        return Cause(causes.DURATION_UNFIT, text, ADVICE_FOR_NEW_CODES)
+    spec = facts.spec or Spec(None)
+    least_ms = int(found[1]) * 1_000
+    if (spec.duration_ms or 0) >= least_ms:
         return None
-    advice = "Shorten the program's own lease duration, or else set leaseDuration"
-    return Cause(causes.DURATION_UNFIT, text, advice, commands.patch(facts, leaseDuration=f"{found[1]}s"))
+    if facts.is_managed:
+        remedy, command = "set leaseDuration", commands.patch(facts, leaseDuration=f"{found[1]}s")
+    else:
+        remedy, command = "declare a duration that fits", commands.declare(facts, replace(spec, duration_ms=least_ms))
+    if refusal.code == Code.PERMANENT_LOCK:
+        return Cause(causes.DURATION_UNFIT, text, f"The lease must expire, so {remedy}", command)
+    return Cause(causes.DURATION_UNFIT, text, f"Shorten the program's own lease duration, or else {remedy}", command)
