@@ -10,6 +10,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.parsing.endpoint import UNSEALER
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
 from leaderlease.ui.table import BATCH_ROWS_MAX
 from support.browser import NARROW, assert_accessible, assert_fits, row_of
@@ -80,6 +81,16 @@ def test_open_lease_follows_a_failover(page: Page, ui: Ui, quorum: LocalQuorum, 
         expect(page.locator(".timeline .gap").first).to_be_visible()
         expect(row_of(page, "jobs/failover")).to_contain_text("carol")
         assert_accessible(page)
+
+
+def test_time_after_the_removal_of_a_seal_is_not_drawn_as_time_without_a_leader(
+    page: Page, ui: Ui, client: blocking.Client
+) -> None:
+    client.acquire("jobs/unsealed", UNSEALER, duration="10m").release()
+    page.goto(f"{ui.url}#/leases/jobs/unsealed")
+    expect(page.get_by_role("group", name="Terms").locator("tbody tr")).to_have_text([re.compile("released")])
+    expect(page.locator(".timeline .unknown")).to_have_count(1)
+    expect(page.locator(".timeline .gap")).to_have_count(0)
 
 
 def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(

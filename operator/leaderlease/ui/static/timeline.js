@@ -4,6 +4,8 @@ import { h, table } from "./dom.js";
 import { NOTHING, clock, since, span } from "./format.js";
 
 const COLUMNS = [["Term", "number"], "Holder", "Began", ["Lasted", "number"], "End", ["Gap before", "number"]];
+// The operator wins a term under this name to remove a seal. After it, the API server elects.
+const UNSEALER = "leaderlease/unseal";
 
 export function terms({ transitions, holder }, isCurrent) {
   if (!transitions.length) return null;
@@ -23,7 +25,7 @@ function measure(term, next, isOpen, isCurrent) {
   if (isOpen) return { lastedMs: between(term.acquired_at_ms, Date.now()), gapMs: 0 };
   let endedMs = term.ended_at_ms;
   let gapMs = null;
-  if (!next && isCurrent) gapMs = between(endedMs, Date.now());
+  if (!next && isCurrent && term.holder !== UNSEALER) gapMs = between(endedMs, Date.now());
   if (next?.term === term.term + 1) gapMs = next.leaderless_ms;
   // After an expiry, the gap counts from the last renewal.
   if (next && gapMs !== null && next.acquired_at_ms !== null) endedMs = next.acquired_at_ms - gapMs;
