@@ -59,7 +59,7 @@ class Served:
 
     async def ask(self, asked: Request, answer: Record | Refusal | Exception = HELD) -> Response:
         self.answer = answer
-        assert self.api.serves(asked.method, asked.path)
+        assert self.api.serves(asked.path)
         return await self.api.handle(asked)
 
     def document(self, name: str = LEASE) -> Any:
@@ -183,8 +183,8 @@ async def test_l13_get_is_answered_in_json_whatever_it_accepts_or_watches() -> N
 )
 async def test_l17_only_the_exact_path_stays_here(path: str) -> None:
     passing = Served(passes_through=True).api
-    assert passing.serves("PUT", PATH)
-    assert not passing.serves("PUT", path)
+    assert passing.serves(PATH)
+    assert not passing.serves(path)
     served = Served()
     response = await served.ask(request("PUT", CLAIM.body, path=path))
     assert _refusal(response) == (404, Code.UNKNOWN_PATH)
@@ -282,7 +282,7 @@ def test_other_leases_are_listed_and_logged_within_bounds(caplog: pytest.LogCapt
     names = [f"kube-system/other-{number}" for number in range(OTHER_LEASES_MAX + 2)]
     for name in ("kube-node-lease/host", "kube-system/No\nName", names[0], *names):
         namespace, _, short = name.partition("/")
-        served.api.serves("GET", f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{short}")
+        served.api.serves(f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{short}")
     assert served.document()["endpoint"]["other_leases"] == names[2:]
     assert served.document()["endpoint"]["requests"] == 0
     assert _logged(caplog) == [("WARNING", f"the program asked for another Lease: {name}") for name in names[:-2]]
@@ -290,8 +290,8 @@ def test_other_leases_are_listed_and_logged_within_bounds(caplog: pytest.LogCapt
 
 def test_other_lease_is_no_warning_once_the_program_uses_the_served_one(caplog: pytest.LogCaptureFixture) -> None:
     served = Served(passes_through=True)
-    served.api.serves("GET", PATH)
-    served.api.serves("GET", f"{COLLECTION}/other")
+    served.api.serves(PATH)
+    served.api.serves(f"{COLLECTION}/other")
     assert served.document()["endpoint"]["other_leases"] == ["kube-system/other"]
     assert "WARNING" not in dict(_logged(caplog))
 

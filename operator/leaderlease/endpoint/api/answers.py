@@ -82,5 +82,5 @@ def status_response(refusal: Refusal, serve_as: str) -> Response:
 
 
 def _micro_time(moment: datetime) -> str:
-    """Format a time with exactly six decimals, which is all that client-go can parse."""
-    return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    """Format a time in UTC with exactly six decimals, which is all that client-go can parse."""
+    return moment.isoformat(timespec="microseconds").replace("+00:00", "Z")

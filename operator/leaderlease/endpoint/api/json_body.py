@@ -24,6 +24,7 @@ SPEC_KEYS: Final = (
 )
 LIST_DIRECTIVES: Final = ("$setElementOrder/", "$deleteFromPrimitiveList/")
 """These directives change only lists, such as the finalizers, and the endpoint reads no list."""
+INTEGER_CHARS_MAX: Final = len(str(-(1 << 63)))
 
 Object = dict[str, object]
 
@@ -55,7 +56,7 @@ def decode(body: bytes) -> Fields:
 
 def _parse(body: bytes) -> object:
     try:
-        return json.loads(body.decode(), object_pairs_hook=_unique, parse_int=_integer, parse_constant=_constant)
+        return _DECODER.decode(body.decode())
     except UnicodeDecodeError:
         raise MalformedError("the body must be JSON in UTF-8") from None
     except RecursionError:
@@ -74,13 +75,16 @@ def _unique(pairs: list[tuple[str, object]]) -> Object:
 
 
 def _integer(text: str) -> int:
-    if len(text) > len(str(-(1 << 63))):
+    if len(text) > INTEGER_CHARS_MAX:
         raise MalformedError("a JSON number has more than 64 bits")
     return int(text)
 
 
 def _constant(text: str) -> NoReturn:
     raise MalformedError(f"the body is not valid JSON: {text} is not a number")
+
+
+_DECODER: Final = json.JSONDecoder(object_pairs_hook=_unique, parse_int=_integer, parse_constant=_constant)
 
 
 def _object(value: object, field: str) -> Object:

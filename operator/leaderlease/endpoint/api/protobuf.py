@@ -9,7 +9,7 @@ Rule 3: nothing is truncated or repaired. A number that is out of range and text
 """
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, cast
 
 from leaderlease.endpoint.api.fields import Fields, MalformedError
 
@@ -56,12 +56,15 @@ class _Message:
     """The fields of one message, merged from its occurrences (rule 1)."""
 
     def __init__(self, parts: list[bytes]) -> None:
-        self._fields = [field for part in parts for field in _split(part)]
+        self._fields: dict[int, list[tuple[int, int | bytes]]] = {}
+        """The wire type and value of each occurrence, by the field's number."""
+        for part in parts:
+            for number, wire_type, value in _split(part):
+                self._fields.setdefault(number, []).append((wire_type, value))
 
     def delimited(self, number: int, name: str) -> list[bytes]:
         """Return each occurrence of a field that holds bytes, text or a message."""
-        values = self._values(number, _DELIMITED, name)
-        return [value for value in values if isinstance(value, bytes)]
+        return cast("list[bytes]", self._values(number, _DELIMITED, name))
 
     def text(self, number: int, name: str) -> str | None:
         """Return the value of a string field, or None if it is absent."""
@@ -74,13 +77,13 @@ class _Message:
 
     def integer(self, number: int, name: str) -> int | None:
         """Return the value of a signed integer field, or None if it is absent."""
-        values = [value for value in self._values(number, _VARINT, name) if isinstance(value, int)]
+        values = cast("list[int]", self._values(number, _VARINT, name))
         if not values:
             return None
         return values[-1] - (1 << 64) if values[-1] >> 63 else values[-1]
 
     def _values(self, number: int, wire_type: int, name: str) -> list[int | bytes]:
-        found = [(given, value) for field, given, value in self._fields if field == number]
+        found = self._fields.get(number, ())
         for given, _ in found:
             if given != wire_type:
                 raise MalformedError(f"{name} has the protobuf wire type {given}; it must have {wire_type}")
@@ -113,6 +116,9 @@ def _split(data: bytes) -> Iterator[tuple[int, int, int | bytes]]:
 
 def _varint(data: bytes, position: int) -> tuple[int, int]:
     """Return the unsigned number that begins at ``position``, and the position after it."""
+    # Nearly all tags and sizes have one byte.
+    if position < len(data) and data[position] < 0x80:
+        return data[position], position + 1
     value = 0
     for index, byte in enumerate(data[position : position + VARINT_BYTES_MAX]):
         value |= (byte & 0x7F) << (7 * index)

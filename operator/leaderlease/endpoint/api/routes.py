@@ -50,7 +50,7 @@ class LeaseApi:
         self._collection = f"/apis/{API_VERSION}/namespaces/{namespace}/leases"
         self._path = f"{self._collection}/{name}"
 
-    def serves(self, method: str, path: str) -> bool:
+    def serves(self, path: str) -> bool:
         """Return whether the request stays here (L17), and record which Lease it names."""
         if path == self._path:
             self.activity.note_request()

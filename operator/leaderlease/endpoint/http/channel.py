@@ -26,7 +26,11 @@ _WOULD_BLOCK: Final = (ssl.SSLWantReadError, ssl.SSLWantWriteError, BlockingIOEr
 
 
 class Channel:
-    """One connection. One task may read while another one writes. After ``close``, both get an ``OSError``."""
+    """One connection. One task may read while another one writes. After ``close``, both get an ``OSError``.
+
+    Attributes:
+        is_drained: Whether the next ``read`` begins by waiting, and so lets other tasks run.
+    """
 
     def __init__(self, connected: socket.socket) -> None:
         connected.setblocking(False)
@@ -36,7 +40,7 @@ class Channel:
         self._readers: list[asyncio.Future[None]] = []
         self._writers: list[asyncio.Future[None]] = []
         self._silence_max_s: float | None = None
-        self._is_drained = False
+        self.is_drained = False
         self._failure: OSError | None = None
         self._is_idle = False
         self.is_closed = False
@@ -73,7 +77,7 @@ class Channel:
         """Return the next bytes, or none at the end of the input. With ``turns``, each attempt waits for its turn."""
         is_write = False
         while True:
-            if self._is_drained:
+            if self.is_drained:
                 await self._wait(is_write=is_write)
             if turns is not None:
                 await turns.take()
@@ -82,13 +86,13 @@ class Channel:
                 return self._read_now()
             except _WOULD_BLOCK as blocked:
                 is_write = isinstance(blocked, ssl.SSLWantWriteError)
-                self._is_drained = True
+                self.is_drained = True
 
     def _read_now(self) -> bytes:
         if self._failure is not None:
             raise self._failure
         data = self.socket.recv(READ_BYTES_MAX)
-        self._is_drained = False
+        self.is_drained = False
         try:
             # OpenSSL returns one record at a time.
             for _ in range(READ_RECORDS_MAX - 1):
@@ -96,7 +100,7 @@ class Channel:
                     break
                 data += more
         except _WOULD_BLOCK as blocked:
-            self._is_drained = not isinstance(blocked, ssl.SSLWantWriteError)
+            self.is_drained = not isinstance(blocked, ssl.SSLWantWriteError)
         except OSError as error:
             # What arrived before the failure still counts.
             self._failure = error.with_traceback(None)
@@ -135,7 +139,7 @@ class Channel:
             self._read_now()
         except _WOULD_BLOCK:
             # At most a message of TLS itself has arrived.
-            self._is_drained = True
+            self.is_drained = True
         except OSError:
             self.close()
         else:

@@ -12,7 +12,7 @@ BODY_BYTES_MAX: Final = 64 << 10
 class Local(Protocol):
     """Answers the requests that are not passed to the API server."""
 
-    def serves(self, method: str, path: str) -> bool:
+    def serves(self, path: str) -> bool:
         """Return whether the request stays here (L17). ``path`` is decoded and has no query.
 
         The server calls this once for each request, before it reads the body.

@@ -6,15 +6,16 @@ The endpoint authenticates nobody. It listens only on loopback, but a forwarded 
 import ipaddress
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Final
 
 from leaderlease.endpoint.messages import Refusal
 from leaderlease.parsing.endpoint import Code
 from leaderlease.parsing.values import shown
 
-HEADERS: Final = ("host", "origin", "sec-fetch-site")
-"""The headers that ``check_sender`` reads."""
 OWN_SITES: Final = ("none", "same-origin", "same-site")
+AUTHORITIES_KEPT: Final = 4
+"""For how many values of Host and Origin the result is kept. A program always sends the same one."""
 
 _AUTHORITY: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([0-9a-z.]+))(?::[0-9]{1,5})?")
 _SCHEME: Final = re.compile(r"\Ahttps?://")
@@ -22,7 +23,7 @@ _SCHEME: Final = re.compile(r"\Ahttps?://")
 
 def check_sender(headers: Mapping[str, str]) -> Refusal | None:
     """Return a refusal if Host, Origin or Sec-Fetch-Site is foreign. The names in ``headers`` are in lowercase."""
-    host, origin, site = (headers.get(name) for name in HEADERS)
+    host, origin, site = headers.get("host"), headers.get("origin"), headers.get("sec-fetch-site")
     allowed = "it must name localhost or a loopback address"
     # After DNS rebinding, a page is its own origin, and only Host shows where it came from.
     if host is not None and not _is_loopback(host.lower()):
@@ -36,6 +37,7 @@ def check_sender(headers: Mapping[str, str]) -> Refusal | None:
     return None
 
 
+@lru_cache(maxsize=AUTHORITIES_KEPT)
 def _is_loopback(authority: str) -> bool:
     if (found := _AUTHORITY.fullmatch(authority)) is None:
         return False

@@ -64,6 +64,10 @@ class Server:
         """The connections that have carried a request for the Lease."""
         self._answering: set[Peer] = set()
         self._turns = Turns(HANDSHAKES_PER_ITERATION)
+        self._giving_way = [self._turns]
+        """The work that is slowed down while a request for the Lease is in progress (rule 1)."""
+        if pass_through is not None:
+            self._giving_way.append(pass_through.upstream.turns)
         self._handshake_failure = ""
 
     async def listen(self, host: str, port: int, on_bound: Callable[[int], None] = lambda port: None) -> int:
@@ -209,17 +213,18 @@ class Server:
                 return
             client.http.start_next_cycle()
             self._unused[client] = None
-            # The next request may have arrived already.
-            await asyncio.sleep(0)
+            if client.http.trailing_data[0] or not client.channel.is_drained:
+                # The next request may have arrived already, and must not keep other connections waiting (rule 1).
+                await asyncio.sleep(0)
 
     async def _route(self, client: Peer, head: h11.Request) -> None:
         target = origin_form(head.target.decode("ascii"))
         path, _, query = target.partition("?")
         method, path = head.method.decode("ascii"), unquote(path)
-        headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
+        headers = {name.decode("ascii").lower(): value.decode("latin-1") for name, value in head.headers.raw_items()}
         if refusal := _refuse_protocol(head):
             response = self._local.refuse(refusal)
-        elif self._local.serves(method, path) or self._pass_through is None:
+        elif self._local.serves(path) or self._pass_through is None:
             self._electors.add(client)
             response = await self._answer(client, method=method, path=path, query=query, headers=headers)
         elif refusal := check_sender(headers):
@@ -244,13 +249,13 @@ class Server:
         request = Request(method=method, path=path, query=values, headers=headers, body=body)
         self._unused.pop(client, None)
         self._answering.add(client)
+        for turns in self._giving_way:
+            turns.slow_down()
         try:
-            with contextlib.ExitStack() as others:
-                others.enter_context(self._turns.slowed())
-                if self._pass_through is not None:
-                    others.enter_context(self._pass_through.upstream.turns.slowed())
-                return await self._local.handle(request)
+            return await self._local.handle(request)
         finally:
+            for turns in self._giving_way:
+                turns.speed_up()
             self._answering.discard(client)
             self._unused[client] = None
 
@@ -267,10 +272,7 @@ async def _read_head(client: Peer) -> h11.Request | None:
     """Return the first line and the headers of the next request, or None if the client has closed the connection."""
     if client.http.trailing_data == (b"", False):
         client.http.receive_data(await client.channel.read())
-    event: object = client.http.next_event()
-    if event is h11.NEED_DATA:
-        async with asyncio.timeout(ARRIVAL_MAX_S):
-            event = await client.next_event()
+    event = await client.next_event_before(_arrival_deadline())
     return event if isinstance(event, h11.Request) else None
 
 
@@ -282,10 +284,13 @@ async def _read_body(client: Peer, announced_bytes: int) -> bytes | None:
         # The body may have arrived, and the client may have left (rule 4).
         with contextlib.suppress(OSError):
             await client.channel.write(client.encode(h11.InformationalResponse(status_code=100, headers=[])))
-    body = bytearray()
-    async with asyncio.timeout(ARRIVAL_MAX_S):
-        while isinstance(event := await client.next_event(), h11.Data):
-            body += event.data
-            if len(body) > BODY_BYTES_MAX:
-                return None
+    body, deadline = bytearray(), _arrival_deadline()
+    while isinstance(event := await client.next_event_before(deadline), h11.Data):
+        body += event.data
+        if len(body) > BODY_BYTES_MAX:
+            return None
     return bytes(body)
+
+
+def _arrival_deadline() -> float:
+    return asyncio.get_running_loop().time() + ARRIVAL_MAX_S

@@ -5,9 +5,7 @@ and 1,000 busy connections would add their work to each of them.
 """
 
 import asyncio
-import contextlib
 from collections import deque
-from collections.abc import Iterator
 from typing import Final
 
 SLOWED_PAUSE_S: Final = 0.01
@@ -33,20 +31,19 @@ class Turns:
         self._waiting.append(turn)
         await turn
 
-    @contextlib.contextmanager
-    def slowed(self) -> Iterator[None]:
-        """Give only single turns during the block, so that a process that is short of CPU time spends it there.
+    def slow_down(self) -> None:
+        """Give only single turns until ``speed_up``, so that a process that is short of CPU time serves the caller.
 
-        Turns do not stop altogether, because without a quorum the block can last for half a second.
+        Turns do not stop altogether, because without a quorum a request for the Lease can last for half a second.
         """
         self._slowers += 1
-        try:
-            yield
-        finally:
-            self._slowers -= 1
-            if not self._slowers and self._next_refill is not None:
-                self._next_refill.cancel()
-                self._refill()
+
+    def speed_up(self) -> None:
+        """Undo one call of ``slow_down``."""
+        self._slowers -= 1
+        if not self._slowers and self._next_refill is not None:
+            self._next_refill.cancel()
+            self._refill()
 
     def _use_one(self) -> None:
         self._left -= 1
