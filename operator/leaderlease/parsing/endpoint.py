@@ -17,7 +17,7 @@ PATH_MOVED_ACCOUNT: Final = "/var/run/secrets/leaderlease.dev-serviceaccount"
 ANSWER_MAX_MS: Final = 500
 """The longest time between a request for the Lease and its answer (L11)."""
 UNSEALER: Final = "leaderlease/unseal"
-"""The identity under which the operator wins a lease before it removes the seal (L23)."""
+"""The identity under which the operator wins a lease before it removes the seal. No program can have it (L12)."""
 LEASE_NAME_CHARS_MAX: Final = 253
 LEASE_FORM: Final = (
     "NAMESPACE/NAME of a coordination.k8s.io Lease, such as kube-system/my-controller; the name has up to "

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.seals.steps import ABANDONED_S, RECHECK_S, REFUSED_S, START, State, Step, advance
 from leaderlease.controller.seals.values import (
-    UNSEALER,
     Answer,
     CheckPolicy,
     Declare,
@@ -30,6 +29,7 @@ from leaderlease.controller.seals.values import (
     Win,
     unsealing_spec,
 )
+from leaderlease.parsing.endpoint import UNSEALER
 from leaderlease.wire.session import Spec
 
 CLOSED = Spec(16_000, source="kubernetes")

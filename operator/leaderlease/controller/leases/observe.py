@@ -38,7 +38,8 @@ from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.leases.observed import Child, Foreign, Observed, slice_name
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory
-from leaderlease.controller.seals.values import UNSEALER, is_unsealing
+from leaderlease.controller.seals.values import is_unsealing
+from leaderlease.parsing.endpoint import UNSEALER
 from leaderlease.paxos.lease import Holder
 
 FETCHED_MAX: Final = 4_096

@@ -14,7 +14,6 @@ from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.seals import lease_object
 from leaderlease.controller.seals.pods import endpoints_of
 from leaderlease.controller.seals.values import (
-    UNSEALER,
     Answer,
     CheckPolicy,
     Declare,
@@ -34,6 +33,7 @@ from leaderlease.controller.seals.values import (
     Win,
 )
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
+from leaderlease.parsing.endpoint import UNSEALER
 
 WIN_PAUSE_S: Final = 0.25
 WIN_MAX_S: Final = 30.0

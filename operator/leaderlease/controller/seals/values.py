@@ -6,11 +6,10 @@ from typing import Final
 import msgspec
 
 from leaderlease.controller.kube.endpoint_names import SealReason
+from leaderlease.parsing.endpoint import UNSEALER
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.session import Spec
 
-UNSEALER: Final = "leaderlease/unseal"
-"""The identity under which the operator wins a lease before it removes the seal. No program can have it (L12)."""
 DURATION_UNKNOWN_S: Final = 60
 """The duration that is assumed for a Lease that has a holder, but no positive ``leaseDurationSeconds``."""
 
