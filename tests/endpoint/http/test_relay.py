@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from leaderlease.endpoint.http import liveness, relay
-from leaderlease.endpoint.http.channel import Channel
+from leaderlease.endpoint.http.channel import READ_BYTES_MAX, Channel
 from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, request
 from support.waiting import until
 
@@ -314,6 +314,16 @@ def test_l17_closing_the_client_closes_its_upstream_even_if_that_hangs(
     assert server.is_closed_by_peer()
     until("the connection is closed", lambda: not served.upstream_connections())
     until("its tasks have ended", lambda: len(served.call(asyncio.all_tasks)) <= len(before))
+
+
+def test_l17_closing_the_client_closes_its_upstream_although_its_next_request_is_unread(
+    served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(relay, "HALF_CLOSED_S", 0.05)
+    monkeypatch.setattr(relay, "END_POLL_S", 0.01)
+    client, server = begin(served, api, request("GET", PODS) + request("POST", PODS, body=bytes(READ_BYTES_MAX)))
+    client.close()
+    assert server.is_closed_by_peer()
 
 
 @pytest.mark.parametrize("way", ["response", "request", "tunnel down", "tunnel up"])

@@ -23,6 +23,8 @@ from leaderlease.http.messages import Response, json_response
 
 HALF_CLOSED_S: Final = 5.0
 """How long one side may be silent after the other side has closed its sending half."""
+END_POLL_S: Final = 1.0
+"""How often a client whose input waits unread is checked for the end of its connection."""
 CHUNKS_PER_TURN: Final = 32
 REASONS: Final = {502: "InternalError", 503: "ServiceUnavailable"}
 """The reason that Kubernetes clients give each status."""
@@ -101,10 +103,11 @@ class _Exchange:
             while len(client.http.trailing_data[0]) < READ_BYTES_MAX and not client.http.trailing_data[1]:
                 client.http.receive_data(await client.channel.read(self._turns))
             unsent, has_ended = client.http.trailing_data
-            if has_ended:
-                server.channel.limit_silence(HALF_CLOSED_S)
-                if not unsent:
-                    server.channel.end_output()
+            while not has_ended and client.channel.is_connected():  # noqa: ASYNC110  (asyncio has no such event)
+                await asyncio.sleep(END_POLL_S)
+            server.channel.limit_silence(HALF_CLOSED_S)
+            if not unsent:
+                server.channel.end_output()
         except _NotTaken:
             pass  # The API server may have answered before it closed the connection (rule 1).
         except (OSError, h11.RemoteProtocolError) as error:
