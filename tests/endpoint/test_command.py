@@ -18,6 +18,7 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.endpoints import LeaseEndpoints, code_of, declare
 from support.refusals import names
+from support.relay import Relay
 from support.sidecars import ask
 from support.waiting import PATIENCE_S, until
 
@@ -235,6 +236,21 @@ def test_l11_endpoint_without_a_majority_is_ready_and_answers_with_the_reason(tm
             assert leader.until_accepted("a", 2) > term
         finally:
             endpoints.close()
+
+
+def test_endpoint_reports_nodes_that_answer_too_late_for_a_read(
+    quorum: LocalQuorum, tmp_path: Path, lease: str
+) -> None:
+    """The program then sees a holder and never writes, so no refusal would explain why nobody leads."""
+    with Relay(quorum.endpoints) as relay, contextlib.closing(LeaseEndpoints(tmp_path, relay.endpoints)) as endpoints:
+        endpoint = endpoints.start("pod", lease)
+        until("the lease is shown as free", lambda: endpoint.holder() == "")
+        relay.delay_s = 0.5
+        until("the holder is unknown", lambda: endpoint.holder() == "leaderlease/unknown")
+        until("the reason is given", lambda: endpoint.holder() and "450ms" in endpoint.report()["reason"])
+        until("the reason is logged", lambda: "no majority confirms the leader" in endpoint.output)
+        relay.delay_s = 0.0
+        until("the reason is withdrawn", lambda: endpoint.holder() == "" == endpoint.report()["reason"])
 
 
 def test_copy_of_a_pod_without_the_label_never_claims(

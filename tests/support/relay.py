@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Self
 
@@ -18,10 +18,12 @@ class Relay:
 
     Attributes:
         endpoints: Where the client connects.
+        delay_s: How long the nodes' answers are held back.
     """
 
     def __init__(self, targets: Sequence[str]) -> None:
         self.endpoints: list[str] = []
+        self.delay_s = 0.0
         self._targets = targets
         self._is_cut = False
         self._writers: set[asyncio.StreamWriter] = set()
@@ -71,7 +73,7 @@ class Relay:
             ends.add(requests)
             self._writers |= ends
             if not self._is_cut:
-                await asyncio.gather(_copy(reader, requests), _copy_answers(answers, writer))
+                await asyncio.gather(_copy(reader, requests), _copy_answers(answers, writer, lambda: self.delay_s))
         self._writers -= ends
         for end in ends:
             end.transport.abort()
@@ -85,11 +87,14 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
     writer.close()
 
 
-async def _copy_answers(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _copy_answers(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay_s: Callable[[], float]
+) -> None:
     decoder = CLIENT.decoder()
     with contextlib.suppress(OSError):
         while chunk := await reader.read(CHUNK_BYTES):
             if messages := [one for one in decoder.feed(chunk) if not isinstance(one, Endpoints)]:
+                await asyncio.sleep(delay_s())
                 writer.write(NODE.encode_many(messages))
                 await writer.drain()
     writer.close()

@@ -18,6 +18,7 @@ from leaderlease.endpoint.messages import Record, Refusal, Standing, Write
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.parsing.endpoint import Code
+from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
 from leaderlease.sidecar.identity import Record as SavedClaim
 from leaderlease.sidecar.identity import StateDir
@@ -27,6 +28,7 @@ log = logging.getLogger("leaderlease.endpoint")
 
 TIMER_MIN_S: Final = 0.001
 """The event loop's timers have this resolution, so a shorter one could fire before its time, again and again."""
+READ_TOO_LATE: Final = f"the nodes took longer than {format_duration(machine.WAIT_MS)} to answer a read"
 
 
 class Elector:
@@ -56,6 +58,7 @@ class Elector:
         self._releases: set[asyncio.Task[None]] = set()
         self._asking: asyncio.Task[None] | None = None
         self._read: asyncio.Task[None] | None = None
+        self._is_read_late = False
         self._reading: records.Reading | None = None
         self._trouble = ""
         self._elected = self._lost = 0
@@ -68,6 +71,7 @@ class Elector:
         if self._state.phase is Phase.FREE:
             is_done, _ = await asyncio.wait([self._read_holder()], timeout=machine.WAIT_MS / 1_000)
             reading = self._reading if is_done else None
+            self._is_read_late |= not is_done
         return records.record(self._state, reading, self._context())
 
     async def write(self, write: Write) -> Record | Refusal:
@@ -296,7 +300,8 @@ class Elector:
                 self._reading = None
                 self._set_trouble(str(error))
                 return
-            self._set_trouble("")
+            # A program that has read an unknown holder does not write, so no refusal would tell of this.
+            self._set_trouble(READ_TOO_LATE if self._is_read_late else "")
             self._reading = records.Reading(
                 is_vacant=info is None or info.state == "vacant",
                 holder=info.holder.name if info is not None and info.holder is not None else "",
@@ -304,6 +309,7 @@ class Elector:
             )
 
         if self._read is None or self._read.done():
+            self._is_read_late = False
             self._read = self._tasks.start(read())
         return self._read
 
