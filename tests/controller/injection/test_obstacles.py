@@ -29,7 +29,14 @@ def found(
     return Found(name="shop/billing", serves=serves, body=body, lease=HELD)
 
 
+def in_mode(mode: str) -> Found:
+    given = found(reason="ApiServerElects")
+    return replace(given, body={**given.body, "spec": {**given.body["spec"], "mode": mode}})
+
+
 OBSTACLES = {
+    "paused": (in_mode("Paused"), "set spec.mode to Active"),
+    "observing": (in_mode("ObserveOnly"), "set spec.mode to Active"),
     "no LeaderLease": (replace(found(), body=None), "create it with spec.replaces: shop/lock"),
     "no LeaderLease, and no rights": (replace(found(), body=None, lease=None), "does not exist"),
     "deleted LeaderLease": (found(deletionTimestamp="2026-01-01T00:00:00Z"), "does not exist"),

@@ -78,6 +78,8 @@ def _why_not_taking_over(view: View, status: Json, lease: LeaseRecord | None) ->
         return refusal.message
     if sealed.get("reason") == SealReason.POLICY_MISSING:
         return str(sealed.get("message"))
+    if view.wanted.mode != "Active":
+        return f"the mode {view.wanted.mode} admits no holder; set spec.mode to Active"
     too_short = why_too_short(lease, view)
     return too_short.message if too_short is not None else ""
 
