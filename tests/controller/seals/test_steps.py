@@ -118,6 +118,12 @@ def test_l22_lease_with_a_holder_is_left_alone_for_its_duration() -> None:
     assert "'old' holds Lease shop/lock" in done.verdict.message
 
 
+@pytest.mark.parametrize(("lease", "is_missing"), [(LeaseRecord(), True), (FREE, False), (HELD, False)])
+def test_lease_that_does_not_exist_is_pointed_out_before_a_rollout(lease: LeaseRecord, is_missing: bool) -> None:
+    verdict = Round(lease, CLOSED, endpoints=Endpoints.NONE).verdict
+    assert (verdict.reason, "does not exist" in verdict.message) == (SealReason.API_SERVER_ELECTS, is_missing)
+
+
 def test_l22_pods_that_change_at_every_step_do_not_delay_the_opening() -> None:
     def drift(view: View) -> View:
         return replace(view, wanted=replace(CLOSED, pods=(*(view.wanted.pods or ()), "another")))

@@ -233,7 +233,7 @@ def _report_unsealed(state: State, is_enforced: bool, view: View) -> State:
         return _rest(RECHECK_S, verdicts.policy_missing(view))
     too_short = why_too_short(lease, view)
     if view.endpoints is Endpoints.NONE:
-        return _rest(RECHECK_S, too_short or verdicts.api_server_elects(view))
+        return _rest(RECHECK_S, too_short or verdicts.api_server_elects(view, lease))
     if view.endpoints is Endpoints.NOT_RUNNING:
         return _rest(RECHECK_S, too_short or verdicts.not_running(view))
     return _rest(POLL_S, (too_short or verdicts.waiting_for_holder(view, lease)) if lease.holder else None)

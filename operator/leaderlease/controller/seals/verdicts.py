@@ -20,12 +20,19 @@ def quorum_elects(view: View) -> Verdict:
     return Verdict(SealReason.QUORUM_ELECTS, message)
 
 
-def api_server_elects(view: View) -> Verdict:
+def api_server_elects(view: View, lease: LeaseRecord) -> Verdict:
     """Return the verdict for an unsealed Lease that no pod wants to replace."""
+    finding = f"the API server elects on Lease {view.replaces}, because no pod has the endpoint"
+    if not lease.version:
+        namespace, _, _ = view.replaces.partition("/")
+        finding = (
+            f"Lease {view.replaces} does not exist, and no pod has the endpoint; if the program already runs, "
+            f"spec.replaces is wrong: compare it with kubectl get lease -n {namespace}"
+        )
     return Verdict(
         SealReason.API_SERVER_ELECTS,
-        f"the API server elects on Lease {view.replaces}, because no pod has the endpoint; to move the election, give "
-        f"the pods the injection label and the annotation {ANNOTATION_ENDPOINT}: {view.replaces}",
+        f"{finding}; to move the election, give the pods the injection label and the annotation "
+        f"{ANNOTATION_ENDPOINT}: {view.replaces}",
     )
 
 
