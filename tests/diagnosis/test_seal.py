@@ -90,6 +90,25 @@ def test_workload_whose_pods_the_webhook_refuses_is_why_the_migration_does_not_b
     assert why(lease=CLOSED, replacement=UNSEALED, workloads=(refused,)).reason == "NoPods"
 
 
+def test_advice_for_refused_pods_still_helps_after_the_cause_is_removed() -> None:
+    """A Deployment keeps the message of its first failure until Kubernetes tries again."""
+    refused = WorkloadFacts(name="deployment/web", leases=frozenset({"billing"}), failure="3s is too short")
+    assert "rollout restart" in why(lease=CLOSED, replacement=UNSEALED, workloads=(refused,)).advice
+
+
+def test_rollout_that_waits_for_its_leaderlease_is_not_sent_to_a_similar_name() -> None:
+    refused = WorkloadFacts(name="deployment/web", leases=frozenset({"billing"}), failure="create it with replaces")
+    found = why(
+        lease=LeaseFacts(spec=None),
+        replacement=None,
+        has_resource=False,
+        names=frozenset({"other/billing"}),
+        workloads=(refused,),
+    )
+    assert (found.reason, found.command) == ("NotDeclared", "kubectl -n shop get leaderleases")
+    assert all(part in found.message for part in ("deployment/web", refused.failure, "other/billing"))
+
+
 def test_annotation_without_replaces_needs_a_new_leaderlease_unless_the_endpoint_needs_no_seal() -> None:
     found = why(endpoint(), lease=CLOSED, replacement=None)
     assert (found.reason, f"replaces: {SERVED}" in found.advice) == ("ReplacesMismatch", True)

@@ -213,7 +213,12 @@ def _not_declared(facts: Facts) -> Cause:
             commands.kubectl(facts, "describe", "leaderlease", facts.short_name),
         )
     message = "there is no such LeaderLease" if facts.has_resource is False else "the lease is not declared"
-    if similar := similar_leases(facts.name, facts.names):
+    similar = similar_leases(facts.name, facts.names)
+    stopped = next((one for one in facts.workloads if facts.short_name in one.leases and one.failure), None)
+    if stopped is not None:
+        message += f" (similar names: {', '.join(similar)})" if similar else ""
+        message += f", and {stopped.name} cannot create pods: {stopped.failure}"
+    elif similar:
         return _misspelt(facts, causes.NOT_DECLARED, message, similar)
     if facts.is_kubectl:
         replacing = "".join(f" and with replaces: {lease}" for lease in _leases_to_seal(facts)[:1])

@@ -9,8 +9,11 @@ from leaderlease.diagnosis.facts import Facts
 DELETING: Final = "the LeaderLease is being deleted, which waits until no pod has its endpoint and the seal is removed"
 _CHECK_OPERATOR: Final = "If this lasts, check that the operator is running, and read the conditions"
 ADVICE: Final = {
-    causes.WAITING_FOR_HOLDER: "This is normal during a rolling update. If it lasts, check the operator and the pods",
-    causes.DURATION_UNFIT: "Correct that before a pod gets the endpoint. To see the conditions",
+    causes.WAITING_FOR_HOLDER: (
+        "This is normal while that holder runs, and until its Lease expires. If it lasts longer, check that the "
+        "operator is running, because nobody leads until it has sealed the Lease. To see the pods"
+    ),
+    causes.DURATION_UNFIT: "Correct that; until then, a rollout of the endpoint stops. To see the conditions",
     causes.SEAL_NOT_ALLOWED: "Ask the administrator of the chart for that value. To see the conditions",
     causes.POLICY_MISSING: "Tell the cluster's administrator, and give no pod the endpoint yet. To see the conditions",
     causes.LEASE_TAKEN: "Keep only one LeaderLease for this Lease. To see the conditions",

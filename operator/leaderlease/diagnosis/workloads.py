@@ -1,11 +1,17 @@
 """Finds the workloads that were meant to compete for a lease, but have no pod that does."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.candidates import LABEL
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts
+
+REMOVE_FAILURE: Final = (
+    "Remove what keeps its pods from being created. If you have, Kubernetes tries again within 17 minutes, or at once "
+    "after `kubectl rollout restart`. To see the latest attempt"
+)
 
 
 def workload_causes(facts: Facts) -> Iterator[tuple[str, Cause]]:
@@ -24,4 +30,4 @@ def workload_causes(facts: Facts) -> Iterator[tuple[str, Cause]]:
         else:
             message = f"cannot create pods: {one.failure}" if one.failure else "has no pods"
             events = commands.kubectl(facts, "get", "events", "--field-selector=reason=FailedCreate")
-            yield one.name, Cause(causes.NO_PODS, message, "Remove what keeps its pods from being created. See", events)
+            yield one.name, Cause(causes.NO_PODS, message, REMOVE_FAILURE, events)

@@ -93,7 +93,7 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         asked = pod_facts(pods, spec, reports, now_ms)
         facts = replace(facts, pods=asked, endpoints=endpoints, notes=(*facts.notes, *notes))
     explanation = explain(facts)
-    if explanation.reason not in (causes.NO_CANDIDATE, causes.API_SERVER_ELECTS):
+    if explanation.reason not in (causes.NO_CANDIDATE, causes.API_SERVER_ELECTS, causes.NOT_DECLARED):
         return explanation
     workloads = await _list(kubectl, namespace, WORKLOADS)
     if isinstance(workloads, Forbidden):
