@@ -124,6 +124,9 @@ def test_rollout_that_comes_too_early_waits_beside_the_old_leader(manager: Start
     controller.patch(template={"metadata": controller.marks()})
     wait_refused("does not exist")
     controller.kubectl("wait", f"deployment/{controller.name}", "--for=condition=ReplicaFailure", "--timeout=60s")
+    found = why(controller)
+    assert found["reason"] == "NotDeclared"
+    assert f"create it with spec.replaces: {controller.lease}" in found["message"]
 
     controller.declare(stock.DURATION_S - 1)
     controller.wait_reason("DurationTooShort")
