@@ -15,6 +15,7 @@ from support.apiserver import ApiServer, binary
 from support.levels import require
 from support.mirror import QUORUM, World, serving, start
 from support.operators import Replica
+from support.seals import enforcing
 from support.waiting import until
 
 ROOT = Path(__file__).parents[2]
@@ -91,6 +92,15 @@ def operator(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Replica
     replica = start(api, replicas, tmp_path)
     until("it writes", lambda: replica.is_active)
     return replica
+
+
+@pytest.fixture
+def policy(api: ApiServer) -> Iterator[None]:
+    """The chart's admission policies."""
+    if api.version < (1, 30):
+        pytest.skip("admission policies need Kubernetes 1.30")
+    with enforcing(api):
+        yield
 
 
 @pytest.fixture

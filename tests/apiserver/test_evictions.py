@@ -16,7 +16,7 @@ from support.certificates import issue_files
 from support.mirror import GROUP, World, serving, start
 from support.operators import Replica
 from support.program import free_ports
-from support.seals import Migrating, enforcing
+from support.seals import Migrating
 from support.waiting import until
 
 QUORUM = "evictions"
@@ -211,14 +211,6 @@ def test_evictions_stop_if_replacement_pods_never_get_a_sidecar(shop: Shop) -> N
         if number < 3:
             until("it is evicted", lambda: not shop.names(), 200)
     shop.wait_skipped("web-3", "got no sidecar either")
-
-
-@pytest.fixture
-def policy(api: ApiServer) -> Iterator[None]:
-    if api.version < (1, 30):
-        pytest.skip("admission policies need Kubernetes 1.30")
-    with enforcing(api):
-        yield
 
 
 def test_l15_controller_cannot_create_an_endpoint_pod_that_could_not_lead(policy: None, shop: Shop) -> None:

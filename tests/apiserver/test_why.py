@@ -24,13 +24,13 @@ from leaderlease.controller.leases.facts import cause_in
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.plugin.kubectl import Kubectl
 from leaderlease.plugin.why import explain_in_cluster
-from support.apiserver import ApiServer, binary
+from support.apiserver import binary
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, lease_path
 from support.levels import require
 from support.mirror import World
 from support.operators import Replica
 from support.program import free_ports
-from support.seals import MERGE, Migrating, enforcing
+from support.seals import MERGE, Migrating
 from support.waiting import PATIENCE_S, until
 
 pytestmark = pytest.mark.apiserver
@@ -125,14 +125,6 @@ def readers(world: World, quorum: LocalQuorum, tmp_path: Path, monkeypatch: pyte
     made = Readers(Migrating(world), quorum, tmp_path)
     yield made
     made.endpoints.close()
-
-
-@pytest.fixture
-def policy(api: ApiServer) -> Iterator[None]:
-    if api.version < (1, 30):
-        pytest.skip("admission policies need Kubernetes 1.30")
-    with enforcing(api):
-        yield
 
 
 def test_each_stage_of_a_migration_is_explained(policy: None, readers: Readers, operator: Replica) -> None:
