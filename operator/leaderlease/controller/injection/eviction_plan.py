@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from leaderlease.backoff import grown
 from leaderlease.controller.injection.inject import VOLUME_STATE
-from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, Pod
+from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, Pod, controllers_of
 from leaderlease.parsing.workloads import value_at
 
 RECREATING: Final = frozenset(
@@ -73,7 +73,7 @@ def is_missed(pod: Pod) -> bool:
 def workload_of(body: Json) -> str:
     """Return the UID of the pod's controller, or an empty string if the pod must not be evicted (rules 1 and 2)."""
     metadata = body["metadata"]
-    owner: Json = next((one for one in metadata.get("ownerReferences") or () if one.get("controller")), {})
+    owner: Json = next(iter(controllers_of(body)), {})
     if (owner.get("apiVersion"), owner.get("kind")) not in RECREATING or _is_labelled_later(metadata):
         return ""
     return str(owner["uid"])

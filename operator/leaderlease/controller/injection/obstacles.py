@@ -16,7 +16,7 @@ import msgspec
 
 from leaderlease.controller.kube import conditions
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, SEAL_REFUSALS, SealReason
-from leaderlease.controller.kube.resource import Json, is_gone, lease_spec
+from leaderlease.controller.kube.resource import Json, controllers_of, is_gone, lease_spec
 from leaderlease.controller.seals.steps import why_refused, why_too_short
 from leaderlease.controller.seals.values import LeaseRecord, View
 from leaderlease.controller.seals.views import view_of
@@ -86,4 +86,4 @@ def _why_not_taking_over(view: View, status: Json, lease: LeaseRecord | None) ->
 
 def is_retried(pod: Json) -> bool:
     """Return whether a controller creates the pod. It reports a refusal, and tries again."""
-    return any(owner.get("controller") for owner in (pod.get("metadata") or {}).get("ownerReferences") or ())
+    return bool(controllers_of(pod))

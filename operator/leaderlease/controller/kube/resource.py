@@ -431,6 +431,11 @@ def lease_spec(body: Mapping[str, Any]) -> LeaseSpec:
     return msgspec.convert(body.get("spec") or {}, LeaseSpec)
 
 
+def controllers_of(body: Mapping[str, Any]) -> list[Json]:
+    """Return the owner references of an object that are marked as its controller."""
+    return [owner for owner in (body.get("metadata") or {}).get("ownerReferences") or () if owner.get("controller")]
+
+
 def is_gone(body: Mapping[str, Any]) -> bool:
     """Return whether a LeaderLease is deleted, and does not have to keep working until its Lease is unsealed."""
     metadata = body["metadata"]

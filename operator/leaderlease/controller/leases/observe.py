@@ -31,6 +31,7 @@ from leaderlease.controller.kube.resource import (
     Kind,
     LeaseSpec,
     Pod,
+    controllers_of,
     declaration,
     pod_of,
 )
@@ -255,6 +256,6 @@ def _is_adoptable(body: Json, lease: str) -> bool:
 
     The object must have the operator's labels for that lease, and must not have a different controller.
     """
-    controllers = [owner for owner in body["metadata"].get("ownerReferences") or () if owner.get("controller")]
+    controllers = controllers_of(body)
     is_labelled = (_labels(body).get(LABEL_LEASE), _labels(body).get(LABEL_MANAGED)) == (lease, MANAGED_BY)
     return is_labelled and all((owner["kind"], owner["name"]) == (LEADER_LEASE.name, lease) for owner in controllers)
