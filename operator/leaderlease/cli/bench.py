@@ -19,11 +19,12 @@ from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.load import scenarios as basic
 from leaderlease.load.members import MEMBER_SCENARIOS
 from leaderlease.load.scenarios import QUICK, Bench, Sizes, fsync_ms
+from leaderlease.load.sessions import sessions, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.version import __version__
 
-SCENARIOS: Final = {**basic.SCENARIOS, **MEMBER_SCENARIOS}
-LOCAL_ONLY: Final = basic.LOCAL_ONLY.union(MEMBER_SCENARIOS)
+SCENARIOS: Final = {**basic.SCENARIOS, "sessions": sessions, **MEMBER_SCENARIOS}
+LOCAL_ONLY: Final = basic.LOCAL_ONLY.union(MEMBER_SCENARIOS, ["sessions"])
 RUNS_MAX: Final = 100
 Found = dict[str, list[Mapping[str, float]]]
 """The results of all runs, by scenario."""
@@ -80,6 +81,10 @@ ROWS: Final = (
     Row("capacity", "scrape_ms", "scrape of 10 000 leases", "ms", 200.0),
     Row("idle", "node_percent", "node with 100 leases of 3 s, idle", "% of a core", 1.0),
     Row("idle", "many_percent", "  each held by a session of its own", "% of a core", None),
+    Row("sessions", "node_mib", "node with 10 000 TLS sessions, peak", "MiB", 400.0),
+    Row("sessions", "node_percent", "  each renews a lease of 15 s", "% of a core", None),
+    Row("sessions", "slowest_ms", "  slowest renewal", "ms", None),
+    Row("sessions", "lost", "  leases lost", "", 0),
     Row("change", "pause", "change of members: longest pause", "ms", 250.0),
     Row("change", "lost", "  of 10 000 leases of 1 s, lost", "", 0),
     Row("change", "failed", "  acquires failed", "", 0),
@@ -133,8 +138,8 @@ def bench(
     """Benchmark a quorum. If no SCENARIO is given, run all scenarios.
 
     The scenarios acquire, prepared, cycles, renewals, release and crash work with any quorum. The scenarios capacity,
-    idle, node-kill, change, catch-up, start and compact require a local quorum. The compact scenario needs 6 GiB of
-    memory.
+    idle, node-kill, sessions, change, catch-up, start and compact require a local quorum. The compact scenario needs
+    6 GiB of memory.
     """
     sizes = QUICK if quick else Sizes()
     wanted = [name for name in SCENARIOS if not scenarios or name in scenarios]
@@ -163,8 +168,10 @@ def bench(
 
 def _run_on_new_quorum(name: str, sizes: Sizes) -> Mapping[str, float]:
     """Run one scenario on a new quorum, so that state left by earlier scenarios does not affect the results."""
-    with tempfile.TemporaryDirectory(prefix="leaderlease-bench-") as folder, LocalQuorum(Path(folder)) as quorum:
-        return SCENARIOS[name](Bench(quorum.endpoints, quorum, sizes))
+    with tempfile.TemporaryDirectory(prefix="leaderlease-bench-") as folder:
+        options = tls_options(Path(folder)) if name == "sessions" else ()
+        with LocalQuorum(Path(folder), options=options) as quorum:
+            return SCENARIOS[name](Bench(quorum.endpoints, quorum, sizes))
 
 
 def _measure(wanted: Sequence[str], runs: int, run: Callable[[str], Mapping[str, float]]) -> Found:

@@ -17,6 +17,7 @@ import leaderlease
 from leaderlease.client.lease import Lease
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.load import raw_load as load_raw
+from leaderlease.load import session_load
 
 PREPARED: Final = 40
 """Number of leases per batch in the ``prepared`` workload.
@@ -182,6 +183,7 @@ KINDS: Final[dict[str, Callable[..., Awaitable[dict[str, Any] | None]]]] = {
     "cycles": load_raw.cycles,
     "renewals": load_raw.renewals,
     "hold": load_raw.hold,
+    "sessions": session_load.sessions,
 }
 
 

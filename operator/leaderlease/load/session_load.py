@@ -1,0 +1,137 @@
+"""A load generator for thousands of TLS sessions that each hold one lease, using the wire protocol directly."""
+
+import asyncio
+import math
+import random
+import ssl
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import Any, Final, Self
+
+from leaderlease.load.raw_load import RawSession, holder_named
+from leaderlease.open_files import raise_limit
+from leaderlease.wire import tls
+from leaderlease.wire.session import Denied, Failed, Granted, KeptAlive, Lost, own_hello
+
+OPENING_AT_ONCE: Final = 32
+"""How many sessions connect and acquire at a time."""
+SPARE_FILES: Final = 64
+RENEW_DEADLINE_SHARE: Final = 2 / 3
+"""A lease is lost if it is not renewed for this share of its duration, as with the default of a LeaderLease."""
+
+
+class TlsSession(RawSession):
+    """A session that connects with TLS and, like a sidecar, has no certificate."""
+
+    @classmethod
+    async def open(cls, endpoint: str, context: ssl.SSLContext) -> Self:
+        """Connect to the node at ``endpoint`` (``host:port``), and wait for its hello.
+
+        Raises:
+            ConnectionError: The node refused the connection.
+        """
+        host, _, port = endpoint.rpartition(":")
+        session = cls()
+        await asyncio.get_running_loop().create_connection(lambda: session, host, int(port), ssl=context)
+        session.send(own_hello("client", name="bench"))
+        await session.ready
+        return session
+
+
+class Keeper:
+    """Holds one lease through a session, and judges its renewals as a client does: from when they were sent."""
+
+    def __init__(self, session: RawSession, duration_ms: int, period_ms: float) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._session = session
+        self._duration_ms = duration_ms
+        self._period_s = period_ms / 1000
+        self._sent: dict[int, float] = {}
+        self._renewed_s = math.inf
+        self._granted: asyncio.Future[None] = self._loop.create_future()
+        self._is_lost = False
+        self.slowest_s = 0.0
+        session.on_message = self._on_message
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the node has ended the lease, or a renewal has ever missed the deadline."""
+        deadline_s = self._renewed_s + RENEW_DEADLINE_SHARE * self._duration_ms / 1000
+        return self._is_lost or time.monotonic() > deadline_s
+
+    async def hold(self, name: str) -> None:
+        """Acquire the lease, and renew it from then on.
+
+        Raises:
+            ConnectionError: The acquire was rejected.
+        """
+        self._renewed_s = time.monotonic()
+        self._session.acquire(name, holder_named("bench"), self._duration_ms, is_waiting=True)
+        await self._granted
+        # Spread the keepalives over the period, like those of independent clients.
+        self._loop.call_later(random.uniform(0, self._period_s), self._renew)
+
+    def _renew(self) -> None:
+        self._keep_alive()
+        self._loop.call_later(self._period_s, self._renew)
+
+    def _keep_alive(self) -> None:
+        self._session.keep_alive()
+        self._sent[self._session.seq] = time.monotonic()
+
+    def _on_message(self, message: Any) -> None:
+        kind = type(message)
+        if kind is KeptAlive and message.seq in self._sent:
+            sent_s = self._sent.pop(message.seq)
+            self.slowest_s = max(self.slowest_s, time.monotonic() - sent_s)
+            if message.mark and message.ordinal and not message.failed:
+                self._is_lost = self.is_lost
+                self._renewed_s = max(self._renewed_s, sent_s)
+        elif kind is Lost:
+            self._is_lost = True
+        elif kind is Granted and not self._granted.done():
+            self._granted.set_result(None)
+        elif kind in (Denied, Failed) and not self._granted.done():
+            self._granted.set_exception(ConnectionError(str(message)))
+
+
+async def open_all(count: int, open_one: Callable[[int], Awaitable[None]]) -> None:
+    """Call ``open_one`` with each number below ``count``, ``OPENING_AT_ONCE`` at a time."""
+    numbers = iter(range(count))
+
+    async def open_some() -> None:
+        for number in numbers:
+            await open_one(number)
+
+    await asyncio.gather(*(open_some() for _ in range(OPENING_AT_ONCE)))
+
+
+async def keep(keepers: Sequence[Keeper], seconds: float) -> dict[str, Any]:
+    """Let the keepers renew for ``seconds``, between the lines "ready" and "done".
+
+    Returns: The number of leases that were ``lost``, and the longest wait for a renewal (``slowest_ms``). Both include
+    the time in which the sessions were opened.
+    """
+    print("ready", flush=True)
+    await asyncio.sleep(seconds)
+    lost = sum(keeper.is_lost for keeper in keepers)
+    print("done", flush=True)
+    return {"lost": lost, "slowest_ms": 1000 * max(keeper.slowest_s for keeper in keepers)}
+
+
+async def sessions(
+    endpoints: Sequence[str], ca: str, prefix: str, count: int, duration_ms: int, seconds: float
+) -> dict[str, Any]:
+    """Open ``count`` TLS sessions at the first endpoint, each with one lease, and return the result of ``keep``."""
+    raise_limit(count + SPARE_FILES)
+    context = tls.client_context(None, None, Path(ca))
+    keepers: list[Keeper] = []
+
+    async def open_one(number: int) -> None:
+        keeper = Keeper(await TlsSession.open(endpoints[0], context), duration_ms, period_ms=duration_ms / 3)
+        keepers.append(keeper)
+        await keeper.hold(f"bench/{prefix}-{number}")
+
+    await open_all(count, open_one)
+    return await keep(keepers, seconds)
