@@ -1,6 +1,8 @@
 """Tests for the client port (``node/server.py``): idle timeouts, and redirecting clients at shutdown."""
 
 import asyncio
+import gc
+import weakref
 
 import pytest
 
@@ -50,6 +52,22 @@ async def test_silent_client_is_disconnected_and_its_session_closed() -> None:
         listening.close()
         server.close()
         await until_async(lambda: not server._connections)
+
+
+async def test_closed_connection_is_freed_without_the_garbage_collector() -> None:
+    """Full collections are rare in a node, so its memory would grow with each client that comes and goes."""
+    node = Cluster()[1]
+    server = Server(node.sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), node.authenticator)
+    gc.disable()
+    try:
+        async with await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0) as listening:
+            client = await _client(listening, "brief")
+            theirs = weakref.ref(next(iter(server._connections)))
+            client.connection.drop("the test goes on")
+            await until_async(lambda: theirs() is None)
+            assert not node.sessions.open_sessions
+    finally:
+        gc.enable()
 
 
 def _crowded(cluster: Cluster, clients: int) -> Server:

@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from leaderlease.node.descriptors import CONNECTIONS_MAX
+from leaderlease.node.tls_stream import TlsStream
 
 GROUP_MAX: Final = 4
 KEY_EXCHANGE_TURNS: Final = 4
@@ -144,14 +145,10 @@ class Handshakes:
         return None
 
     async def _shake_hands(self, client: socket.socket) -> None:
-        with contextlib.suppress(OSError):  # The client learns the reason from TLS.
+        with contextlib.suppress(OSError):  # The client has left.
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await self._loop.connect_accepted_socket(
-                self._accept,
-                client,
-                ssl=self._tls,
-                ssl_handshake_timeout=self._limit_s,
-                ssl_shutdown_timeout=self._limit_s,
+                lambda: TlsStream(self._tls, self._accept(), self._limit_s), client
             )
 
 

@@ -214,6 +214,9 @@ class Inbox:
             self._is_full = False
             self._read(True)
         self._handle(message)
+        if message is END:
+            # The callbacks refer to the connection. A full garbage collection could be 50,000 connections away.
+            self._handle = self._read = _ignore
         return bool(self._urgent or (self._others and not self._is_held))
 
     def _must_wait(self) -> bool:
@@ -231,6 +234,10 @@ class Inbox:
 
     def _must_not_read(self) -> bool:
         return self.turns.backlog_bytes > BACKLOG_BYTES_MAX and bool(self._urgent or self._others)
+
+
+def _ignore(unused: object) -> None:
+    """Take the place of a closed connection's callbacks."""
 
 
 def _asks_members(message: Any) -> bool:
