@@ -9,10 +9,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, Self
 
+from leaderlease.client.core.keepalive import early_ms
 from leaderlease.load.raw_load import RawSession, holder_named
 from leaderlease.open_files import raise_limit
 from leaderlease.wire import tls
-from leaderlease.wire.session import Denied, Failed, Granted, KeptAlive, Lost, own_hello
+from leaderlease.wire.session import Denied, Failed, Granted, KeepAlive, KeptAlive, Lost, own_hello
 
 OPENING_AT_ONCE: Final = 32
 """How many sessions connect and acquire at a time."""
@@ -46,7 +47,8 @@ class Keeper:
         self._loop = asyncio.get_running_loop()
         self._session = session
         self._duration_ms = duration_ms
-        self._period_s = period_ms / 1000
+        self._period_ms = period_ms
+        self._early_ms = 0
         self._sent: dict[int, float] = {}
         self._renewed_s = math.inf
         self._granted: asyncio.Future[None] = self._loop.create_future()
@@ -70,23 +72,23 @@ class Keeper:
         self._session.acquire(name, holder_named("bench"), self._duration_ms, is_waiting=True)
         await self._granted
         # Spread the keepalives over the period, like those of independent clients.
-        self._loop.call_later(random.uniform(0, self._period_s), self._renew)
+        self._loop.call_later(random.uniform(0, self._period_ms / 1000), self._renew)
 
     def _renew(self) -> None:
-        self._keep_alive()
-        self._loop.call_later(self._period_s, self._renew)
-
-    def _keep_alive(self) -> None:
-        self._session.keep_alive()
-        self._sent[self._session.seq] = time.monotonic()
+        session = self._session
+        session.seq += 1
+        session.send(KeepAlive(session.seq, early_ms=self._early_ms))
+        self._sent[session.seq] = time.monotonic()
+        self._loop.call_later((self._period_ms - self._early_ms) / 1000, self._renew)
 
     def _on_message(self, message: Any) -> None:
         kind = type(message)
         if kind is KeptAlive and message.seq in self._sent:
             sent_s = self._sent.pop(message.seq)
+            self._early_ms = early_ms(message.gather_ms, self._period_ms)
             self.slowest_s = max(self.slowest_s, time.monotonic() - sent_s)
             if message.mark and message.ordinal and not message.failed:
-                self._is_lost = self.is_lost
+                self._is_lost = self.is_lost  # A late renewal does not bring it back.
                 self._renewed_s = max(self._renewed_s, sent_s)
         elif kind is Lost:
             self._is_lost = True

@@ -286,7 +286,8 @@ class SessionCore(Exchange):
         if self._resumes.due_ms(pace.period_ms, now) <= 0:
             self._resume(now)
         if self._keepalives.due_ms(pace, now) <= 0:
-            self.outgoing.append(self._keepalives.message(now))
+            spare_ms = 0 if self._confirmations.waiting else self._keepalives.spare_ms(pace, now)
+            self.outgoing.append(self._keepalives.message(now, spare_ms=spare_ms))
         if self._confirmations.waiting:
             self._hurry(now)
 
@@ -608,6 +609,7 @@ class SessionCore(Exchange):
         basis = self._keepalives.basis(message.seq)
         if basis is None:
             return
+        self._keepalives.gather_ms = message.gather_ms
         failed = frozenset(message.failed)
         is_renewed = False
         for nonce in self._confirmed_nonces(message, now):

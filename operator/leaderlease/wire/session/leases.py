@@ -24,11 +24,13 @@ class KeepAlive(SessionMessage, frozen=True, tag="ka"):
         dropped: The nonces of leases that the client has abandoned without releasing. These leases are left to expire.
         wants_list: Whether the response should include ``KeptAlive.listed``. None if the client is too old to support
             these fields.
+        early_ms: How long before it was due the client sent this keepalive. The node may keep it for that time.
     """
 
     seq: int
     dropped: tuple[str, ...] = ()
     wants_list: bool | None = None
+    early_ms: int = 0
 
 
 class AcquireRequest(SessionMessage, frozen=True, tag="acq"):
@@ -159,6 +161,7 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
         mark: The XOR of the nonce hashes (``lease_mark``) of all leases in the renewal. Older nodes send None.
         listed: The individual nonce hashes, 8 bytes each, if the client requested them.
         asks: Whether the client should send a keepalive immediately, because it is about to be granted a lease.
+        gather_ms: How early the node would like the next keepalive, in order to renew it together with others.
     """
 
     seq: int
@@ -167,6 +170,7 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
     mark: int | None = None
     listed: bytes | None = None
     asks: bool = False
+    gather_ms: int = 0
 
 
 class Resumed(SessionMessage, frozen=True, tag="R"):

@@ -15,8 +15,12 @@ Rule 6: a holder can ask any node for a one-time renewal based on that node's st
         and no ballot, and changes only timers (S11).
 Rule 7: if a majority has replied but the replies disagree, the remaining members may be hung. New ballots start after a
         short delay, while the renewal round continues to wait for those members.
+Rule 8: a node with many sessions asks holders to send their keepalives up to ``GATHER_MS`` early, and gathers them into
+        one Renew. A keepalive waits no longer than it was early, so gathering costs no margin, and none waits that a
+        client needs at once.
 """
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final
@@ -55,6 +59,10 @@ The remaining leases are handled on later keepalives.
 """
 RESUMES_MAX: Final = 64
 """Maximum number of pending ``ResumeRequest`` messages per session."""
+GATHER_MS: Final = 20
+"""The longest time that a keepalive waits for others (rule 8)."""
+GATHER_SESSIONS_MIN: Final = 200
+"""With fewer sessions, keepalives are too far apart to be worth gathering."""
 
 Boot = tuple[str, int]
 """The member ID and incarnation of a ballot's proposer. All items in a Renew message share these values."""
@@ -63,15 +71,16 @@ Boot = tuple[str, int]
 class PendingKeepAlive:
     """A keepalive that is being processed. The response is sent when all its leases have a result, or on timeout."""
 
-    __slots__ = ("due_ms", "failed", "listed", "mark", "ordinal", "rounds", "seq", "session")
+    __slots__ = ("due_ms", "failed", "gather_ms", "listed", "mark", "ordinal", "rounds", "seq", "session")
 
-    def __init__(self, session: Session, seq: int, due_ms: float, listed: bytes | None) -> None:
+    def __init__(self, session: Session, seq: int, due_ms: float, listed: bytes | None, gather_ms: int) -> None:
         self.session = session
         self.seq = seq
         self.due_ms = due_ms
         self.ordinal = session.ordinal
         self.mark = session.mark
         self.listed = listed
+        self.gather_ms = gather_ms
         self.rounds = 1
         self.failed: list[str] = []
 
@@ -98,6 +107,7 @@ class PendingKeepAlive:
                 failed=failed,
                 mark=self.mark,
                 listed=self.listed,
+                gather_ms=self.gather_ms,
             )
             self.session.push(answer)
 
@@ -184,16 +194,46 @@ class Renewals:
         self._driver = driver
         self._leases = leases
         self._queue: list[tuple[Session, int, bool]] = []
+        self._gathered: list[tuple[Session, int, bool]] = []
+        self._gathered_until_ms = math.inf
+        self._gathering: Timer | None = None
         self._rounds: dict[int, Round] = {}
         self._life = (driver.member, driver.proposer.incarnation)
         # R6: number attempts per incarnation, so that a reply from before a restart cannot match a new attempt.
         self._attempt = driver.proposer.incarnation << PER_BOOT_BITS
 
-    def keepalive(self, session: Session, seq: int, *, wants_list: bool = False) -> None:
-        """Queue a renewal for every lease that belongs to the client session."""
+    def keepalive(self, session: Session, seq: int, *, wants_list: bool = False, early_ms: int = 0) -> None:
+        """Queue a renewal for every lease that belongs to the client session. It may wait for ``early_ms``."""
+        if early_ms > 0:
+            self._gathered.append((session, seq, wants_list))
+            self._gather_for(min(early_ms, GATHER_MS))
+            return
         if not self._queue:
             self._driver.ports.call_soon(self._flush)
+        if self._gathered and session.tenures:
+            # A Renew leaves anyway, and an earlier keepalive of this session must not be overtaken.
+            self._stop_gathering()
         self._queue.append((session, seq, wants_list))
+
+    def _gather_for(self, wait_ms: int) -> None:
+        until_ms = self._driver.ports.now_ms() + wait_ms
+        if until_ms < self._gathered_until_ms:
+            self._gathered_until_ms = until_ms
+            if self._gathering is not None:
+                self._gathering.cancel()
+            self._gathering = self._driver.ports.call_later(wait_ms, self._flush_gathered)
+
+    def _stop_gathering(self) -> None:
+        if self._gathering is not None:
+            self._gathering.cancel()
+        self._gathering = None
+        self._gathered_until_ms = math.inf
+        self._queue += self._gathered
+        self._gathered = []
+
+    def _flush_gathered(self) -> None:
+        self._stop_gathering()
+        self._flush()
 
     def resume(self, session: Session, message: ResumeRequest) -> None:
         """Renew each lease listed in ``message`` once, if the local register shows the client as its holder (rule 6).
@@ -255,6 +295,7 @@ class Renewals:
     def _flush(self) -> None:
         queue, self._queue = self._queue, []
         now_ms = self._driver.ports.now_ms()
+        gather_ms = GATHER_MS if len(self._leases.sessions) >= GATHER_SESSIONS_MIN else 0
         rounds: list[Round] = []
         for session, seq, wants_list in queue:
             marks = (lease_mark(tenure.nonce).to_bytes(8) for tenure in session.tenures.values())
@@ -263,6 +304,7 @@ class Renewals:
                 seq=seq,
                 due_ms=now_ms + session.answer_ms(),
                 listed=b"".join(marks) if wants_list else None,
+                gather_ms=gather_ms if session.tenures else 0,
             )
             self._add(rounds, self._life, session.items.values(), ask)
             if len(session.items) < len(session.tenures):

@@ -235,7 +235,7 @@ class Sessions:
             session.send_away(self.driver.ports.now_ms())
         elif not session.tenures and self.driver.is_disk_stalled():
             session.send_away(self.driver.ports.now_ms(), DISK_STALLED)
-        self.renewals.keepalive(session, message.seq, wants_list=bool(message.wants_list))
+        self.renewals.keepalive(session, message.seq, wants_list=bool(message.wants_list), early_ms=message.early_ms)
 
     def _record_activity(self, session: Session, seq: int) -> None:
         session.last_seq = max(session.last_seq, seq)
