@@ -32,7 +32,7 @@ class Stats:
         self.expired = 0
         self.leader_changes: Counter[str] = Counter(acquired=0, transferred=0)
         self.protocol_errors: Counter[str] = Counter(peer=0, client=0)
-        self.sessions_refused: Counter[str] = Counter(hello=0, identity=0)
+        self.sessions_refused: Counter[str] = Counter(hello=0, identity=0, memory=0)
         self.requests_refused: Counter[str] = Counter()
         self.leaderless_ms = 0
         self.phase_seconds = {name: Durations(FINE_S) for name in ("prepare", "accept")}
