@@ -49,7 +49,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      "while self._local and not self.is_stopped:", "while self._local:",
      (f"{T_DRIVER}::test_halted_node_discards_pending_messages_to_itself",)),
     # --- renewals -------------------------------------------------------------------------------------------------
-    ("a duplicate page restarts timers", "R2a", "CatchUp.on_page",
+    ("a duplicate page restarts timers", "R2a", "CatchUp._take",
      "            if entry.ballot > accepted and entry.ballot.epoch == driver.epoch:", "            if True:",
      ("node/engine/members/test_catchup.py::test_catchup_does_not_extend_a_lease_that_the_member_already_has",)),
     ("a page is accepted from a member that was not asked", "R8b", "CatchUp.on_page",
@@ -66,7 +66,7 @@ AROUND: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a token that a minority accepted is verified", "H21", "Queries._verify.on_read",
      "is_held = reading.state is ReadState.CHOSEN and value is not None", "is_held = value is not None",
      (f"{T_SESSIONS}::test_h21_term_accepted_only_by_minority_fails_verification",)),
-    ("a list shows nonces", "H19", "Queries.on_list.page",
+    ("a list shows nonces", "H19", "Queries.on_list.on_found",
      "page = tuple(_hide_nonce(session, info) for info in found[:limit])", "page = tuple(found[:limit])",
      (f"{T_SESSIONS}::test_h19_holder_nonce_is_hidden_from_other_pods",)),
     ("a watch shows nonces", "H19", "Queries.on_watch.push",

@@ -6,7 +6,7 @@ from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 README = TESTS / "rules" / "README.md"
-ROW = re.compile(r"^(\| (R\d[a-z]|S\d+|K\d|L\d+) \| [^|]+ \|).*$", re.MULTILINE)
+ROW = re.compile(r"^(\| (R\d[a-z]|S\d+|[KV]\d|L\d+) \| [^|]+ \|).*$", re.MULTILINE)
 
 sys.path.insert(0, str(TESTS))
 from mutants.patches import MUTANTS  # noqa: E402  (after the path is set)

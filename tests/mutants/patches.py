@@ -32,6 +32,7 @@ from mutants.reaching import REACHING
 from mutants.recovery import RECOVERY
 from mutants.stale import undefined_names
 from mutants.standby import STANDBY
+from mutants.vacant import VACANT
 
 
 class Mutant(NamedTuple):
@@ -191,9 +192,8 @@ MUTANTS = (
            "register.expires_ms = max(before_ms, expiry(msg.value, now_ms))",
            "register.expires_ms = expiry(msg.value, now_ms)",
            (f"{R4}::test_lease_timer_is_not_shortened_when_the_holder_requests_a_shorter_duration",)),
-    Mutant("a batch is reported as durable before it is written", "R4b H27", "Writer._run",
-           "self._write(batch)\nif batch:\nself._notify(lambda batch=batch: self._deliver(batch))",
-           "self._notify(lambda batch=batch: self._deliver(batch)); self._write(batch)",
+    Mutant("a batch is reported as durable before it is written", "R4b H27", "Writer._commit",
+           "self._write(batch)", "self._notify(lambda: self._deliver(batch)); self._write(batch)",
            (f"{R9}::test_h27_failed_batch_is_not_reported_durable",)),
     Mutant("the record of a promise forgets the value", "R4d R5b", "Acceptor._prepare",
            "            record = Record(msg.key, msg.ballot, register.accepted, register.value, register.is_released)",
@@ -394,8 +394,7 @@ MUTANTS = (
            '"synchronous=FULL"', '"synchronous=NORMAL"',
            ("storage/test_sqlite.py::test_database_is_configured_to_fsync_every_commit",)),
     Mutant("a record with a bad checksum is read", "R9b H25", "Ledger.check",
-           '        return "" if self._add_checksum(kind, key, data) == crc else ',
-           '        return "" if self._add_checksum(kind, key, data) or True else ',
+           "if found == crc else", "if True else",
            (f"{R9}::test_h25_storage_with_bad_record_checksum_fails_to_open",)),
     Mutant("a frame with a bad checksum is read", "R9b H25", "Decoder._frames",
            "            if _crc32c(body) != checksum:", "            if False:",
@@ -421,8 +420,8 @@ MUTANTS = (
     Mutant("a commit with a damaged header is not recognized", "R9b H25", "read_wal",
            "damaged_commit = start", "pass",
            ("storage/test_damage.py::test_bit_flip_in_header_of_second_to_last_commit_is_detected",)),
-    Mutant("pages of an unfinished transaction are read", "R9b H25", "read_wal",
-           "        unfinished[number] = page\n", "        unfinished[number] = pages[number] = page\n",
+    Mutant("an unfinished transaction counts as committed", "R9b H25", "read_wal",
+           "if size:", "if True:",
            ("storage/test_edges.py::test_r9_wal_reader_ignores_pages_of_incomplete_transaction",)),
     # --- reads, hints and the rest --------------------------------------------------------------------------------
     Mutant("a read reports a minority's value as chosen", "H21", "evaluate",
@@ -456,6 +455,7 @@ MUTANTS = (
     *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING, *LIFECYCLE)),
     *(Mutant(*one) for one in BLOCKING),
+    *(Mutant(*one) for one in VACANT),
     *(Mutant(*one) for one in ENDPOINT_API),
     *(Mutant(*one) for one in ENDPOINT_NODE),
     *(Mutant(*one) for one in ENDPOINT_PASS),

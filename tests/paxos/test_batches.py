@@ -2,9 +2,10 @@
 
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import ZERO
+from leaderlease.paxos.copies import Copy, copy_page
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import Copied, CopyRequest, Renew, Renewed, RenewItem
-from leaderlease.paxos.reconfiguration import Copy, copy_page, plan
+from leaderlease.paxos.reconfiguration import plan
 from leaderlease.paxos.register import STALE_MAX, Changes, Record
 from support.acceptors import BALLOT, HIGHER, SECOND, VALUE, holding
 from support.core import BOB

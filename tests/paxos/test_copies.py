@@ -4,9 +4,10 @@ import pytest
 
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import ZERO
+from leaderlease.paxos.copies import COPY_BYTES_MAX, COPY_PAGE_MAX, Copy, copy_page
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest
-from leaderlease.paxos.reconfiguration import COPY_BYTES_MAX, COPY_PAGE_MAX, Copy, copy_page, to_write
+from leaderlease.paxos.reconfiguration import to_write
 from leaderlease.paxos.register import Record
 from support.acceptors import BALLOT, HIGHER, VALUE, accept, holding
 from support.core import KEY

@@ -4,10 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.paxos.acceptor import Acceptor, Persist
+from leaderlease.paxos.copies import COPY_PAGE_MAX, Copy, copy_page
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import CopyPage, Timers
-from leaderlease.paxos.reconfiguration import COPY_PAGE_MAX, DISPUTE_MS, Copy, copy_page, own_state, plan, sources
+from leaderlease.paxos.reconfiguration import DISPUTE_MS, own_state, plan, sources
 from leaderlease.paxos.register import Record, seal_record
 from leaderlease.paxos.timers import TIMERS_PAGE_MAX
 from support.acceptors import BALLOT, EXPIRY_MS, FIRST, HIGHER, SECOND, VALUE, accept, holding, release, renews

@@ -8,6 +8,7 @@ from leaderlease.errors import LeaseRefused
 from leaderlease.node.engine.members.epochs import CHECK_MS
 from leaderlease.paxos.acceptor import Acceptor, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot, first_counter
+from leaderlease.paxos.copies import Copy, copy_page
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.membership import (
     MEMBER_KEY,
@@ -35,7 +36,7 @@ from leaderlease.paxos.messages import (
     WrongEpoch,
 )
 from leaderlease.paxos.proposer import Outcome
-from leaderlease.paxos.reconfiguration import Copy, Plan, copy_page, merged, plan, sources
+from leaderlease.paxos.reconfiguration import Plan, merged, plan, sources
 from leaderlease.wire.session import Granted, Lost
 from leaderlease.wire.session.members import MembersRequest
 from support.core import ALICE, BOB, KEY, ballot_of

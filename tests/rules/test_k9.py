@@ -5,10 +5,11 @@ import pytest
 from leaderlease.node.engine.lease.events import PrepareAllowed
 from leaderlease.paxos.acceptor import Acceptor, Record
 from leaderlease.paxos.ballot import Ballot, first_counter
+from leaderlease.paxos.copies import Copy
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import MEMBER_KEY
 from leaderlease.paxos.messages import Accept, Copied, FollowRequest, Prepare, Renew
-from leaderlease.paxos.reconfiguration import Copy, merged, plan
+from leaderlease.paxos.reconfiguration import merged, plan
 from leaderlease.wire.session import Granted, Spec, Transition, WatchRequest
 from leaderlease.wire.session.members import MembersRequest
 from support import acceptors

@@ -200,8 +200,8 @@ def test_restarted_acceptor_restores_term_from_disk() -> None:
     assert value is not None
     assert value.term == 9
     assert acceptor.registers[KEY].accepted > ZERO
-    removers = [name for name in dir(acceptor) if re.search("delete|purge|reset|drop(?!ped)", name)]
-    assert removers == ["drop"], "only a compaction deletes registers"
+    removers = [name for name in dir(acceptor) if re.search("delete|purge|reset|discard|drop(?!ped)", name)]
+    assert removers == ["discard", "drop", "drop_unloaded"], "only K9, V4 and V5 delete registers"
 
 
 @pytest.mark.parametrize("seen", [None, Value(7, BOB, 1_000), Value(7, None, 1_000), Value(7, ALICE, 1_000)])

@@ -16,7 +16,7 @@ from sim.mutation import NOT_REACHED
 TESTS = Path(__file__).parent.parent
 README = (Path(__file__).parent / "README.md").read_text()
 ROWS = dict(re.findall(r"^\| ([RH]\d+) \| (.*)$", README, re.MULTILINE))
-CLAUSES = re.findall(r"^\| (R\d[a-z]|S\d+|K\d|L\d+) \|", README, re.MULTILINE)
+CLAUSES = re.findall(r"^\| (R\d[a-z]|S\d+|[KV]\d|L\d+) \|", README, re.MULTILINE)
 LATER = "later ("
 WITHOUT_A_LINE = {
     "H7": "a budget for disruptions, which is the chart's",
@@ -82,6 +82,7 @@ def test_mutation_tests_cover_the_rules_and_pitfalls_of_the_protocol() -> None:
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
     rules |= {"S11", "S12", "S14"} | {f"L{n}" for n in range(1, 25)}
+    rules |= {f"V{n}" for n in range(1, 6)}
     assert {clause.rstrip("abcdefgh") for clause in CLAUSES} == rules
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}
 

@@ -4,6 +4,7 @@ import sqlite3
 from pathlib import Path
 
 import pytest
+from google_crc32c import value as crc32c
 
 from leaderlease.errors import CorruptRecord
 from leaderlease.storage import directory as storage_directory
@@ -42,7 +43,8 @@ def test_h25_row_of_unknown_kind_prevents_startup(tmp_path: Path) -> None:
     for kind, key, data, crc in rows:
         if kind != SUM:
             assert ledger.check(kind, key, data, crc) == ""
-    crc = ledger._add_checksum(*strange)
+    crc = crc32c(b"vow\0l/a" + strange[2])
+    assert ledger.check(*strange, crc) == ""
     insert = "INSERT OR REPLACE INTO entry VALUES (?,?,?,?)"
     _change(database, (insert, (*strange, crc)), (insert, ledger.sum_row()))
     with pytest.raises(CorruptRecord, match="l/a"):
@@ -63,7 +65,7 @@ def test_h25_storage_fails_to_open_if_sqlite_recovers_unexpected_data(
     """Nothing is written if the storage layer's file reader and SQLite return data with different checksums (R9)."""
     _closed(tmp_path / "data")
 
-    def read_other(path: Path) -> object:
+    def read_other(path: Path, unloaded: object) -> object:
         contents = read_image(path)
         contents.sum_crc += 1
         return contents
@@ -92,7 +94,7 @@ def test_h25_corrupt_wal_header_is_not_mistaken_for_empty_wal(tmp_path: Path, tr
     data = _log(tmp_path, transactions)
     path = tmp_path / "copy-wal"
     path.write_bytes(data)
-    assert (read_wal(path).problem, read_wal(path).page_count > 0) == ("", True)
+    assert (read_wal(path).problem, read_wal(path).committed > 0) == ("", True)
     for at in range(HEADER_BYTES):
         damaged = bytearray(data)
         damaged[at] ^= 1 << (at % 8)

@@ -9,13 +9,15 @@ Rule 3: ``commit`` and ``deliver`` are separate steps, because a process can cra
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from leaderlease.errors import DiskFailed, StorageError, WrongDirectory, invariant
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.membership import Configuration
-from leaderlease.storage.base import Boot, Durable, Identity, Loaded
+from leaderlease.paxos.unloaded import Unloaded
+from leaderlease.storage.base import Boot, Durable, Identity, Loaded, OnRead
 
 BATCH_MAX: Final = 1023
 """The maximum number of entries in one batch, as in ``writer``."""
@@ -114,6 +116,8 @@ class MemoryStorage:
         self._now_ms = now_ms
         self._queue: deque[tuple[str, Body, Durable, float]] = deque()
         self._committed: deque[Durable] = deque()
+        self._reads: deque[tuple[int, Callable[[], list[str]], OnRead]] = deque()
+        self._queued = 0
         self._dropped_with: dict[int, Sequence[str]] = {}
         self._peers = dict(disk.peers)
         self._is_scheduled = False
@@ -121,8 +125,33 @@ class MemoryStorage:
         self._is_over = self._has_ended = False
 
     def load(self) -> Loaded:
-        """Return all durably stored state."""
-        return self._disk.read()
+        """Return the durably stored state, without the vacant leases that stay on disk."""
+        whole, unloaded = self._disk.read(), Unloaded()
+        records = tuple(record for record in whole.records if not unloaded.takes(record))
+        return Loaded(records, whole.ceiling, whole.configuration, unloaded or None)
+
+    def has(self, key: str) -> bool:
+        """Return whether a record is durable."""
+        return key in self._disk.records
+
+    def read(self, keys: Sequence[str], on_read: OnRead) -> None:
+        """Queue a read of some records, behind the queued writes."""
+        self._enqueue_read(lambda: sorted(filter(self.has, keys)), on_read)
+
+    def scan(self, first: str, end: str, limit: int, on_read: OnRead) -> None:
+        """Queue a read of a range of records, behind the queued writes."""
+        self._enqueue_read(lambda: sorted(key for key in self._disk.records if first <= key < end)[:limit], on_read)
+
+    def _enqueue_read(self, find: Callable[[], list[str]], on_read: OnRead) -> None:
+        if not self._is_over:
+            self._reads.append((self._queued, find, on_read))
+            self._ask()
+
+    def _read(self) -> None:
+        """Carry out the reads whose preceding writes are committed. Their callbacks wait for ``deliver``."""
+        while self._reads and self._reads[0][0] <= self._queued - len(self._queue):
+            _, find, on_read = self._reads.popleft()
+            self._committed.append(partial(on_read, [self._disk.records[key] for key in find()]))
 
     def append(self, record: Record | Ceiling, on_durable: Durable) -> None:
         """Queue one record; ``on_durable`` runs when its batch is flushed."""
@@ -185,7 +214,10 @@ class MemoryStorage:
 
     def commit(self, entries: int = BATCH_MAX) -> None:
         """Persist the next batch of up to ``entries`` entries, deferring its callbacks until ``deliver`` (rule 3)."""
-        if self._is_over or not self._queue:
+        if self._is_over:
+            return
+        if not self._queue:
+            self._read()
             return
         batch = [self._queue.popleft() for _ in range(min(len(self._queue), entries, BATCH_MAX))]
         if not self._will_fail or self._will_stick:
@@ -197,6 +229,7 @@ class MemoryStorage:
             self._disk.write(written)
         if not self._will_fail:
             self._committed.extend(on_durable for _, _, on_durable, _ in batch)
+            self._read()
             return
         self._is_over = True
         if self._on_failure is not None:
@@ -234,6 +267,7 @@ class MemoryStorage:
 
     def _end(self) -> None:
         self._queue.clear()
+        self._reads.clear()
         self._committed.clear()
         # Unlock only once, because the next incarnation may already hold the lock.
         if not self._has_ended:
@@ -244,6 +278,7 @@ class MemoryStorage:
         if self._is_over:
             return
         self._queue.append((key, body, on_durable, self._now_ms()))
+        self._queued += 1
         self._ask()
 
     def _ask(self) -> None:

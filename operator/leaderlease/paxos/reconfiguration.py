@@ -14,71 +14,18 @@ Rule 5: copied registers are compared with the member's own in advance. The leng
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
 from typing import Final, NamedTuple
 
 from leaderlease.paxos.acceptor import Acceptor
-from leaderlease.paxos.ballot import ZERO
+from leaderlease.paxos.copies import Copy
 from leaderlease.paxos.membership import Configuration
-from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest, Timers
+from leaderlease.paxos.messages import Copied
 from leaderlease.paxos.quorum import quorum_of
-from leaderlease.paxos.register import LEASE, NEVER, Record
-from leaderlease.paxos.timers import UNREAD, Reported, end_at, report
+from leaderlease.paxos.register import NEVER, Record
+from leaderlease.paxos.timers import end_at
 
-COPY_PAGE_MAX: Final = 1_024
-"""Maximum number of registers in one ``CopyPage`` message."""
-COPY_BYTES_MAX: Final = 256 << 10
-"""A ``CopyPage`` message is full once its keys and value bodies exceed this many bytes."""
 DISPUTE_MS: Final = 200
 """Two source members disagree about a lease timer if their expiry times differ by more than this many milliseconds."""
-
-
-def copy_page(acceptor: Acceptor, msg: CopyRequest, now_ms: int) -> CopyPage:
-    """Return a page of a member's registers that have changed since ``msg.after``."""
-    changes = acceptor.changes
-    after = max(msg.after, acceptor.changes.first)
-    entries: list[Copied] = []
-    size = 0
-    for key, number in changes.after(after):
-        if len(entries) >= COPY_PAGE_MAX or size > COPY_BYTES_MAX:
-            break
-        entries.append(_copied(acceptor, key))
-        value = entries[-1].value
-        after = number
-        size += len(key) + (len(value.body) if value is not None else 0)
-    else:
-        after = changes.last
-    is_end = after == changes.last
-    is_from_start = msg.after < changes.first
-    is_compacting = acceptor.spared is not None
-    timers = Timers((), (), UNREAD, is_first=False)
-    if msg.epoch and msg.epoch == acceptor.epoch + acceptor.is_sealed:
-        timers = report(acceptor, entries, msg.below, now_ms, is_end=is_end)
-    return CopyPage(
-        request=msg.request,
-        epoch=acceptor.epoch,
-        is_sealed=acceptor.is_sealed,
-        entries=tuple(entries),
-        after=after,
-        is_end=is_end,
-        is_from_start=is_from_start,
-        registers=len(changes),
-        is_compacting=is_compacting,
-        timers=timers,
-    )
-
-
-def _copied(acceptor: Acceptor, key: str) -> Copied:
-    register = acceptor.registers.get(key)
-    if register is None or register.value is None:
-        return Copied(key, ZERO, None)
-    return Copied(
-        key=key,
-        ballot=register.accepted,
-        value=register.value,
-        released=register.is_released,
-        is_vacant=acceptor.is_vacant(key),
-    )
 
 
 def to_write(acceptor: Acceptor, copies: Mapping[str, Copied]) -> Iterator[Record]:
@@ -90,114 +37,10 @@ def to_write(acceptor: Acceptor, copies: Mapping[str, Copied]) -> Iterator[Recor
         if copied.value is None:
             continue
         register = acceptor.registers.get(key)
-        if register is None or register.accepted != copied.ballot or register.value != copied.value:
+        is_same = register is not None and register.accepted == copied.ballot and register.value == copied.value
+        # V2: the lease may get a timer, so a note that it has expired is removed.
+        if not is_same or (register is not None and register.is_expiry_noted):
             yield Record(key=key, promised=copied.ballot, accepted=copied.ballot, value=copied.value)
-
-
-class Copy:
-    """The registers copied so far from another member.
-
-    Attributes:
-        differing: The keys whose copied entry differs from the local register. Complete once ``compare`` returns True.
-        reported: The source member's lease timers, or None if its version does not report timers. If the source is
-            still voting, the times are relative to 0 instead of the local clock.
-    """
-
-    def __init__(self) -> None:
-        self.epoch = 0
-        self.is_sealed = False
-        self.is_compacting = False
-        self.has_ended = False
-        self.after = 0
-        self.registers = 0
-        self.entries: dict[str, Copied] = {}
-        self.differing: dict[str, None] = {}
-        self.reported: Reported | None = None
-        self._began = self._compared = self._unread = 0
-
-    @property
-    def is_first_pass(self) -> bool:
-        """Return whether the initial copy of the source member's registers is still in progress."""
-        return self._unread > 0
-
-    @property
-    def below(self) -> int:
-        """The paging cursor for the source member's lease timers, or 0 if no timers remain to be read."""
-        return 0 if self.reported is None else self.reported.below
-
-    def request(self, number: int, epoch: int) -> CopyRequest:
-        """Return the request for the next page of registers.
-
-        ``epoch`` is the epoch that this node is about to enter, or 0 when copying ahead of a membership change.
-        """
-        return CopyRequest(number, self.after, epoch, UNREAD if self.reported is None else self.below)
-
-    def lacks_timers(self, epoch: int) -> bool:
-        """Return whether more lease timers must be fetched from the source member before entering ``epoch``."""
-        return self.below > 0 and self.epoch + self.is_sealed == epoch
-
-    def take(self, page: CopyPage, own: Acceptor, now_ms: int) -> None:
-        """Add a page of registers received from the source member. Pages arrive in order."""
-        self._take_timers(page, now_ms)
-        if page.is_from_start:
-            self.entries.clear()
-            self.differing.clear()
-            self._began = own.changes.last
-            self._compared = 0
-            self._unread = page.registers
-        self._unread -= len(page.entries)
-        for entry in page.entries:
-            self._put(entry, own)
-        self.epoch = page.epoch
-        self.is_sealed = page.is_sealed
-        self.has_ended = page.is_end
-        self.after = page.after
-        self.registers = page.registers
-        self.is_compacting = page.is_compacting
-
-    def compare(self, own: Acceptor, limit: int | None = None) -> bool:
-        """Compare up to ``limit`` changed local registers with the copied entries, and return True when done."""
-        count = 0
-        for key, number in islice(own.changes.after(self._compared), limit):
-            # ``take`` has compared its entries with all that had changed before the copy began.
-            if number > self._began or key not in self.entries:
-                self._put(self.get(key), own)
-            self._compared = number
-            count += 1
-        return count != limit
-
-    def get(self, key: str) -> Copied:
-        """Return the copied entry for ``key``. The entry's value is None if the source member lacks the register."""
-        return self.entries.get(key) or Copied(key, ZERO, None)
-
-    def highest_differing_term(self) -> int:
-        """Return the highest term of the copied leases that differ from the local registers, or 0 if there is none."""
-        values = (self.get(key).value for key in self.differing if key.startswith(LEASE))
-        return max((value.term for value in values if value is not None), default=0)
-
-    def _take_timers(self, page: CopyPage, now_ms: int) -> None:
-        if page.timers is None:
-            self.reported = None
-            return
-        is_outdated = page.is_from_start or (page.epoch, page.is_sealed) != (self.epoch, self.is_sealed)
-        # After a page without timers, those of its entries are missing.
-        if self.reported is None or is_outdated or page.timers.below == UNREAD:
-            self.reported = Reported()
-        self.reported.take(page.timers, page.entries, now_ms if page.is_sealed else 0)
-
-    def _put(self, entry: Copied, own: Acceptor) -> None:
-        key = entry.key
-        mine = _copied(own, key)
-        if mine == entry:
-            # It shares ballot and value with the register, which saves most of the memory of a copy.
-            entry = mine
-            self.differing.pop(key, None)
-        else:
-            self.differing[key] = None
-        if entry.value is None:
-            self.entries.pop(key, None)
-        else:
-            self.entries[key] = entry
 
 
 def own_state(acceptor: Acceptor) -> Copy:
@@ -231,6 +74,20 @@ def sources(target: Configuration, copies: Mapping[str, Copy]) -> tuple[str, ...
         if member in before.members and copy.epoch == target.epoch - 1 and copy.is_sealed
     )
     return tuple(sealed) if before.is_met(sealed) else ()
+
+
+def is_superseded(own: Acceptor, member: str, target: Configuration, copies: Mapping[str, Copy]) -> bool:
+    """Return whether nobody will ever copy this node's registers in order to open an epoch up to ``target`` (V4).
+
+    That is so for a learner. A sealed member needs all other members of ``target`` to have opened it. It must also be
+    unable to open ``target`` with itself and a former member as the sources.
+    """
+    if own.epoch == 0:
+        return True
+    others = {one.uuid for one in target.members} - {member}
+    have_opened = all(other in copies and copies[other].epoch >= target.epoch for other in others)
+    has_left = any(target.member(one.uuid) is None for one in target.before)
+    return own.is_sealed and have_opened and not (has_left and own.epoch == target.epoch - 1)
 
 
 def merged(entries: Sequence[Copied], *, is_compacting: bool = False) -> Copied:
@@ -293,14 +150,14 @@ def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_
     keys: dict[str, None] = {}
     for copy in others:
         copy.compare(acceptor)
-        keys |= copy.differing
+        keys |= dict.fromkeys(copy.differing)
     timers = _Timers(acceptor, others, now_ms, len(target.before) // 2 + 1, is_source=is_source)
     copies = {}
     ends_ms = {}
     for key in keys:
-        entries = [copy.get(key) for copy in others]
+        entries = [copy.get(key, acceptor) for copy in others]
         if is_source:
-            entries.append(_copied(acceptor, key))
+            entries.append(acceptor.entry(key))
         best = copies[key] = merged(entries, is_compacting=is_compacting)
         if best.value is not None and best.value.holder is not None and not (best.released or best.value.is_permanent):
             ends_ms[key] = timers.of_holder(best.value.nonce, entries)

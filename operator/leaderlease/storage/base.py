@@ -5,6 +5,8 @@ Rule 1: appended records are committed in order, in atomic batches. After a batc
 Rule 2: nothing is written after a failure. ``on_failure`` is called once, and the process exits (R9).
 Rule 3: opening an initialized directory durably increments the incarnation number before returning (R3).
 Rule 4: opening fails unless all records can be read exactly as they were appended. Partially readable data is rejected.
+Rule 5: a read returns what the writes that were queued before it have left, or later writes. Its callback runs after
+        those of all these writes. A record that cannot be read exactly as it was appended is a failure (rule 2).
 """
 
 from collections.abc import Callable, Sequence
@@ -14,6 +16,7 @@ import msgspec
 
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
+from leaderlease.paxos.unloaded import Unloaded
 
 FORMAT_FIRST = 1
 """The storage format version for a newly initialized data directory."""
@@ -80,14 +83,21 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class Loaded(msgspec.Struct, frozen=True):
-    """The durable state at the time the storage was opened."""
+    """The durable state at the time the storage was opened.
+
+    Attributes:
+        records: All records but those of the vacant leases that stay on disk.
+        unloaded: A summary of these, or None if there are none.
+    """
 
     records: tuple[Record, ...]
     ceiling: int
     configuration: Configuration | None
+    unloaded: Unloaded | None = None
 
 
 Durable = Callable[[], None]
+OnRead = Callable[[list[Record]], None]
 
 
 class Storage(Protocol):
@@ -104,6 +114,15 @@ class Storage(Protocol):
 
     def append(self, record: Record | Ceiling, on_durable: Durable) -> None:
         """Queue a record without blocking, and call ``on_durable`` once it has been committed (rule 1)."""
+
+    def has(self, key: str) -> bool:
+        """Return whether a record exists, without waiting for the disk. Queued writes may or may not count."""
+
+    def read(self, keys: Sequence[str], on_read: OnRead) -> None:
+        """Queue a read of one or more records, and pass those that exist to ``on_read`` (rule 5)."""
+
+    def scan(self, first: str, end: str, limit: int, on_read: OnRead) -> None:
+        """Queue a read of the first ``limit`` records from the key ``first`` up to, but without, the key ``end``."""
 
     def drop(self, keys: Sequence[str], on_durable: Durable) -> None:
         """Queue records for deletion. Deletions and appends are applied in the order in which they were queued."""

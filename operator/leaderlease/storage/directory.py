@@ -18,15 +18,16 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.errors import CorruptRecord, DiskFailed, StorageError, WrongDirectory
+from leaderlease.paxos.unloaded import Unloaded
 from leaderlease.storage.base import FORMAT, FORMAT_FIRST
 from leaderlease.storage.opening import read_mark, sync_directory
 from leaderlease.storage.rows import MEMBER, SCHEMA, Contents, Ledger, Self, read_contents
-from leaderlease.storage.wal import image, read_wal
+from leaderlease.storage.wal import Wal, read_wal
 
 DATABASE: Final = "leaderlease.db"
 LOCK: Final = "leaderlease.lock"
 SQLITE_MIN: Final = (3, 36)
-"""The minimum SQLite version, which is the first to provide ``deserialize``.
+"""The minimum SQLite version.
 
 The WAL bugs in later versions affect only databases with multiple connections.
 """
@@ -165,14 +166,14 @@ def prepare_directory(directory: Path) -> None:
 
 
 def check_sqlite() -> None:
-    """Check that SQLite has the features that the storage needs.
+    """Check that SQLite is recent enough.
 
     Raises:
-        StorageError: SQLite is too old, or was built without a feature.
+        StorageError: SQLite is too old.
     """
-    if sqlite3.sqlite_version_info < SQLITE_MIN or not hasattr(sqlite3.Connection, "deserialize"):
+    if sqlite3.sqlite_version_info < SQLITE_MIN:
         raise StorageError(
-            f"SQLite {sqlite3.sqlite_version} is too old or was built without deserialize support; a node requires "
+            f"SQLite {sqlite3.sqlite_version} is too old; a node requires "
             f"{'.'.join(map(str, SQLITE_MIN))} or newer. Use a Python build with a newer SQLite"
         )
 
@@ -261,8 +262,8 @@ def reserve_log(database: Path) -> None:
             )
 
 
-def read_image(directory: Path) -> Contents:
-    """Read the database without modifying any file, by applying its write-ahead log to an in-memory copy.
+def read_image(directory: Path, unloaded: Unloaded | None = None) -> Contents:
+    """Read the database with its write-ahead log, without modifying any file. See ``Contents`` for ``unloaded``.
 
     Returns: The database contents, with any corruption listed in ``problems``.
 
@@ -273,26 +274,38 @@ def read_image(directory: Path) -> Contents:
     path = directory / DATABASE
     if not path.is_file():
         raise WrongDirectory(f"{directory} contains no LeaderLease data: specify the data directory of a node")
-    connection = sqlite3.connect(":memory:", isolation_level=None)
     try:
         wal = read_wal(wal_of(path))
-        data = image(path, wal)
-        if not data:
-            raise corrupt(directory, [f"{DATABASE} is empty"])
-        connection.deserialize(data)
-        version = check_format(directory, connection)
-        contents = read_contents(connection)
-        contents.format = version
+        # SQLite would delete the log of an empty database.
+        with path.open("rb") as file:
+            if not file.read(1):
+                raise corrupt(directory, [f"{DATABASE} is empty"])
+        with contextlib.closing(_open_to_read(path, wal)) as connection:
+            for pragma in ("locking_mode=EXCLUSIVE", "synchronous=OFF"):
+                connection.execute(f"PRAGMA {pragma}").fetchone()
+            version = check_format(directory, connection)
+            contents = read_contents(connection, unloaded)
+            contents.format = version
     except sqlite3.Error as error:
-        # The database is in memory, so any SQLite error comes from the data, not from the disk.
+        if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DISK_ERRORS:
+            raise explain(directory, OSError(errno.EIO, f"a read failed: {error}")) from error
+        # Any other SQLite error comes from the data, not from the disk.
         raise corrupt(directory, [str(error)]) from error
     except OSError as error:
         raise explain(directory, error) from error
-    finally:
-        connection.close()
     if wal.problem:
         contents.problems.append(wal.problem)
     mark = read_mark(directory)
     if mark is not None and not wal_of(path).exists() and contents.ledger.sequence <= mark.copied:
         contents.problems.append(f"{wal_of(path).name} is missing, although the previous process wrote it")
     return contents
+
+
+def _open_to_read(path: Path, wal: Wal) -> sqlite3.Connection:
+    """Open a database read-only, so that SQLite changes and creates no file. The caller sets the exclusive mode.
+
+    On closing, SQLite deletes a log from which it has nothing to copy. So it sees the log only if that has a commit,
+    which it then cannot copy. Without locks and in exclusive mode, it needs no shared-memory file.
+    """
+    options = "mode=ro&vfs=unix-none" if wal.committed else "immutable=1"
+    return sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, isolation_level=None)

@@ -15,7 +15,9 @@ from google_crc32c import value as crc32c
 from leaderlease.errors import invariant
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
+from leaderlease.paxos.unloaded import Unloaded
 from leaderlease.storage.base import Boot, Identity, Loaded
+from leaderlease.storage.checksums import Checksums
 
 SCHEMA: Final = """
 CREATE TABLE entry (kind TEXT NOT NULL, key TEXT NOT NULL, body BLOB NOT NULL, crc INTEGER NOT NULL,
@@ -39,6 +41,7 @@ class Self(msgspec.Struct, frozen=True, array_like=True):
         incarnation, boot_nonce, earlier: See ``Boot``. ``earlier`` defaults to empty if the row omits it.
         keeps_notes: Whether the process that wrote this row clears a record's ``released`` flag before the lease is
             held again. Older releases omit this field, in which case all stored ``released`` flags are ignored.
+        keeps_expiries: The same for a record's ``expired`` flag (V2).
     """
 
     member: str
@@ -46,6 +49,7 @@ class Self(msgspec.Struct, frozen=True, array_like=True):
     boot_nonce: str
     earlier: tuple[str, ...] = ()
     keeps_notes: bool = False
+    keeps_expiries: bool = False
 
     @property
     def boot(self) -> Boot:
@@ -70,6 +74,7 @@ Body = Record | Ceiling | Configuration | Self | Owner | Boot | Sum
 Row = tuple[str, str, bytes, int]
 
 _encode = msgspec.msgpack.Encoder().encode
+_decode_record = msgspec.msgpack.Decoder(Record).decode
 _decoders: dict[str, msgspec.msgpack.Decoder[Body]] = {
     kind: msgspec.msgpack.Decoder(body)
     for kind, body in {
@@ -92,7 +97,7 @@ class Ledger:
     """
 
     def __init__(self) -> None:
-        self._crcs: dict[str, int] = {}
+        self._crcs = Checksums()
         self._total = 0
         self.sequence = 0
 
@@ -104,11 +109,34 @@ class Ledger:
     def row(self, kind: str, key: str, body: Body) -> Row:
         """Encode a row and add it to the aggregate checksum."""
         data = _encode(body)
-        return kind, key, data, self._add_checksum(kind, key, data)
+        name = _name(kind, key)
+        crc: int = crc32c(name + data)
+        before = self._crcs.replace(name, crc)
+        self._total += crc * crc - before * before
+        return kind, key, data, crc
+
+    def has(self, kind: str, key: str) -> bool:
+        """Return whether a row exists. Any thread may call this."""
+        return _name(kind, key) in self._crcs
+
+    def verified(self, data: bytes) -> Record:
+        """Decode the body of a record's row, which must be the one that this ledger has counted.
+
+        Raises:
+            sqlite3.DatabaseError: The body is damaged or outdated.
+        """
+        try:
+            record = _decode_record(data)
+        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+            raise sqlite3.DatabaseError(f"a {RECORD} differs from what was written") from error
+        name = _name(RECORD, record.key)
+        if self._crcs.get(name) != crc32c(name + data):
+            raise sqlite3.DatabaseError(f"{RECORD} {record.key!r}: differs from what was written")
+        return record
 
     def remove(self, kind: str, key: str) -> None:
         """Remove a row from the aggregate checksum, if the row exists."""
-        crc = self._crcs.pop(f"{kind}\0{key}", 0)
+        crc = self._crcs.remove(_name(kind, key))
         self._total -= crc * crc
 
     def sum_row(self) -> Row:
@@ -122,21 +150,26 @@ class Ledger:
 
         Return an error message, or an empty string if the CRC matches.
         """
-        return "" if self._add_checksum(kind, key, data) == crc else f"{kind} {key!r}: the checksum does not match"
+        name = _name(kind, key)
+        found: int = crc32c(name + data)
+        self._crcs.add(name, found)
+        self._total += found * found
+        return "" if found == crc else f"{kind} {key!r}: the checksum does not match"
 
-    def _add_checksum(self, kind: str, key: str, data: bytes) -> int:
-        name = f"{kind}\0{key}"
-        crc: int = crc32c(name.encode() + data)
-        before = self._crcs.get(name, 0)
-        self._crcs[name] = crc
-        self._total += crc * crc - before * before
-        return crc
+
+def _name(kind: str, key: str) -> bytes:
+    return f"{kind}\0{key}".encode()
 
 
 class Contents:
-    """The contents of a database, and any damage found while reading it."""
+    """The contents of a database, and any damage found while reading it.
 
-    def __init__(self) -> None:
+    Args:
+        unloaded: Takes the vacant leases that stay on disk. If None, ``records`` gets them all.
+    """
+
+    def __init__(self, unloaded: Unloaded | None = None) -> None:
+        self.unloaded = unloaded
         self.mine: Self | None = None
         self.configuration: Configuration | None = None
         self.timeout_s: float | None = None
@@ -151,7 +184,7 @@ class Contents:
 
     def loaded(self) -> Loaded:
         """Return the acceptor's initial state: its registers, upper bound on promised ballots, and configuration."""
-        return Loaded(tuple(self.records), self.ceiling, self.configuration)
+        return Loaded(tuple(self.records), self.ceiling, self.configuration, self.unloaded or None)
 
     @property
     def cluster(self) -> str:
@@ -173,24 +206,35 @@ class Contents:
     def begin(self, boot: Boot) -> list[Row]:
         """Record a new startup, and return the rows that must be written in a single transaction.
 
-        If the previous process did not maintain the records' ``released`` flags, the flags are cleared. That process
-        may have renewed a lease without writing to disk.
+        If the previous process did not maintain the records' ``released`` or ``expired`` flags, these are cleared.
+        That process may have renewed a lease without writing to disk.
         """
         invariant(self.mine is not None, "a database without an identity was treated as intact")
         assert self.mine is not None
         rows = []
-        if not self.mine.keeps_notes:
-            for position, record in enumerate(self.records):
-                if record.released:
-                    self.records[position] = forgotten = msgspec.structs.replace(record, released=False)
-                    rows.append(self.ledger.row(RECORD, record.key, forgotten))
-        self.mine = Self(self.mine.member, boot.incarnation, boot.boot_nonce, boot.earlier, keeps_notes=True)
+        for position, record in enumerate(self.records):
+            if not self._is_trusted(record):
+                is_released = record.released and self.mine.keeps_notes
+                self.records[position] = cleared = msgspec.structs.replace(record, released=is_released, expired=False)
+                rows.append(self.ledger.row(RECORD, record.key, cleared))
+        self.mine = Self(
+            self.mine.member, boot.incarnation, boot.boot_nonce, boot.earlier, keeps_notes=True, keeps_expiries=True
+        )
         return [*rows, self.ledger.row(MEMBER, "", self.mine), self.ledger.sum_row()]
+
+    def _is_trusted(self, record: Record) -> bool:
+        """Return whether the previous process maintained the flags that a record has."""
+        mine = self.mine
+        if mine is None:
+            return False
+        return (mine.keeps_notes or not record.released) and (mine.keeps_expiries or not record.expired)
 
     def _place(self, key: str, body: Body) -> None:
         match body:
             case Record():
-                self.records.append(body)
+                # The member's row sorts before the records.
+                if self.unloaded is None or not self._is_trusted(body) or not self.unloaded.takes(body):
+                    self.records.append(body)
             case Ceiling():
                 self.ceiling = body.counter
             case Configuration():
@@ -224,13 +268,13 @@ class Contents:
         return body
 
 
-def read_contents(connection: sqlite3.Connection) -> Contents:
-    """Read all database rows and verify their checksums (rule 3).
+def read_contents(connection: sqlite3.Connection, unloaded: Unloaded | None = None) -> Contents:
+    """Read all database rows and verify their checksums (rule 3). See ``Contents`` for ``unloaded``.
 
     Raises:
         sqlite3.DatabaseError: The database is too damaged for SQLite to read.
     """
-    contents = Contents()
+    contents = Contents(unloaded)
     for (line,) in connection.execute(f"PRAGMA integrity_check({INTEGRITY_PROBLEMS_MAX})").fetchall():
         if line != "ok":
             contents.problems.append(str(line))

@@ -21,8 +21,9 @@ from leaderlease.errors import LocalProtocolError, OtherCluster, StorageError, i
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
+from leaderlease.paxos.unloaded import Unloaded
 from leaderlease.storage.aside import finish_setting_aside
-from leaderlease.storage.base import FORMAT, Boot, Durable, Identity, Loaded
+from leaderlease.storage.base import FORMAT, Boot, Durable, Identity, Loaded, OnRead
 from leaderlease.storage.directory import (
     DATABASE,
     DirectoryLock,
@@ -34,6 +35,7 @@ from leaderlease.storage.directory import (
     reserve_log,
     wal_of,
 )
+from leaderlease.storage.lookups import Lookup, Scan
 from leaderlease.storage.opening import Hold, read_mark, sync_directory
 from leaderlease.storage.proof import PROOF_S, Proof
 from leaderlease.storage.rows import (
@@ -81,6 +83,7 @@ class SqliteStorage:
         self._hold = hold
         self._lock = lock
         self._loaded: Loaded | None = contents.loaded()
+        self._ledger = contents.ledger
         self._peers = dict(contents.peers)
         self._connection: sqlite3.Connection | None = connection
         self._writer = writer
@@ -107,13 +110,21 @@ class SqliteStorage:
             CorruptRecord: A checksum does not match.
         """
         # Opening has read everything. Return that copy once, and do not keep it in memory.
-        loaded, self._loaded = self._loaded, None
-        if loaded is not None:
-            return loaded
+        loaded, self._loaded = self.look(), None
+        return loaded
+
+    def look(self) -> Loaded:
+        """Return what ``load`` would return, for a caller that changes none of it.
+
+        Raises:
+            CorruptRecord: A checksum does not match.
+        """
+        if self._loaded is not None:
+            return self._loaded
         if self._connection is None:
             raise LocalProtocolError("the storage is closed")
         with self._writer.mutex, _explain_errors(self._lock.directory):
-            again = read_contents(self._connection)
+            again = read_contents(self._connection, Unloaded())
         _check(self._lock.directory, again, None)
         return again.loaded()
 
@@ -124,6 +135,18 @@ class SqliteStorage:
             self._writer.append(RECORD, record.key, record, on_durable)
         else:
             self._writer.append(CEILING, "", record, on_durable)
+
+    def has(self, key: str) -> bool:
+        """Return whether a record exists, without waiting for the disk. Queued writes may or may not count."""
+        return self._ledger.has(RECORD, key)
+
+    def read(self, keys: Sequence[str], on_read: OnRead) -> None:
+        """Queue a read of one or more records, and pass those that exist to ``on_read``."""
+        self._writer.read(Lookup(keys, on_read))
+
+    def scan(self, first: str, end: str, limit: int, on_read: OnRead) -> None:
+        """Queue a read of the first ``limit`` records from the key ``first`` up to, but without, the key ``end``."""
+        self._writer.read(Scan(first, end, limit, on_read))
 
     def drop(self, keys: Sequence[str], on_durable: Durable) -> None:
         """Queue records for deletion. Deletions and appends are applied in the order in which they were queued."""
@@ -221,7 +244,7 @@ def _open_to_write(
 ) -> SqliteStorage:
     if not (directory / DATABASE).exists():
         format_directory(directory, str(uuid.uuid4()))
-    contents = read_image(directory)
+    contents = read_image(directory, Unloaded())
     before = _check(directory, contents, expected_cluster)
     boot = before.boot.next(secrets.token_hex(16))
     connection = _connect(directory, contents)

@@ -6,7 +6,7 @@ After a bit flip in the middle of the log, SQLite would silently drop acknowledg
 Rule 1: a transaction is appended only after the previous transaction was fsynced, so a crash can tear only the last
         transaction. If frames with this log's salts follow the commit frame of a damaged transaction, the disk has lost
         durable data.
-Rule 2: nothing is written. ``image`` applies the log to an in-memory copy, so the files are preserved for diagnosis.
+Rule 2: nothing is written, so the files are preserved for diagnosis.
 
 Three kinds of corruption cannot be detected:
 
@@ -30,16 +30,14 @@ MAGIC: Final = 0x377F0682
 
 
 class Wal(msgspec.Struct, frozen=True):
-    """The committed contents of a write-ahead log.
+    """The state of a write-ahead log.
 
     Attributes:
-        pages: The pages written by committed transactions, keyed by page number.
-        page_count: The database size in pages after the last commit, or 0 if the log contains no commits.
+        committed: The number of frames that belong to committed transactions.
         problem: A description of any corruption that lost committed data, or an empty string.
     """
 
-    pages: dict[int, bytes]
-    page_count: int
+    committed: int
     problem: str = ""
 
 
@@ -48,22 +46,20 @@ def read_wal(path: Path) -> Wal:
     data = path.read_bytes() if path.exists() else b""
     frames = data[HEADER_BYTES:]
     if frames == bytes(len(frames)):
-        return Wal({}, 0)
+        return Wal(0)
     magic, _, page_bytes, _, _, _, sum1, sum2 = struct.unpack(">8I", data[:HEADER_BYTES])
     order = ">" if magic & 1 else "<"
     running = _checksum(data[:24], order, (0, 0))
     if magic & ~1 != MAGIC or running != (sum1, sum2):
         # SQLite fsyncs the header before the first frame, so if there are frames, the header was once intact.
-        return Wal({}, 0, "the header of the write-ahead log is damaged")
+        return Wal(0, "the header of the write-ahead log is damaged")
     salts = data[16:24]
     frame_bytes = FRAME_HEADER_BYTES + page_bytes
     starts = range(HEADER_BYTES, len(data) - frame_bytes + 1, frame_bytes)
-    pages: dict[int, bytes] = {}
-    unfinished: dict[int, bytes] = {}
-    page_count = committed = 0
+    committed = 0
     damaged_commit = None
     for index, start in enumerate(starts):
-        number, size = struct.unpack_from(">2I", data, start)
+        _, size = struct.unpack_from(">2I", data, start)
         page = data[start + FRAME_HEADER_BYTES : start + frame_bytes]
         expected = _checksum(page, order, _checksum(data[start : start + 8], order, running))
         if data[start + 8 : start + 16] != salts or expected != struct.unpack_from(">2I", data, start + 16):
@@ -71,31 +67,11 @@ def read_wal(path: Path) -> Wal:
                 damaged_commit = start
             break
         running = expected
-        unfinished[number] = page
         if size:
-            pages |= unfinished
-            unfinished.clear()
-            page_count = size
             committed = index + 1
     if _continues_behind_a_commit(data, starts[committed:], salts, damaged_commit):
-        return Wal(pages, page_count, "the write-ahead log is damaged before its end")
-    return Wal(pages, page_count)
-
-
-def image(database: Path, wal: Wal) -> bytes:
-    """Return a self-contained, in-memory copy of the database with the write-ahead log applied."""
-    data = bytearray(database.read_bytes())
-    if len(data) < 100:
-        return bytes(data)
-    page_bytes = int.from_bytes(data[16:18], "big")
-    page_bytes = 65_536 if page_bytes == 1 else page_bytes
-    if wal.page_count and page_bytes:
-        data = data[: wal.page_count * page_bytes].ljust(wal.page_count * page_bytes, b"\0")
-        for number, page in wal.pages.items():
-            data[(number - 1) * page_bytes : number * page_bytes] = page
-    # Read and write version 1: a database in memory cannot have a log.
-    data[18:20] = b"\1\1"
-    return bytes(data)
+        return Wal(committed, "the write-ahead log is damaged before its end")
+    return Wal(committed)
 
 
 def _was_written_as_commit(frame: bytes, order: str, before: tuple[int, int]) -> bool:

@@ -10,7 +10,7 @@ from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.lifecycle.facts import Disk
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.membership import MEMBER_KEY, SEAL_KEY, Configuration, configuration_value, read_configuration
-from leaderlease.storage.base import Storage
+from leaderlease.storage.base import Loaded, Storage
 from leaderlease.storage.sqlite import SqliteStorage, open_storage
 from leaderlease.wire.standing import Start
 
@@ -41,10 +41,12 @@ def open_disk(config: NodeConfig, on_failure: Callable[[StorageError], None]) ->
 def describe(storage: SqliteStorage, era: int) -> Disk:
     """Summarize a newly opened data directory for the startup decision. ``era`` is the value of ``--era``."""
     configuration = storage.configuration
-    # A member that resumes leaves the registers to its acceptor: reading them twice would delay its start.
-    records = storage.load().records if configuration is None or era > configuration.era else ()
+    loaded = storage.look() if configuration is None or era > configuration.era else Loaded((), 0, configuration)
+    records = loaded.records
     held = [one.value for one in records if one.key.startswith(LEASE) and one.value is not None and not one.released]
     grants_ms = [one.duration_ms + one.lock_delay_ms for one in held if one.holder is not None and one.duration_ms]
+    if loaded.unloaded is not None:
+        grants_ms.append(loaded.unloaded.longest_grant_ms)
     return Disk(
         member=storage.identity.member,
         configuration=configuration,
@@ -60,7 +62,7 @@ def source_of_copy(storage: SqliteStorage) -> Configuration | None:
 
     If an older version wrote the disk, this is the only record of which cluster a learner copied its registers from.
     """
-    seals = [one.value for one in storage.load().records if one.key == SEAL_KEY and one.value is not None]
+    seals = [one.value for one in storage.look().records if one.key == SEAL_KEY and one.value is not None]
     return read_configuration(seals[0]) if seals else None
 
 

@@ -7,8 +7,8 @@ from itertools import pairwise
 import pytest
 
 from leaderlease.node.engine.core.background import STEP_ITEMS
-from leaderlease.node.engine.core.chosen import CONGESTED_MS
 from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.requests.replay import CONGESTED_MS
 from leaderlease.node.metrics import _leases as lease_metrics
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.register import PRUNED_MAX, STALE_MAX, Changes

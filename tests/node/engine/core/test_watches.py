@@ -28,8 +28,8 @@ class Known:
         seen: list[Transition] = []
         watch = Watch(REQUEST, prefix, is_exact, seen.append)
         self.values.subscribe(watch, since)
-        if not is_exact:
-            list(self.values.replay(watch, since, lambda: False))
+        for name in [] if is_exact else self.values.names.page(prefix, "", len(self.values.views)):
+            self.values.replay(watch, name, since)
         return seen
 
 

@@ -102,7 +102,7 @@ def test_compaction_reports_progress_of_each_step(monkeypatch: pytest.MonkeyPatc
     A node that did not run the compaction checks with the other members before reporting it as complete.
     """
     monkeypatch.setattr("leaderlease.node.engine.members.compaction.DROPS_PER_TURN", 1)
-    monkeypatch.setattr("leaderlease.node.engine.members.compaction.REST_MIN_MS", 2 * STEP_MS)
+    monkeypatch.setattr("leaderlease.node.engine.core.background.REST_MIN_MS", 2 * STEP_MS)
     cluster = Cluster()
     cluster[1].client().acquire(ALICE)
     cluster.run(2_000)
@@ -173,7 +173,7 @@ def test_membership_change_times_out_waiting_for_slow_learner(
 ) -> None:
     """The change reports the learner's progress while waiting, and the error names the learner."""
     monkeypatch.setattr(changes, "PREPARE_MAX_MS", 4 * STEP_MS)
-    monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
+    monkeypatch.setattr("leaderlease.paxos.copies.COPY_PAGE_MAX", 1)
     cluster = Cluster(1)
     holding(cluster)
     cluster.holds = of_kind(CopyPage)

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.node.engine.core.background import REST_MIN_MS
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, MOVE_MAX_MS
 from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.members import compaction, epochs
@@ -223,7 +224,7 @@ def test_register_copying_is_throttled_for_learners_but_not_for_members(
     monkeypatch: pytest.MonkeyPatch, reader: str, rest_ms: int
 ) -> None:
     """No lease can be renewed until the members have copied the registers. Here, the first page takes 1 ms to copy."""
-    monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
+    monkeypatch.setattr("leaderlease.paxos.copies.COPY_PAGE_MAX", 1)
     cluster = _with_leases(2)
     cluster.holds = of_kind(CopyPage)
     cluster.add_learner(4)
@@ -302,4 +303,4 @@ def test_memory_of_copied_registers_is_freed_in_batches(monkeypatch: pytest.Monk
     cluster.run(compaction.DROP_AFTER_MS)
     for left in (4, 2, 2):
         assert len(copy) == left
-        cluster.run(compaction.REST_MIN_MS)
+        cluster.run(REST_MIN_MS)

@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.errors import ConfigError, LeaseRefused, QuorumUnavailable
-from leaderlease.node.engine.members.compaction import REST_MIN_MS
+from leaderlease.node.engine.core.background import REST_MIN_MS
 from leaderlease.node.engine.members.epochs import MEMBER_REST_FACTOR
 from leaderlease.paxos.membership import Member
 from leaderlease.paxos.messages import Accepted, CopyPage, FollowRequest, Renewed
@@ -223,7 +223,7 @@ def test_member_with_older_version_blocks_compaction_even_while_down() -> None:
 
 def test_compaction_in_small_batches_drops_all_vacant_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     """With tiny batch sizes, every stage of the compaction takes several event loop iterations."""
-    monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 2)
+    monkeypatch.setattr("leaderlease.paxos.copies.COPY_PAGE_MAX", 2)
     for bound in ("epochs.COMPARED_PER_TURN", "compaction.DROPS_PER_TURN", "compaction.FREES_PER_TURN"):
         monkeypatch.setattr(f"leaderlease.node.engine.members.{bound}", 2)
     cluster = Cluster()
@@ -240,7 +240,7 @@ def test_compaction_in_small_batches_drops_all_vacant_leases(monkeypatch: pytest
 
 def test_members_pause_between_pages_when_copying_registers_in_background(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without pauses, the nodes would be so busy that clients would disconnect and lose their leases."""
-    monkeypatch.setattr("leaderlease.paxos.reconfiguration.COPY_PAGE_MAX", 1)
+    monkeypatch.setattr("leaderlease.paxos.copies.COPY_PAGE_MAX", 1)
     cluster, page_ms = Cluster(), 10
     for number in range(3):
         cluster[1].client().acquire(ALICE, duration_ms=60_000, name=f"shop/lease-{number}")

@@ -11,13 +11,12 @@ from typing import Final
 import msgspec
 
 from leaderlease.log_fields import about
-from leaderlease.node.engine.core.background import STEP_ITEMS, Job
-from leaderlease.node.engine.core.sorted_names import SortedNames
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.node.engine.core.watches import Watch as Watch
 from leaderlease.node.engine.core.watches import Watches
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.sorted_names import SortedNames
 from leaderlease.wire.session import Transition
 
 HISTORY_MAX: Final = 16
@@ -25,9 +24,6 @@ HISTORY_MAX: Final = 16
 
 HAS_RELEASED: Final = frozenset({"released", "transferred"})
 """The kinds of transition in which a holder gives up its lease voluntarily."""
-
-CONGESTED_MS: Final = 10
-"""How long the initial replay of a prefix watch pauses when the client's connection is congested."""
 
 logger = logging.getLogger("leaderlease.leases")
 
@@ -60,7 +56,7 @@ class ChosenValues:
         self.floor = 0
         """The lower bound for new terms. A jump to ``floor + 1`` does not mean that this node missed a holder."""
         self._watches = Watches()
-        self._names = SortedNames(self.views)
+        self.names = SortedNames(self.views)
         self._stats = stats
         self._wall_ms = wall_ms
         self._now_ms = now_ms
@@ -126,6 +122,11 @@ class ChosenValues:
                 self.ended(name, view.term, "expired")
             self._remove(name)
 
+    def unload(self, name: str) -> None:
+        """Stop tracking a vacant lease that is now only on disk."""
+        if name in self.views:
+            self._remove(name)
+
     def replace(self, name: str, ballot: Ballot, value: Value | None) -> None:
         """Overwrite a lease's cached state with the value copied from other members during a reconfiguration.
 
@@ -165,11 +166,11 @@ class ChosenValues:
     def subscribe(self, watch: Watch, since: int) -> None:
         """Add a watch. If it covers a single lease, send the transitions that it missed after term ``since``.
 
-        For a prefix watch, the caller must run ``replay`` to send the initial state.
+        For a prefix watch, the caller must ``replay`` each lease to send the initial state.
         """
         self._watches.add(watch)
         if watch.is_exact and watch.prefix in self.views:
-            self._replay(watch, watch.prefix, since)
+            self.replay(watch, watch.prefix, since)
         elif watch.is_exact and 0 < since <= self.floor:
             # The lease has ended and was dropped while the watcher was away.
             transition = Transition(
@@ -177,30 +178,13 @@ class ChosenValues:
             )
             watch.push(transition)
 
-    def replay(self, watch: Watch, since: int, is_congested: Callable[[], bool]) -> Job:
-        """Send the initial state of every lease that matches a prefix watch, pausing if the connection is congested.
-
-        New transitions are delivered immediately, even while the replay is in progress.
-        """
-        after = ""
-        while watch in self._watches:
-            if is_congested():
-                yield CONGESTED_MS
-                continue
-            names = self._names.page(watch.prefix, after, STEP_ITEMS)
-            for name in names:
-                self._replay(watch, name, since)
-            if len(names) < STEP_ITEMS:
-                return
-            after = names[-1]
-            yield 0
-
-    def _replay(self, watch: Watch, name: str, since: int) -> None:
+    def replay(self, watch: Watch, name: str, since: int, vacant_term: int = 0) -> None:
         """Send a watcher the transitions after term ``since``, or the current state if they are unavailable.
 
-        If the watcher has missed a term, the current state is sent as a ``resync`` event.
+        If the watcher has missed a term, the current state is sent as a ``resync`` event. ``vacant_term`` is the term
+        of a lease that is only on disk.
         """
-        view = self.views[name]
+        view = self.views.get(name) or View(term=vacant_term)
         missed = [t for t in view.history or () if t.term > since or (t.term == since and t.holder is None)]
         # The transition that follows term ``since`` is its end, or the start of the next term.
         first = missed[0] if missed else None
@@ -215,6 +199,15 @@ class ChosenValues:
         )
         watch.push(transition)
 
+    def is_subscribed(self, watch: Watch) -> bool:
+        """Return whether a watch has not been removed."""
+        return watch in self._watches
+
+    def is_needed(self, name: str) -> bool:
+        """Return whether a lease appears held, or is watched by its exact name."""
+        view = self.views.get(name)
+        return (view is not None and view.holder is not None and not view.ended) or self._watches.has_exact(name)
+
     def is_watched(self, name: str) -> bool:
         """Return whether any watch includes this lease."""
         return bool(self._watches.of(name))
@@ -227,12 +220,12 @@ class ChosenValues:
         view = self.views.get(name)
         if view is None:
             view = self.views[name] = View()
-            self._names.added(name)
+            self.names.added(name)
         return view
 
     def _remove(self, name: str) -> None:
         del self.views[name]
-        self._names.removed(name)
+        self.names.removed(name)
 
     def _end(self, name: str, view: View, term: int, kind: str, *, is_missed: bool = False) -> None:
         view.term = term

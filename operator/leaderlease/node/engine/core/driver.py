@@ -7,6 +7,7 @@ Rule 1: effects are executed in order. Effects that depend on a ``Persist`` are 
 Rule 2: messages that a node sends to itself use the same handlers as peer messages. They are queued to avoid recursion.
 Rule 3: the driver never blocks. Every slow operation completes through a callback, within an explicit time limit.
 Rule 4: a non-member may learn the current membership and copy registers. Its other messages are ignored (K7, K8).
+Rule 5: a message about a lease that is only on disk waits until the lease has been read (V1). Renewals never wait.
 """
 
 from collections import deque
@@ -25,16 +26,18 @@ from leaderlease.node.engine.core.hooks import Hooks
 from leaderlease.node.engine.core.ports import Ports, Timer
 from leaderlease.node.engine.core.release_writer import ReleaseWriter
 from leaderlease.node.engine.core.stats import Stats
+from leaderlease.node.engine.core.vacant import VacantLeases
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Effect, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.membership import SEAL_KEY, Configuration
 from leaderlease.paxos.messages import (
     Accept,
     Accepted,
+    BucketPage,
+    BucketRequest,
+    Chosen,
     CopyPage,
     CopyRequest,
-    DigestReply,
-    DigestRequest,
     Following,
     FollowRequest,
     Guarded,
@@ -46,6 +49,7 @@ from leaderlease.paxos.messages import (
     Pong,
     Prepare,
     Promise,
+    Release,
     Renew,
     SyncRequest,
     WrongEpoch,
@@ -75,8 +79,10 @@ MOVE_MAX_MS: Final = 2_000
 
 After this time, the node reports that the quorum is unavailable.
 """
-FROM_ANYBODY: Final = (Ping, Pong, Moved, CopyRequest, CopyPage, FollowRequest, Following)
+FROM_ANYBODY: Final = (Ping, Pong, Moved, CopyRequest, CopyPage, BucketRequest, BucketPage, FollowRequest, Following)
 """Messages that are also accepted from learners and former members."""
+NEED_REGISTER: Final = (Prepare, Accept, Peek, Release, Chosen)
+"""Messages whose handlers use the register of their key."""
 
 AttemptEnd = Callable[[Attempt], None]
 
@@ -127,7 +133,10 @@ class Driver:
             now_ms=ports.now_ms(),
             first_change=incarnation << PER_BOOT_BITS,
             cluster=configuration.cluster,
+            unloaded=loaded.unloaded,
+            is_stored=storage.has,
         )
+        self.vacant = VacantLeases(self.acceptor, storage, ports, self.background, self.hooks, lambda: self.is_stopped)
         self.sealed_ms = ports.now_ms() - MOVE_MAX_MS
         """When this node learned of the next epoch."""
         self.released = ReleaseWriter(self.acceptor, storage, ports)
@@ -154,7 +163,6 @@ class Driver:
             Peek: self._on_acceptor_request,
             Renew: self._on_renew,
             SyncRequest: self._on_sync_request,
-            DigestRequest: self._on_digest_request,
             Ping: self._on_ping,
             Promise: self._on_promise,
             Guarded: self._on_guarded,
@@ -182,9 +190,26 @@ class Driver:
         if origin and origin not in self.quorum.members and type(message) not in FROM_ANYBODY:
             self.hooks.on_behind(origin)
             return
+        if self.acceptor.has_unloaded and self._waits_for_disk(origin, message):
+            return
         handler(origin, message)
         if self._local and not self._is_draining:
             self._drain()
+
+    def handle_late(self, origin: str, message: Any) -> None:
+        """Handle a message that had to wait. Its connection may be gone by now, so an invalid one is only counted."""
+        try:
+            self.on_message(origin, message)
+        except RemoteProtocolError:
+            self.stats.protocol_errors["peer"] += 1
+
+    def _waits_for_disk(self, origin: str, message: Any) -> bool:
+        if type(message) not in NEED_REGISTER or not self.acceptor.is_unloaded(message.key):
+            return False
+        # Dropping a message is as safe as packet loss.
+        if not self.vacant.is_full:
+            self.vacant.load([message.key], partial(self.handle_late, origin, message))
+        return True
 
     def send(self, member: str, message: Any) -> None:
         """Send a request or notification to a member. Messages addressed to this node go through a local queue."""
@@ -257,7 +282,8 @@ class Driver:
         try:
             while self._local and not self.is_stopped:
                 message = self._local.popleft()
-                self.handlers[type(message)](self.member, message)
+                if not (self.acceptor.has_unloaded and self._waits_for_disk(self.member, message)):
+                    self.handlers[type(message)](self.member, message)
         finally:
             self._is_draining = False
 
@@ -277,6 +303,9 @@ class Driver:
 
     def learn(self, learned: Learned) -> None:
         """Store a chosen Paxos value that this member missed, unless a write to its register is in progress (F8)."""
+        if self.acceptor.is_unloaded(learned.key):
+            self.vacant.load([learned.key], partial(self.learn, learned))
+            return
         record = None if self.is_stopped else self.acceptor.learn(learned)
         if record is not None:
             self.storage.append(record, partial(self._durable, record, is_learned=True))
@@ -365,10 +394,6 @@ class Driver:
 
     def _on_sync_request(self, origin: str, message: SyncRequest) -> None:
         self._carry_out(self.acceptor.sync(origin, message))
-
-    def _on_digest_request(self, origin: str, message: DigestRequest) -> None:
-        acceptor = self.acceptor
-        self.reply(origin, DigestReply(message.request, len(acceptor.registers), acceptor.digest))
 
     def _on_ping(self, origin: str, message: Ping) -> None:
         epoch = self.acceptor.latest_epoch

@@ -25,6 +25,16 @@ class Hooks:
         """Called with each Accept that was rejected because of a higher promise."""
         self.on_learned: list[Callable[[str, Ballot, Value], None]] = []
         """Called with (key, ballot, value) from a quorum read, when the local acceptor had to reject the Accept."""
+        self.needs: Callable[[str], bool] = lambda key: False
+        """Returns whether a vacant lease is in use, so that its register must stay in memory."""
+        self.on_loaded: Callable[[str], None] = lambda key: None
+        """Called with each lease that was read from disk."""
+        self.on_adopted: Callable[[Record], None] = lambda record: None
+        """Called with each vacant lease that was taken over from a member before the epoch opens (V4)."""
+        self.on_unloaded: list[Callable[[str], None]] = []
+        """Called with each lease that is now only on disk."""
+        self.on_discarded: list[Callable[[str], None]] = []
+        """Called with each lease that was deleted because another member does not have it (V4, V5)."""
         self.on_peer_change: list[Callable[[str, bool], None]] = []
         self.on_behind: Callable[[str], None] = lambda member: None
         """Called with each node that sends a request for an epoch that has ended."""

@@ -54,6 +54,10 @@ class Watches:
             if not self._lengths[length]:
                 del self._lengths[length]
 
+    def has_exact(self, name: str) -> bool:
+        """Return whether a lease is watched by its exact name."""
+        return (name, True) in self._watches
+
     def of(self, name: str) -> list[Watch]:
         """Return the watches that match a lease name, either exactly or by prefix."""
         found = list(self._watches.get((name, True), ()))

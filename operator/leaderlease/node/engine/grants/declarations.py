@@ -25,13 +25,13 @@ from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
-from leaderlease.node.engine.core.sorted_names import SortedNames
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
 from leaderlease.node.engine.grants.exact_reads import read_chosen
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Value
 from leaderlease.paxos.proposer import Attempt, Outcome, Write
+from leaderlease.paxos.sorted_names import SortedNames
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import closed
 

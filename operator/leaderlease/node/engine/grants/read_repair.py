@@ -31,6 +31,8 @@ READS_MAX: Final = 6
 """Maximum number of repair reads per register. A later rejected Accept starts the repair again."""
 READING_MAX: Final = 32
 """Maximum number of concurrent reads. After a long outage, a member may have missed every lease."""
+MISSED_MAX: Final = 4_096
+"""A comparison with another member pauses while this many registers await repair."""
 
 
 class _Missed:
@@ -62,6 +64,10 @@ class ReadRepair:
         """Discard pending repairs after an epoch change, because all chosen values were copied during the change."""
         self._missed.clear()
         self._due.clear()
+
+    def is_busy(self) -> bool:
+        """Return whether so many registers await repair that no more should be looked for."""
+        return len(self._missed) >= MISSED_MAX
 
     def on_missed(self, message: Accept | Chosen) -> None:
         """Schedule a repair read for a value that the local acceptor has rejected, or has not received (rule 4)."""

@@ -24,7 +24,7 @@ READS_MAX: Final = 128
 class Views:
     """Keeps ``ChosenValues`` up to date with values for which no ``Chosen`` message arrives.
 
-    This covers values loaded at startup, values copied during an epoch change, and values whose message was lost.
+    This covers values read from disk, values copied during an epoch change, and values whose message was lost.
     """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
@@ -34,11 +34,20 @@ class Views:
         self._due: dict[str, None] = {}
         self._is_planned = False
         driver.chosen.floor = driver.configuration.floor
-        for key, register in driver.acceptor.registers.items():
-            if key.startswith(LEASE) and register.value is not None:
-                driver.chosen.restore(
-                    key[len(LEASE) :], register.accepted, register.value, is_released=register.is_released
-                )
+        for key in driver.acceptor.registers:
+            self.on_loaded(key)
+
+    def on_loaded(self, key: str) -> None:
+        """Record a lease value that was read from disk, unless a later one has been announced meanwhile."""
+        driver = self._driver
+        register = driver.acceptor.registers[key]
+        name = key[len(LEASE) :]
+        if key.startswith(LEASE) and register.value is not None and name not in driver.chosen.views:
+            driver.chosen.restore(name, register.accepted, register.value, key not in driver.acceptor.guarded)
+
+    def on_unloaded(self, key: str) -> None:
+        """Discard the cached state of a lease that is now only on disk."""
+        self._driver.chosen.unload(key[len(LEASE) :])
 
     def on_copied(self, record: Record) -> None:
         """Record a lease value copied from another member during an epoch change, and notify the lease's watchers."""

@@ -9,15 +9,20 @@ Rule 2: catch-up never blocks other work. It lets the member contribute to major
 Rule 3: members periodically compare digests of their accepted values. If the digests keep differing, the peer's values
         are fetched again, with backoff.
 Rule 4: values are fetched in pages ordered by last change, so only new changes are fetched after a reconnect.
+Rule 5: these pages and digests cover only the registers in memory. ``differences`` covers the others.
 """
 
+from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.members.comparisons import Comparisons
+from leaderlease.node.engine.members.differences import Differences
 from leaderlease.paxos.acceptor import SYNC_PAGE_MAX
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import digest
-from leaderlease.paxos.messages import Accept, DigestReply, DigestRequest, Release, SyncPage, SyncRequest
+from leaderlease.paxos.messages import Accept, DigestReply, DigestRequest, Release, SyncEntry, SyncPage, SyncRequest
 
 DIGEST_PERIOD_MS: Final = 10_000
 """How often digests are compared with one peer."""
@@ -32,8 +37,9 @@ PAGE_TIMEOUT_MS: Final = 2_000
 class CatchUp:
     """Copies accepted values from each peer when the peer connects, and again if their digests keep differing."""
 
-    def __init__(self, driver: Driver) -> None:
+    def __init__(self, driver: Driver, comparisons: Comparisons) -> None:
         self._driver = driver
+        self.differences = Differences(driver, comparisons, self._take)
         self._request = 0
         self._waiting: dict[int, tuple[str, str]] = {}
         self._behind: set[str] = set(driver.quorum.members - {driver.member})
@@ -56,6 +62,7 @@ class CatchUp:
         self._mismatches.clear()
         self._patience.clear()
         self._goals.clear()
+        self.differences.begin()
         members = self._driver.quorum.members
         self._cursors = {member: cursor for member, cursor in self._cursors.items() if member in members}
 
@@ -86,8 +93,11 @@ class CatchUp:
         waiting = self._waiting.pop(message.request, None)
         if waiting is None or waiting[0] != origin:
             return
+        self._driver.vacant.load([entry.key for entry in message.entries], partial(self._take_page, origin, message))
+
+    def _take(self, entries: Sequence[SyncEntry]) -> None:
         driver = self._driver
-        for entry in message.entries:
+        for entry in entries:
             register = driver.acceptor.registers.get(entry.key)
             accepted = register.accepted if register is not None else ZERO
             # K6: what was accepted in an earlier epoch is copied as a whole, or not at all.
@@ -99,6 +109,9 @@ class CatchUp:
                 # This member missed the release too, or has just restarted the timer (S7).
                 release = Release(epoch=driver.epoch, key=entry.key, ballot=entry.ballot, digest=digest(entry.value))
                 driver.on_message("", release)
+
+    def _take_page(self, origin: str, message: SyncPage) -> None:
+        self._take(message.entries)
         self._cursors[origin] = message.cursor
         if message.after or message.cursor < message.last:
             self._ask(origin, message.after)
@@ -110,11 +123,14 @@ class CatchUp:
         if driver.is_stopped:
             return
         self._request += 1
-        driver.broadcast(DigestRequest(driver.epoch, self._request))
+        driver.broadcast(DigestRequest(driver.epoch, self._request, driver.acceptor.is_partial))
         driver.ports.call_later(DIGEST_PERIOD_MS, self._compare)
 
     def on_digest(self, origin: str, message: DigestReply) -> None:
         """Compare a peer's digest with the local digest, and resync from the peer after repeated mismatches."""
+        if message.sums:
+            self.differences.on_sums(origin, message.sums)
+            return
         if message.digest == self._driver.acceptor.digest:
             self._mismatches.pop(origin, None)
             self._patience.pop(origin, None)

@@ -1,11 +1,14 @@
-"""Deletes the registers of vacant leases after a compaction, in small batches so that the node keeps serving (K9).
+"""Deletes the registers of vacant leases after a compaction, as a slow job, so that the node keeps serving (K9).
 
 Keeping a register is always safe, so lease operations do not wait for the deletion. If a crash interrupts the deletion,
-the next compaction removes the remaining registers.
+the next compaction removes the remaining registers, unless a comparison with another member has done so before (V5).
 """
 
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from leaderlease.node.engine.core.background import SlowJob
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos.register import LEASE, Garbage
 
@@ -14,67 +17,93 @@ DROP_AFTER_MS: Final = 500
 
 They have less to copy from a member that has not deleted any registers yet.
 """
-DROPS_PER_TURN: Final = 1_024
-"""Maximum number of registers dropped per event loop iteration, and per write."""
+DROPS_PER_TURN: Final = 512
+"""Maximum number of registers in memory that are dropped in one step, and in one write."""
 FREES_PER_TURN: Final = 1_024
-"""Number of objects freed per event loop iteration."""
-REST_MIN_MS: Final = 20
-REST_MAX_MS: Final = 200
-"""Between batches, the node pauses for as long as the last write took, so that keepalives are answered in time."""
+"""Number of objects freed in one step."""
 
 
 class Compaction:
-    """Deletes the registers of vacant leases in the background after a compaction."""
+    """Deletes the registers of vacant leases in the background after a compaction.
 
-    def __init__(self, driver: Driver) -> None:
+    Args:
+        is_awaited: Returns whether a member is still copying from this one in order to open the epoch.
+    """
+
+    def __init__(self, driver: Driver, is_awaited: Callable[[], bool]) -> None:
         self._driver = driver
-        self._keys: list[str] = []
+        self._is_awaited = is_awaited
+        self._left = 0
 
     @property
     def to_check(self) -> int:
         """The number of registers that remain to be checked. The count is 0 only if no compaction is in progress."""
-        acceptor = self._driver.acceptor
-        return 0 if acceptor.spared is None else max(1, len(self._keys))
+        return 0 if self._driver.acceptor.spared is None else max(1, self._left)
 
     def begin(self) -> None:
         """Schedule the deletion of unused registers if the new epoch was created by a compaction."""
         driver = self._driver
-        self._keys = keys = [] if driver.acceptor.spared is None else list(driver.acceptor.registers)
-        if driver.acceptor.spared is not None:
-            driver.ports.call_later(DROP_AFTER_MS, lambda: self._drop(keys))
+        acceptor = driver.acceptor
+        if acceptor.spared is not None:
+            self._left = len(acceptor.registers) + acceptor.unloaded
+            job = self._while_compacting(self._drop_all(), acceptor.spared)
+            driver.ports.call_later(DROP_AFTER_MS, partial(driver.background.run_slowly, job))
 
-    def _drop(self, keys: list[str]) -> None:
+    def _while_compacting(self, job: SlowJob, spared: set[str]) -> SlowJob:
+        """Run ``job`` until the next epoch ends this compaction."""
+        acceptor = self._driver.acceptor
+        while acceptor.spared is spared:
+            if acceptor.is_partial and self._is_awaited():
+                # That member could never confirm its copy while the sums keep changing (V3).
+                yield DROP_AFTER_MS
+                continue
+            for step in job:
+                yield step
+                if not callable(step):
+                    break
+
+    def _drop_all(self) -> SlowJob:
+        acceptor = self._driver.acceptor
+        keys = list(acceptor.registers)
+        while keys:
+            some = keys[-DROPS_PER_TURN:]
+            del keys[-DROPS_PER_TURN:]
+            self._left -= len(some)
+            yield from self._delete(self._drop_loaded(some))
+        first = LEASE if acceptor.has_unloaded else ""
+        while first:
+            page = yield from self._driver.vacant.page(first)
+            records = [record for record in page.unloaded if not self._driver.vacant.is_being_read(record.key)]
+            self._left -= len(page.unloaded)
+            dropped = acceptor.drop_unloaded(records, self._driver.configuration.floor)
+            yield from self._delete(dropped + self._drop_loaded(page.loaded))
+            first = page.end
+        self.free(acceptor.end_compaction())
+
+    def _drop_loaded(self, keys: list[str]) -> list[str]:
         driver = self._driver
-        if driver.is_stopped or keys is not self._keys:
-            return
-        if not keys:
-            self.free(driver.acceptor.end_compaction())
-            return
-        began_ms = driver.ports.now_ms()
-
-        def rest() -> None:
-            took_ms = driver.ports.now_ms() - began_ms
-            driver.ports.call_later(min(max(took_ms, REST_MIN_MS), REST_MAX_MS), lambda: self._drop(keys))
-
-        dropped = driver.acceptor.drop(keys[-DROPS_PER_TURN:], driver.configuration.floor)
-        del keys[-DROPS_PER_TURN:]
+        present = [key for key in keys if key in driver.acceptor.registers and not driver.vacant.is_being_read(key)]
+        dropped = driver.acceptor.drop(present, driver.configuration.floor)
         for key in dropped:
             driver.chosen.forget(key[len(LEASE) :])
-        if dropped:
-            driver.storage.drop(dropped, rest)
-        else:
-            rest()
+        return dropped
+
+    def _delete(self, keys: list[str]) -> SlowJob:
+        """Delete records at once, wait until that is durable, and end the step."""
+        if keys:
+            yield partial(self._driver.vacant.delete, keys)
+        yield 0
 
     def free(self, garbage: Garbage) -> None:
         """Gradually empty the large containers left over from an epoch change, to avoid blocking the event loop."""
-        if any(len(container) > FREES_PER_TURN for container in garbage):
-            self._driver.ports.call_later(DROP_AFTER_MS, lambda: self._free(garbage))
+        if large := [container for container in garbage if len(container) > FREES_PER_TURN]:
+            self._driver.ports.call_later(DROP_AFTER_MS, partial(self._driver.background.run_slowly, _free(large)))
 
-    def _free(self, garbage: Garbage) -> None:
-        garbage = [container for container in garbage if len(container) > FREES_PER_TURN]
-        if garbage and not self._driver.is_stopped:
-            container = garbage[0]
-            pop = container.popitem if isinstance(container, dict) else container.pop
+
+def _free(garbage: Garbage) -> SlowJob:
+    for container in garbage:
+        pop = container.popitem if isinstance(container, dict) else container.pop
+        while len(container) > FREES_PER_TURN:
             for _ in range(FREES_PER_TURN):
                 pop()
-            self._driver.ports.call_later(REST_MIN_MS, lambda: self._free(garbage))
+            yield 0

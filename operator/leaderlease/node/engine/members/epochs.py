@@ -14,18 +14,23 @@ Rule 6: if the source members disagree about a lease's remaining time, the node 
         which may report a shorter time.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
-from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.members.compaction import Compaction
+from leaderlease.node.engine.members.comparisons import STEP_TIMEOUT_MS, Comparisons
+from leaderlease.node.engine.members.completion import Completion, take_over
+from leaderlease.node.engine.members.source import CopySource
+from leaderlease.paxos.copies import Copy
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, read_configuration
 from leaderlease.paxos.messages import (
     Accept,
     Chosen,
+    Copied,
     CopyPage,
     CopyRequest,
     Following,
@@ -37,7 +42,7 @@ from leaderlease.paxos.messages import (
     Renew,
 )
 from leaderlease.paxos.proposer import Attempt, Write
-from leaderlease.paxos.reconfiguration import DISPUTE_MS, Copy, Plan, copy_page, own_state, plan, sources, to_write
+from leaderlease.paxos.reconfiguration import DISPUTE_MS, Plan, is_superseded, own_state, plan, sources, to_write
 
 LOOK_MS: Final = 100
 """How often a node polls for changes while it keeps its copy up to date."""
@@ -56,7 +61,7 @@ Members copy registers only while a client is waiting for a membership change.
 REST_MAX_MS: Final = 100
 POSTPONED_MAX: Final = 4_096
 """Maximum number of messages for the next epoch that are queued until this member opens it."""
-COMPARED_PER_TURN: Final = 8_192
+COMPARED_PER_TURN: Final = 2_048
 """Number of local registers compared with a copy per event loop iteration."""
 CHECK_MS: Final = 2_000
 """How often a member checks whether it has missed the choice of the next configuration (K2)."""
@@ -65,10 +70,11 @@ CHECK_MS: Final = 2_000
 class _Followed:
     """The registers copied so far from one peer, and the state of the latest request to that peer."""
 
-    __slots__ = ("asked_ms", "copy", "ended_ms", "ended_request", "is_compared", "request", "timer")
+    __slots__ = ("asked_ms", "completion", "copy", "ended_ms", "ended_request", "is_compared", "request", "timer")
 
-    def __init__(self) -> None:
+    def __init__(self, driver: Driver, comparisons: Comparisons, member: str) -> None:
         self.copy = Copy()
+        self.completion = Completion(driver, comparisons, member, self.copy)
         self.request = self.asked_ms = 0
         self.ended_ms = -CLOSE_MS
         self.ended_request = 0
@@ -85,10 +91,12 @@ class Membership:
         on_opened: Called with a configuration when this node starts voting in it.
     """
 
-    def __init__(self, driver: Driver, reads: Reads) -> None:
+    def __init__(self, driver: Driver, reads: Reads, comparisons: Comparisons) -> None:
         self._driver = driver
         self._reads = reads
-        self.compaction = Compaction(driver)
+        self._comparisons = comparisons
+        self._source = CopySource(driver)
+        self.compaction = Compaction(driver, self._source.is_awaited)
         self.known = driver.acceptor.next or driver.configuration
         self.on_known: list[Callable[[Configuration], None]] = []
         self.on_opened: list[Callable[[Configuration], None]] = []
@@ -163,6 +171,9 @@ class Membership:
         self._told.pop(member, None)
         if is_up and (self.is_behind or self.is_learner):
             self._ask(member)
+        elif member in self._followed and self.is_learner and not self.is_behind and self._driver.acceptor.is_partial:
+            # Every lease that this node takes over from the others would differ from that copy, and stay in memory.
+            self._unfollow(member)
 
     def _tell_all(self) -> None:
         for member in sorted(self._driver.reachable):
@@ -251,9 +262,10 @@ class Membership:
 
     def progress(self) -> tuple[int, int]:
         """Return the number of registers copied and the total to copy, for the peer that has the most registers."""
-        followed = [one.copy for one in self._followed.values()]
-        most = max(followed, key=lambda copy: copy.registers, default=None)
-        return (len(most.entries), most.registers) if most is not None else (0, 0)
+        most = max(self._followed.values(), key=lambda one: one.copy.registers, default=None)
+        if most is None:
+            return 0, 0
+        return most.copy.count(self._driver.acceptor, is_complete=most.is_compared), most.copy.registers
 
     def is_close(self) -> bool:
         """Return whether this node was fully caught up with a majority within the last ``CLOSE_MS``."""
@@ -293,7 +305,9 @@ class Membership:
         If ``is_hasty`` is false, do nothing when a request is already pending or scheduled.
         """
         driver = self._driver
-        followed = self._followed.setdefault(member, _Followed())
+        if member not in self._followed:
+            self._followed[member] = _Followed(driver, self._comparisons, member)
+        followed = self._followed[member]
         if (followed.timer is not None and not is_hasty) or driver.is_stopped:
             return
         self._request += 1
@@ -301,7 +315,8 @@ class Membership:
         followed.asked_ms = driver.ports.now_ms()
         self._again_in(member, followed, PAGE_TIMEOUT_MS)
         if member in driver.reachable:
-            driver.send(member, followed.copy.request(self._request, self.known.epoch if self.is_behind else 0))
+            epoch = self.known.epoch if self.is_behind else 0
+            driver.send(member, followed.copy.request(self._request, epoch, wants_sums=followed.completion.wants_sums))
 
     def _again_in(self, member: str, followed: _Followed, delay_ms: float) -> None:
         def again() -> None:
@@ -323,16 +338,28 @@ class Membership:
 
     def on_copy_request(self, origin: str, message: CopyRequest) -> None:
         """Respond to a peer's ``CopyRequest`` with a page of this node's registers."""
-        self._driver.reply(origin, copy_page(self._driver.acceptor, message, self._driver.ports.now_ms()))
+        self._source.on_request(origin, message)
         self.on_behind(origin)
 
     def on_page(self, origin: str, message: CopyPage) -> None:
         """Store a page of registers received from a peer, and enter the new epoch if copying is complete."""
+        self._driver.vacant.load([entry.key for entry in message.entries], partial(self._take_page, origin, message))
+
+    def _take_page(self, origin: str, message: CopyPage) -> None:
         followed = self._followed.get(origin)
         if followed is None or followed.request != message.request:
             return
-        followed.copy.take(message, self._driver.acceptor, self._driver.ports.now_ms())
-        followed.is_compared = message.is_end and followed.copy.compare(self._driver.acceptor, COMPARED_PER_TURN)
+        own = self._driver.acceptor
+        followed.copy.take(message, own, self._driver.ports.now_ms())
+        self._take_over(origin, message.entries)
+        is_compared = message.is_end and followed.copy.compare(own, COMPARED_PER_TURN)
+        is_confirmed = followed.copy.is_confirmed(own, COMPARED_PER_TURN) if is_compared else None
+        followed.is_compared = bool(is_confirmed)
+        if is_confirmed or message.is_from_start:
+            followed.completion.stop()
+        if is_confirmed is False:
+            self._complete(origin, followed, message)
+            return
         if not followed.is_compared:
             if self.is_behind or not (followed.copy.is_first_pass or message.is_end):
                 self._ask(origin)
@@ -348,6 +375,60 @@ class Membership:
             return
         self._again_in(origin, followed, LOOK_MS)
         self._try_to_open()
+
+    def _complete(self, member: str, followed: _Followed, page: CopyPage) -> None:
+        """Look for the leases that a copy lacks, because the sums have not confirmed it (V3)."""
+        guide = self._guide()
+        follows_guide = guide is not None and guide != member and not self._followed[guide].is_compared
+        if follows_guide or (page.is_compacting and not self.is_behind):
+            self._again_in(member, followed, LOOK_MS)
+            return
+        if not followed.completion.doubt(page.sums):
+            self._again_in(member, followed, 0 if self.is_behind else LOOK_MS)
+            return
+
+        def on_entries(entries: Sequence[Copied]) -> bool:
+            if self._followed.get(member) is not followed or followed.request != page.request:
+                return False
+            self._take_over(member, entries)
+            for entry in entries:
+                followed.copy.put(entry, self._driver.acceptor)
+            self._again_in(member, followed, 0)
+            return True
+
+        self._again_in(member, followed, STEP_TIMEOUT_MS)
+        followed.completion.step(on_entries)
+
+    def _guide(self) -> str | None:
+        """Return the member whose vacant leases this node takes over at once, or None if it must not (V4)."""
+        driver = self._driver
+        copies = {member: one.copy for member, one in self._followed.items()}
+        is_needed = driver.acceptor.is_partial or any(copy.is_partial for copy in copies.values())
+        is_allowed = is_superseded(driver.acceptor, driver.member, self.known, copies) and self._opening is None
+        ready = [member for member, copy in copies.items() if copy.epoch and member in driver.reachable]
+        if not (is_needed and is_allowed):
+            return None
+        return min(ready, key=lambda member: (-copies[member].epoch, member), default=None)
+
+    def _take_over(self, member: str, entries: Sequence[Copied]) -> None:
+        if entries and member == self._guide():
+            take_over(self._driver, entries)
+
+    def needs(self, key: str) -> bool:
+        """Return whether a vacant lease must stay in memory, because a copy or the opening of an epoch uses it."""
+        if self._opening is not None or self._source.needs(key):
+            return True
+        return any(one.copy.needs(key, self._driver.acceptor) for one in self._followed.values())
+
+    def on_unloaded(self, key: str) -> None:
+        """Tell the copies that a local register is now only on disk."""
+        for one in self._followed.values():
+            one.copy.on_unloaded(key)
+
+    def on_discarded(self, key: str) -> None:
+        """Tell the copies that a local register was deleted."""
+        for one in self._followed.values():
+            one.copy.on_discarded(key, self._driver.acceptor)
 
     # --- opening ---------------------------------------------------------------------------------------------
 
@@ -367,11 +448,7 @@ class Membership:
     def _handle_postponed(self) -> None:
         postponed, self._postponed = self._postponed, []
         for origin, message in postponed:
-            try:
-                self._driver.on_message(origin, message)
-            except RemoteProtocolError:
-                # Its connection may be gone by now, so the invalid message is only counted.
-                self._driver.stats.protocol_errors["peer"] += 1
+            self._driver.handle_late(origin, message)
 
     def _try_to_open(self) -> None:
         """If copying is complete, persist the copied registers (K3) and then the new configuration (K4)."""
@@ -381,7 +458,10 @@ class Membership:
             return
         # Skip copies that have not been compared yet: comparing them now would lengthen the pause.
         copies = {member: one.copy for member, one in self._followed.items() if one.is_compared}
-        copies[driver.member] = own_state(driver.acceptor)
+        own = driver.acceptor
+        # V3: the local registers may have changed since the sums confirmed a copy.
+        copies = {member: copy for member, copy in copies.items() if copy.compare(own) and copy.is_confirmed(own)}
+        copies[driver.member] = own_state(own)
         chosen = sources(target, copies)
         if not chosen:
             return

@@ -3,21 +3,25 @@
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import islice
+from operator import attrgetter
 from typing import Final, TypeVar
 
 import msgspec
 
 from leaderlease.errors import ConfigError
+from leaderlease.node.engine.core.background import SlowJob
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_holder
+from leaderlease.node.engine.core.vacant import keys_of
 from leaderlease.node.engine.grants.declarations import Declarations, Exact
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.requests.refusals import Refusals
+from leaderlease.node.engine.requests.replay import replay
 from leaderlease.parsing.names import parse_name
 from leaderlease.paxos.lease import Value
 from leaderlease.wire.session import (
@@ -132,32 +136,63 @@ class Queries:
         )
 
     def local_view(self, prefix: str = "", after: str = "", limit: int = 0) -> list[LeaseInfo]:
-        """Return the leases known to the local acceptor that match ``prefix``, sorted by name.
+        """Return the leases in the local acceptor's memory that match ``prefix``, sorted by name.
 
         Only names that sort after ``after`` are included. A ``limit`` of 0 means no limit.
         """
-        registers = self._driver.acceptor.registers
-        now_ms = self._driver.ports.now_ms()
         first = LEASE + prefix
         found: list[LeaseInfo] = []
         for key in self._driver.acceptor.keys_after(LEASE + after, first):
             # Keys with the same prefix are adjacent.
             if not key.startswith(first) or (limit and len(found) == limit):
                 break
-            register = registers[key]
-            if register.value is not None:
-                state = "held" if register.is_live(now_ms) else "vacant"
-                name = key.removeprefix(LEASE)
-                found.append(self._describe_lease(name, state, register.value, register.remaining_ms(now_ms)))
+            if (info := self._describe_register(key)) is not None:
+                found.append(info)
         return found
+
+    def _describe_register(self, key: str) -> LeaseInfo | None:
+        register = self._driver.acceptor.registers[key]
+        if register.value is None:
+            return None
+        now_ms = self._driver.ports.now_ms()
+        state = "held" if register.is_live(now_ms) else "vacant"
+        return self._describe_lease(key[len(LEASE) :], state, register.value, register.remaining_ms(now_ms))
+
+    def list_slowly(self, prefix: str, after: str, limit: int, on_found: Callable[[list[LeaseInfo]], None]) -> None:
+        """Find what ``local_view`` returns, but including the leases that are only on disk, as a slow job."""
+        self._driver.background.run_slowly(self._list(prefix, after, limit, on_found))
+
+    def _list(self, prefix: str, after: str, limit: int, on_found: Callable[[list[LeaseInfo]], None]) -> SlowJob:
+        if not self._driver.acceptor.is_partial:
+            on_found(self.local_view(prefix, after, limit))
+            return
+        found: list[LeaseInfo] = []
+        first, end = keys_of(prefix, after)
+        while first != end and len(found) < limit:
+            page = yield from self._driver.vacant.page(first, end)
+            found += filter(None, map(self._describe_register, page.loaded))
+            found += [
+                self._describe_lease(record.key[len(LEASE) :], "vacant", record.value, 0)
+                for record in page.unloaded
+                if record.value is not None
+            ]
+            first = page.end
+            yield 0
+        on_found(sorted(found, key=attrgetter("name"))[:limit])
 
     def on_list(self, session: Session, message: ListRequest) -> None:
         """Respond with one page of the leases known to this node."""
         limit = max(1, min(message.limit, PAGE_MAX))
-        found = self.local_view(message.prefix, message.after, limit + 1)
-        after = found[limit - 1].name if len(found) > limit else ""
-        page = tuple(_hide_nonce(session, info) for info in found[:limit])
-        session.push(LeasesAnswer(message.request, page, after))
+
+        def on_found(found: list[LeaseInfo]) -> None:
+            after = found[limit - 1].name if len(found) > limit else ""
+            page = tuple(_hide_nonce(session, info) for info in found[:limit])
+            session.push(LeasesAnswer(message.request, page, after))
+
+        if self._driver.acceptor.is_partial:
+            self.list_slowly(message.prefix, message.after, limit + 1, on_found)
+        else:
+            on_found(self.local_view(message.prefix, message.after, limit + 1))
 
     def on_specs(self, session: Session, message: SpecsRequest) -> None:
         """Respond with a page of locally known declarations. For an exact name, read from a majority instead."""
@@ -219,9 +254,14 @@ class Queries:
         if (replaced := session.watches.get(message.request)) is not None:
             chosen.unsubscribe(replaced)
         session.watches[message.request] = watch
-        chosen.subscribe(watch, message.since)
+
+        def subscribe() -> None:
+            if session.watches.get(message.request) is watch and not session.is_closed:
+                chosen.subscribe(watch, message.since)
+
+        self._driver.vacant.load([LEASE + watch.prefix] if watch.is_exact else [], subscribe)
         if not watch.is_exact:
-            self._driver.background.run(chosen.replay(watch, message.since, self._open_sessions[session]))
+            self._driver.background.run(replay(self._driver, watch, message.since, self._open_sessions[session]))
 
     def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
         """Cancel the session's watch that has the given request ID."""

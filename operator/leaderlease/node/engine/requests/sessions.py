@@ -179,8 +179,8 @@ class Sessions:
         return session
 
     def is_busy(self) -> bool:
-        """Return whether so many reads and ballots are in progress that additional requests would time out."""
-        return len(self.reads) + len(self.driver.attempts) >= OPEN_MAX
+        """Return whether so many reads, ballots and lists are in progress that more requests would time out."""
+        return len(self.reads) + len(self.driver.attempts) + self.driver.background.waiting >= OPEN_MAX
 
     def status(self) -> NodeStatus:
         """Return this node's status, including its view of its peers' health."""

@@ -1,0 +1,130 @@
+"""Lets a voting member catch up on the leases that are only on disk, by comparing the sums of buckets (V3, V5).
+
+Rule 1: under load, some buckets differ at every moment. A bucket is read only if it has differed by the same amount in
+        two comparisons in a row.
+Rule 2: some differences are permanent, such as a value that was never chosen. The same difference is read again only
+        after ``ROUNDS_MAX`` comparisons.
+Rule 3: a member only takes over what it lacks. The other member does the same in the other direction.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from leaderlease.node.engine.core.background import STEP_ITEMS, Job
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.members.comparisons import Compared, Comparisons
+from leaderlease.paxos.buckets import encode_buckets
+from leaderlease.paxos.messages import Copied, DigestReply, DigestRequest, SyncEntry
+from leaderlease.paxos.register import LEASE
+
+ROUNDS_MAX: Final = 256
+BUSY_MS: Final = 100
+"""How long the next step waits while many of the values that were found are still being stored."""
+
+
+class _Peer:
+    """The differences from one member, by bucket: those of the last comparison, and those that have been read."""
+
+    __slots__ = ("last", "read", "rounds")
+
+    def __init__(self) -> None:
+        self.last: dict[int, int] = {}
+        self.read: dict[int, int] = {}
+        self.rounds = 0
+
+
+class Differences:
+    """Compares the sums of buckets with those of each member, and removes the differences.
+
+    Args:
+        take: Stores a member's values, unless this member has them.
+
+    Attributes:
+        is_busy: Returns whether many of those values are still being stored.
+    """
+
+    def __init__(self, driver: Driver, comparisons: Comparisons, take: Callable[[Sequence[SyncEntry]], None]) -> None:
+        self._driver = driver
+        self._comparisons = comparisons
+        self._take = take
+        self.is_busy: Callable[[], bool] = lambda: False
+        self._peers: dict[str, _Peer] = {}
+        self._reading: _Peer | None = None
+
+    def begin(self) -> None:
+        """Forget the differences of the previous epoch."""
+        self._peers.clear()
+        self._reading = None
+
+    def on_request(self, origin: str, message: DigestRequest) -> None:
+        """Answer with the digest, and with the sums if either member has leases that the digest omits."""
+        acceptor = self._driver.acceptor
+
+        def answer(sums: bytes) -> None:
+            self._driver.reply(origin, DigestReply(message.request, len(acceptor.registers), acceptor.digest, sums))
+
+        if message.is_partial is not None and (message.is_partial or acceptor.is_partial):
+            self._driver.background.run(self._settled(lambda: answer(acceptor.sums.encode())))
+        else:
+            answer(b"")
+
+    def on_sums(self, origin: str, sums: bytes) -> None:
+        """Compare a member's sums with the local ones, and read the buckets that keep differing."""
+        self._driver.background.run(self._settled(partial(self._compare, origin, sums)))
+
+    def _settled(self, then: Callable[[], None]) -> Job:
+        while not self._driver.acceptor.settle(2 * STEP_ITEMS):
+            yield 0
+        then()
+
+    def _compare(self, member: str, sums: bytes) -> None:
+        acceptor = self._driver.acceptor
+        peer = self._peers.setdefault(member, _Peer())
+        peer.rounds += 1
+        if not peer.rounds % ROUNDS_MAX:
+            peer.read.clear()
+        before, peer.last = peer.last, acceptor.sums.differences(sums)
+        new = {bucket: by for bucket, by in peer.last.items() if before.get(bucket) == by != peer.read.get(bucket)}
+        if new and self._reading is None and acceptor.spared is None and acceptor.next is None:
+            peer.read |= new
+            self._reading = peer
+            self._step(member, peer, encode_buckets(new), LEASE)
+
+    def _step(self, member: str, peer: _Peer, buckets: bytes, first: str) -> None:
+        driver = self._driver
+
+        def on_step(compared: Compared | None) -> None:
+            if self._reading is not peer:
+                return
+            if compared is None or compared.epoch != driver.acceptor.epoch or driver.acceptor.next is not None:
+                peer.read.clear()
+                self._reading = None
+                return
+            self._remove(compared.entries)
+            if compared.end:
+                self._step(member, peer, buckets, compared.end)
+            else:
+                self._reading = None
+
+        if self._reading is not peer or driver.is_stopped:
+            return
+        if self.is_busy():
+            driver.ports.call_later(BUSY_MS, partial(self._step, member, peer, buckets, first))
+        else:
+            self._comparisons.step(member, buckets, first, self._matters, on_step)
+
+    def _matters(self, theirs: Copied, mine: Copied) -> bool:
+        epoch = self._driver.acceptor.epoch
+        if theirs.value is None:
+            return mine.is_vacant and mine.ballot.epoch < epoch
+        is_newer = theirs.ballot > mine.ballot and theirs.ballot.epoch == epoch
+        return is_newer or (theirs.ballot == mine.ballot and theirs.released)
+
+    def _remove(self, entries: Sequence[Copied]) -> None:
+        driver = self._driver
+        floor = driver.configuration.floor
+        self._take([SyncEntry(one.key, one.ballot, one.value, one.released) for one in entries if one.value])
+        # V5: a member that votes in this epoch has every chosen value, unless a compaction let it drop one.
+        missing = (one.key for one in entries if one.value is None)
+        driver.vacant.discard([key for key in missing if driver.acceptor.is_left_over(key, floor)])

@@ -1,0 +1,199 @@
+"""Tests that clients and nodes of earlier releases see the leases that are only on disk as they see all others."""
+
+from collections.abc import Callable
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.node.engine.core import vacant
+from leaderlease.node.engine.members.source import READER_MS
+from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest, Peek, Peeked
+from leaderlease.paxos.register import LEASE
+from leaderlease.wire import session as wire
+from support.core import ALICE, BOB
+from support.memory import MemoryStorage
+from support.nodes import KEY, NAME, Cluster, declare, holding, of_kind
+from support.vacant import PAGE, filled, in_memory, keep_in_memory, names, next_term, on_disk, release, sweep
+
+
+@pytest.fixture(autouse=True)
+def _none_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    keep_in_memory(monkeypatch, 0)
+
+
+def test_node_keeps_the_latest_vacant_leases_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    keep_in_memory(monkeypatch, 3)
+    cluster = Cluster()
+    for name in names(10):
+        release(cluster, name)
+    sweep(cluster)
+    assert (in_memory(cluster, 2), sorted(cluster[2].driver.chosen.views)) == (names(10)[-3:], names(10)[-3:])
+    assert cluster[2].driver.acceptor.vacant == 10
+
+
+def test_declared_lease_stays_in_memory_and_is_read_at_a_start() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(1_000))
+    release(cluster)
+    sweep(cluster)
+    cluster.restart(3)
+    cluster.run(10)
+    assert [in_memory(cluster, member) for member in "123"] == [[NAME]] * 3
+
+
+def test_list_has_leases_from_memory_and_disk_in_pages() -> None:
+    cluster = filled(11)
+    holding(cluster, who=BOB, name=names(11)[5])
+    holding(cluster, name="other/lease")
+    client, found, after = cluster[1].client(), [], ""
+    for _ in range(4):
+        client.tell(wire.ListRequest(1, "jobs/", after, 3))
+        cluster.run(100)
+        page = client.inbox.pop()
+        found, after = found + list(page.items), page.after
+    expected = [(name, *(("held", 2) if name == names(11)[5] else ("vacant", 1))) for name in names(11)]
+    assert ([(one.name, one.state, one.term) for one in found], after) == (expected, "")
+
+
+def test_page_shows_a_lease_that_was_unloaded_during_the_read_as_it_is_now() -> None:
+    cluster = Cluster(1)
+    holding(cluster).release(ALICE)
+    driver, found = cluster[1].driver, []
+    driver.storage.append(replace(cluster[1].disk.records[KEY], released=False), lambda: driver.vacant._unload(KEY))
+
+    def job():
+        found.append((yield from driver.vacant.page(LEASE)))
+
+    driver.background._continue(job(), 0)
+    cluster.run(10)
+    assert [(record.key, record.released) for record in found[0].unloaded] == [(KEY, True)]
+
+
+def test_prefix_watch_gets_the_state_of_every_lease_once_and_then_the_next_holder() -> None:
+    cluster = filled(11)
+    holding(cluster, who=BOB, name=names(11)[5])
+    watcher = cluster[1].client()
+    watcher.tell(wire.WatchRequest(1, "jobs/", False))
+    cluster.run(100)
+    assert [(one.name, one.kind, one.term) for one in watcher.inbox] == [
+        (name, "state", 2 if name == names(11)[5] else 1) for name in names(11)
+    ]
+    assert next_term(cluster, names(11)[0]) == 2
+    assert [(one.kind, one.term, one.holder) for one in watcher.inbox[11:]] == [("acquired", 2, BOB)]
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_watch_of_one_lease_on_disk_gets_its_state(is_cancelled: bool) -> None:
+    cluster, name = filled(3), names(3)[1]
+    watcher = cluster[1].client()
+    watcher.tell(wire.WatchRequest(1, name, True))
+    if is_cancelled:
+        watcher.tell(wire.UnwatchRequest(1))
+    sweep(cluster)
+    assert [(one.kind, one.term, one.holder) for one in watcher.inbox] == [("state", 1, None)] * (not is_cancelled)
+    assert in_memory(cluster, 1) == [name] * (not is_cancelled)
+
+
+def test_new_name_is_not_looked_for_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = filled(3)
+    for node in cluster.nodes.values():
+        monkeypatch.delattr(type(node.storage), "read", raising=False)
+    assert next_term(cluster) == 1
+
+
+def test_messages_beyond_the_limit_do_not_wait_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vacant, "WAITING_MAX", 2)
+    cluster = filled(1)
+    cluster.holds = of_kind(Peeked)
+    for request in range(5):
+        cluster[1].driver.on_message("2", Peek(1, LEASE + names(1)[0], request))
+    cluster.run(10)
+    assert [answer.request for _, _, answer in cluster.held] == [0, 1]
+
+
+WORK: dict[str, Callable[[Cluster], object]] = {
+    "watch": lambda cluster: cluster[1].client().tell(wire.WatchRequest(1, "jobs/", False)),
+    "compaction": lambda cluster: cluster.compact(run_ms=0),
+    "learner": lambda cluster: cluster.add_learner(4),
+}
+
+
+@pytest.mark.parametrize("work", WORK)
+def test_leases_in_memory_and_in_one_turn_do_not_grow_with_the_leases_on_disk(
+    work: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(vacant, "SWEEP_MS", 5)
+    monkeypatch.setattr(vacant, "SWEEP_MAX_MS", 5)
+    cluster, read = filled(400), []
+    monkeypatch.setattr(MemoryStorage, "scan", _counting(MemoryStorage.scan, read))
+    WORK[work](cluster)
+    in_turn, loaded = [], []
+    for _ in range(4_500):
+        before = sum(read)
+        cluster.run(1)
+        in_turn.append(sum(read) - before)
+        loaded += [len(in_memory(cluster, member)) for member in cluster.nodes]
+    assert sum(read) >= 400
+    assert max(in_turn) <= len(cluster.nodes) * PAGE
+    assert max(loaded) < 40
+
+
+def _counting(scan: Callable[..., None], read: list[int]) -> Callable[..., None]:
+    def counted(storage: MemoryStorage, first: str, end: str, limit: int, on_read: Callable[..., None]) -> None:
+        scan(storage, first, end, limit, lambda records: (read.append(len(records)), on_read(records)))
+
+    return counted
+
+
+# --- nodes of earlier releases -----------------------------------------------------------------------------------
+
+
+class _EarlierReader:
+    """Copies from member 1 as a node below protocol level 7 does."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self.after = 0
+        self.terms: dict[str, int] = {}
+        cluster.holds = of_kind(CopyPage, target="old")
+
+    def ask(self, *, is_lost: bool = False) -> bool:
+        self._cluster.send("old", "1", CopyRequest(1, self.after))
+        self._cluster.run(10)
+        page = self._cluster.held.pop()[2]
+        if is_lost:
+            return False
+        if page.is_from_start:
+            self.terms.clear()
+        leases: list[Copied] = [entry for entry in page.entries if entry.key.startswith(LEASE)]
+        self.terms |= {entry.key[len(LEASE) :]: entry.value.term for entry in leases}
+        self.after = page.after
+        return page.is_end
+
+
+@pytest.mark.parametrize("trouble", ["none", "lost pages", "a long silence", "a restart", "changes"])
+def test_v3_node_of_an_earlier_release_is_sent_every_lease(trouble: str) -> None:
+    cluster = filled(30)
+    reader = _EarlierReader(cluster)
+    for turn in range(40):
+        if reader.ask(is_lost=trouble == "lost pages" and turn % 2 == 1):
+            break
+        if trouble == "changes" or (trouble == "a long silence" and turn == 4):
+            release(cluster, names(30)[0], who=replace(BOB, nonce=f"{turn:032x}"))
+            cluster.run(1_000 if trouble == "changes" else 5 * READER_MS)
+        if trouble == "a restart" and turn == 4:
+            cluster.restart(1)
+    else:
+        pytest.fail("the copy did not end")
+    assert reader.terms == on_disk(cluster, 1)
+
+
+def test_v3_copy_from_members_that_omit_nothing_replaces_the_leases_on_disk() -> None:
+    """Only member 3 has leases, and they were never chosen. Member 2 is down, so they are replaced in one step."""
+    cluster = filled(10, at="3")
+    cluster.crash(3)
+    assert cluster.compact(run_ms=2_000).step == ""
+    cluster.crash(2)
+    cluster.restart(3)
+    cluster.run(4_000)
+    assert (cluster[3].driver.epoch, on_disk(cluster, 3), cluster[3].driver.acceptor.vacant) == (2, {}, 0)
