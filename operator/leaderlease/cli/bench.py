@@ -91,8 +91,12 @@ ROWS: Final = (
     Row("catch-up", "seconds", "learner copies 100 000 registers", "s", 30.0),
     Row("catch-up", "slowed_percent", "  clients slowed by", "%", 10.0),
     Row("start", "seconds", "start with 200 000 registers", "s", 5.0),
+    Row("vacant", "start", "start with 1 000 000 vacant leases", "s", 10.0),
+    Row("vacant", "peak_mib", "  most memory of a node", "MiB", 150.0),
+    Row("vacant", "pause", "  longest pause while a watch reads them", "ms", 50.0),
     Row("compact", "seconds", "compaction of 1 000 000 leases", "s", 60.0),
     Row("compact", "left", "  not dropped, at all nodes", "", 0),
+    Row("compact", "peak_mib", "  most memory of a node", "MiB", None),
     Row("compact", "pause", "  longest pause", "ms", 250.0),
     Row("compact", "lost", "  of 10 000 held leases, lost", "", 0),
     Row("compact", "failed", "  acquires failed meanwhile", "", 0),
@@ -138,8 +142,7 @@ def bench(
     """Benchmark a quorum. If no SCENARIO is given, run all scenarios.
 
     The scenarios acquire, prepared, cycles, renewals, release and crash work with any quorum. The scenarios capacity,
-    idle, node-kill, sessions, change, catch-up, start and compact require a local quorum. The compact scenario needs
-    6 GiB of memory.
+    idle, node-kill, sessions, change, catch-up, start, vacant and compact require a local quorum.
     """
     sizes = QUICK if quick else Sizes()
     wanted = [name for name in SCENARIOS if not scenarios or name in scenarios]

@@ -4,13 +4,15 @@ import asyncio
 import contextlib
 import secrets
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from leaderlease.client.blocking.client import connect
 from leaderlease.errors import QuorumUnavailable
-from leaderlease.load.scenarios import Bench, Load, fresh
+from leaderlease.load.scenarios import Bench, Load, fresh, peak_mib
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
@@ -43,12 +45,22 @@ def catch_up(bench: Bench) -> dict[str, float]:
 
 def start(bench: Bench) -> dict[str, float]:
     """Measure how long a node that stores many leases takes to become ready after it is killed and restarted."""
-    quorum = _fill(bench, bench.sizes.start_registers)
-    quorum.kill(quorum.nodes[0])
-    started = time.monotonic()
-    quorum.start_node(quorum.nodes[0])
-    quorum.wait_ready(WAIT_S)
-    return {"seconds": time.monotonic() - started}
+    return {"seconds": _restart_s(_fill(bench, bench.sizes.start_registers))}
+
+
+def vacant(bench: Bench) -> dict[str, float]:
+    """Measure what many vacant leases cost a node: its start, its memory, and the pauses while a watch reads them."""
+    count = bench.sizes.vacant_registers
+    quorum = _fill(bench, count)
+    start_s = _restart_s(quorum)
+    load = _start_steady_load(bench)
+    try:
+        with connect(quorum.nodes[0].endpoint) as client:
+            deque(islice(client.watch("dead/"), count), maxlen=0)
+        pause_ms = max(load.result()["pauses_ms"].values())
+    finally:
+        load.kill()
+    return {"start": start_s, "peak_mib": max(map(peak_mib, quorum.nodes)), "pause": pause_ms}
 
 
 def compact(bench: Bench) -> dict[str, float]:
@@ -58,6 +70,7 @@ def compact(bench: Bench) -> dict[str, float]:
         started = time.monotonic()
         client.quorum.compact()
         measured["seconds"] = time.monotonic() - started
+    measured["peak_mib"] = max(map(peak_mib, bench.nodes))
     measured["left"] = 0
     for endpoint in bench.endpoints:
         with connect(endpoint) as client:
@@ -69,9 +82,19 @@ MEMBER_SCENARIOS: Final[Mapping[str, Callable[[Bench], dict[str, float]]]] = {
     "change": change,
     "catch-up": catch_up,
     "start": start,
+    "vacant": vacant,
     "compact": compact,
 }
 """The membership scenarios by name. All of them need a local quorum."""
+
+
+def _restart_s(quorum: LocalQuorum) -> float:
+    """Kill a node, and return how long it takes until it is ready again."""
+    quorum.kill(quorum.nodes[0])
+    started = time.monotonic()
+    quorum.start_node(quorum.nodes[0])
+    quorum.wait_ready(WAIT_S)
+    return time.monotonic() - started
 
 
 def _start_steady_load(bench: Bench) -> Load:

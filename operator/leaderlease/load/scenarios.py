@@ -72,6 +72,7 @@ class Sizes(msgspec.Struct, frozen=True):
     change_ms: int = 1000
     catch_up_registers: int = 100_000
     start_registers: int = 200_000
+    vacant_registers: int = 1_000_000
     compact_registers: int = 1_000_000
 
 
@@ -99,6 +100,7 @@ QUICK: Final = Sizes(
     change_ms=3000,
     catch_up_registers=2_000,
     start_registers=2_000,
+    vacant_registers=12_000,
     compact_registers=10_000,
 )
 
@@ -426,6 +428,13 @@ def rss_mib(node: LocalNode) -> float:
     """Return a node process's resident memory in MiB."""
     assert node.process is not None
     return int(Path(f"/proc/{node.process.pid}/statm").read_text().split()[1]) * _PAGE / 2**20
+
+
+def peak_mib(node: LocalNode) -> float:
+    """Return the most resident memory that a node process has had, in MiB."""
+    assert node.process is not None
+    status = Path(f"/proc/{node.process.pid}/status").read_text()
+    return int(status.partition("VmHWM:")[2].split()[0]) / 1024
 
 
 def _scrape_ms(node: LocalNode) -> float:
