@@ -109,6 +109,15 @@ def test_v1_held_lease_stays_in_memory_also_after_a_restart(duration_ms: int | N
     assert next_term(cluster) is None
 
 
+def test_v1_lease_with_a_timer_or_an_unfinished_write_may_not_leave_memory() -> None:
+    acceptor = Acceptor(1, [released_record(NAME)], 0, 0)
+    allowed = [acceptor.may_unload(KEY)]
+    (persist,) = acceptor.handle("1", Accept(1, KEY, BALLOT, Value(2, BOB)), 0)
+    allowed.append(acceptor.may_unload(KEY))
+    acceptor.persisted(persist.record, 0)
+    assert [*allowed, acceptor.may_unload(KEY)] == [True, False, False]
+
+
 # --- V2 ----------------------------------------------------------------------------------------------------------
 
 

@@ -20,6 +20,8 @@ BUCKETS: Final = 4_096
 """Number of buckets. With a million leases, one differing register costs the transfer of about 250."""
 SUM_BYTES: Final = 16
 MODULUS: Final = 1 << 8 * SUM_BYTES
+_HASHER: Final = blake2b(digest_size=SUM_BYTES)
+"""Copying this is faster than creating a hash object."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -33,7 +35,9 @@ def hash_of(entry: Copied) -> int:
     """Return what a register adds to the sum of its bucket. A register without a value adds nothing."""
     if entry.value is None:
         return 0
-    return int.from_bytes(blake2b(_encode(entry), digest_size=SUM_BYTES).digest())
+    hasher = _HASHER.copy()
+    hasher.update(_encode(entry))
+    return int.from_bytes(hasher.digest())
 
 
 def encode_sum(value: int) -> bytes:

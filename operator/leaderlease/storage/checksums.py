@@ -6,6 +6,7 @@ Rule 2: one thread makes changes. Another thread may ask whether a row exists, b
 """
 
 from collections import defaultdict
+from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Final
 
@@ -13,6 +14,8 @@ GROUPS: Final = 16_384
 """Number of groups. A lookup searches one of them, which has 1 KiB if there are a million rows."""
 TAG_BYTES: Final = 12
 CRC_BYTES: Final = 4
+_HASHER: Final = blake2b(digest_size=TAG_BYTES + 2)
+"""Copying this is faster than creating a hash object."""
 
 
 class Checksums:
@@ -32,10 +35,11 @@ class Checksums:
         at = group.find(tag) + TAG_BYTES
         return int.from_bytes(group[at : at + CRC_BYTES]) if at >= TAG_BYTES else None
 
-    def add(self, name: bytes, crc: int) -> None:
-        """Store the CRC of a row that has none yet."""
-        number, tag = _place(name)
-        self._groups[number] += tag + crc.to_bytes(CRC_BYTES)
+    def add(self, names: Sequence[bytes], crcs: Sequence[int]) -> None:
+        """Store the CRCs of rows that have none yet."""
+        groups = self._groups
+        for (number, tag), crc in zip(map(_place, names), crcs, strict=True):
+            groups[number] += tag + crc.to_bytes(CRC_BYTES)
 
     def replace(self, name: bytes, crc: int) -> int:
         """Store the CRC of a row, and return the previous one, or 0 if the row is new."""
@@ -63,5 +67,7 @@ class Checksums:
 
 def _place(name: bytes) -> tuple[int, bytes]:
     """Return the group of a row, and the tag that identifies the row there."""
-    hashed = blake2b(name, digest_size=TAG_BYTES + 2).digest()
+    hasher = _HASHER.copy()
+    hasher.update(name)
+    hashed = hasher.digest()
     return (hashed[-1] << 8 | hashed[-2]) % GROUPS, hashed[:TAG_BYTES]

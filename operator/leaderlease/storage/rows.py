@@ -7,6 +7,9 @@ Rule 3: corruption is reported when the database is read, and is never repaired.
 """
 
 import sqlite3
+from collections.abc import Sequence
+from itertools import groupby, islice
+from operator import add, itemgetter, mul
 from typing import Final
 
 import msgspec
@@ -24,6 +27,8 @@ CREATE TABLE entry (kind TEXT NOT NULL, key TEXT NOT NULL, body BLOB NOT NULL, c
 PRIMARY KEY (kind, key)) WITHOUT ROWID
 """
 INTEGRITY_PROBLEMS_MAX: Final = 20
+RECORDS_AT_ONCE: Final = 256
+"""Number of records that a start verifies together."""
 
 RECORD: Final = "record"
 CEILING: Final = "ceiling"
@@ -152,9 +157,30 @@ class Ledger:
         """
         name = _name(kind, key)
         found: int = crc32c(name + data)
-        self._crcs.add(name, found)
-        self._total += found * found
+        self._add([name], [found])
         return "" if found == crc else f"{kind} {key!r}: the checksum does not match"
+
+    def check_records(self, rows: Sequence[Row]) -> list[Record] | None:
+        """Do what ``check`` does for many rows of records, and decode them. This is faster than one by one.
+
+        If any row is damaged, change nothing and return None.
+        """
+        _, keys, bodies, crcs = zip(*rows, strict=True)
+        if {*map(type, keys)} != {str} or {*map(type, bodies)} != {bytes}:
+            return None
+        names = [f"{RECORD}\0{key}".encode() for key in keys]
+        if tuple(map(crc32c, map(add, names, bodies))) != crcs:
+            return None
+        try:
+            records = list(map(_decode_record, bodies))
+        except msgspec.MsgspecError:
+            return None
+        self._add(names, crcs)
+        return records
+
+    def _add(self, names: Sequence[bytes], crcs: Sequence[int]) -> None:
+        self._crcs.add(names, crcs)
+        self._total += sum(map(mul, crcs, crcs))
 
 
 def _name(kind: str, key: str) -> bytes:
@@ -178,6 +204,7 @@ class Contents:
         self.records: list[Record] = []
         self.peers: dict[str, Boot] = {}
         self.ledger = Ledger()
+        self.sum: Sum | None = None
         self.sum_crc = 0
         self.checked = 0
         self.problems: list[str] = []
@@ -229,12 +256,16 @@ class Contents:
             return False
         return (mine.keeps_notes or not record.released) and (mine.keeps_expiries or not record.expired)
 
+    def _place_records(self, records: list[Record]) -> None:
+        if self.unloaded is not None:
+            # The member's row sorts before the records.
+            records = [one for one in records if not (self._is_trusted(one) and self.unloaded.takes(one))]
+        self.records += records
+
     def _place(self, key: str, body: Body) -> None:
         match body:
             case Record():
-                # The member's row sorts before the records.
-                if self.unloaded is None or not self._is_trusted(body) or not self.unloaded.takes(body):
-                    self.records.append(body)
+                self._place_records([body])
             case Ceiling():
                 self.ceiling = body.counter
             case Configuration():
@@ -246,9 +277,21 @@ class Contents:
             case Boot():
                 self.peers[key] = body
             case Sum():
+                self.sum = body
                 self.ledger.sequence = body.sequence
 
-    def _read(self, kind: str, key: str, data: bytes, crc: int) -> Body | None:
+    def _read_rows(self, kind: str, rows: Sequence[Row]) -> None:
+        if kind == RECORD and (records := self.ledger.check_records(rows)) is not None:
+            self.checked += len(rows)
+            self._place_records(records)
+            return
+        for row in rows:
+            self._read(*row)
+
+    def _read(self, kind: str, key: str, data: bytes, crc: int) -> None:
+        if type(data) is not bytes or type(kind) is not str or type(key) is not str:
+            self.problems.append(f"{kind!r} {key!r}: differs from what was written")
+            return
         self.checked += 1
         if kind == SUM:
             is_whole = crc32c(f"{SUM}\0\0".encode() + data) == crc
@@ -258,14 +301,13 @@ class Contents:
             problem = self.ledger.check(kind, key, data, crc)
         if problem:
             self.problems.append(problem)
-            return None
+            return
         try:
             body = _decoders[kind].decode(data)
         except (KeyError, msgspec.MsgspecError):
             self.problems.append(f"{kind} {key!r}: unknown, or not in this format")
-            return None
+            return
         self._place(key, body)
-        return body
 
 
 def read_contents(connection: sqlite3.Connection, unloaded: Unloaded | None = None) -> Contents:
@@ -278,14 +320,10 @@ def read_contents(connection: sqlite3.Connection, unloaded: Unloaded | None = No
     for (line,) in connection.execute(f"PRAGMA integrity_check({INTEGRITY_PROBLEMS_MAX})").fetchall():
         if line != "ok":
             contents.problems.append(str(line))
-    expected: Sum | None = None
-    for kind, key, data, crc in connection.execute("SELECT kind, key, body, crc FROM entry"):
-        if type(data) is not bytes or type(kind) is not str or type(key) is not str:
-            contents.problems.append(f"{kind!r} {key!r}: differs from what was written")
-            continue
-        body = contents._read(kind, key, data, crc)
-        if type(body) is Sum:
-            expected = body
+    for kind, rows in groupby(connection.execute("SELECT kind, key, body, crc FROM entry"), itemgetter(0)):
+        while some := list(islice(rows, RECORDS_AT_ONCE)):
+            contents._read_rows(kind, some)
+    expected = contents.sum
     if contents.mine is None:
         contents.problems.append("the identity is missing")
     if expected is None:
