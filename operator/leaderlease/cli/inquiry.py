@@ -175,7 +175,7 @@ async def _other_names(connection: Connection, endpoint: str, name: str, *, may_
         async with asyncio.timeout(NAMES_TIMEOUT_S), connection.connected([endpoint]) as client:
             for prefix in (name.partition("/")[0] + "/", ""):
                 if may_be_automatic:
-                    names.update(info.name for info in await client.list(prefix))
+                    names.update(info.name for info in await client.list(prefix, recent=True))
                 names.update(await _declared_names(client, prefix, name))
                 if similar_leases(name, names):
                     break
@@ -187,5 +187,5 @@ async def _declared_names(client: Client, prefix: str, name: str) -> list[str]:
         return list(await client.declared(prefix))
     except LeaseRefused:
         # A pod may list only the leases of its namespace that have been held, and read their declarations one by one.
-        similar = similar_leases(name, (info.name for info in await client.list(prefix)))
+        similar = similar_leases(name, (info.name for info in await client.list(prefix, recent=True)))
         return [other for other in similar if (await client.declaration(other)).spec is not None]

@@ -162,13 +162,14 @@ def _fill(bench: Bench, count: int) -> LocalQuorum:
     quorum = bench.quorum
     assert quorum is not None
     quorum.stop()
-    asyncio.run(_write_released([node.data for node in quorum.nodes], count))
+    asyncio.run(write_released([node.data for node in quorum.nodes], count))
     quorum.launch()
     quorum.wait_ready(WAIT_S)
     return quorum
 
 
-async def _write_released(directories: list[Path], count: int) -> None:
+async def write_released(directories: list[Path], count: int) -> None:
+    """Add ``count`` released leases to the data directories of stopped nodes."""
     results: asyncio.Queue[Exception | None] = asyncio.Queue()
     notify = asyncio.get_running_loop().call_soon_threadsafe
     with contextlib.ExitStack() as stack:

@@ -101,7 +101,7 @@ QUICK: Final = Sizes(
     catch_up_registers=2_000,
     start_registers=2_000,
     vacant_registers=12_000,
-    compact_registers=10_000,
+    compact_registers=12_000,
 )
 
 Argument = str | float | Sequence[str]

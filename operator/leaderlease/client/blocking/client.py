@@ -261,13 +261,13 @@ class Client:
         """Read a lease from a majority of nodes. See ``leaderlease.Client.get``."""
         return self._call(self._inner.get(name))
 
-    def list(self, prefix: str = "") -> "list[wire.LeaseInfo]":
+    def list(self, prefix: str = "", *, recent: bool = False) -> "list[wire.LeaseInfo]":
         """List the leases whose names start with ``prefix``. See ``leaderlease.Client.list``."""
-        return self._call(self._inner.list(prefix))
+        return self._call(self._inner.list(prefix, recent=recent))
 
-    def watch(self, name: str = "", since: int | None = 0) -> Iterator[wire.Transition]:
+    def watch(self, name: str = "", since: int | None = 0, *, recent: bool = False) -> Iterator[wire.Transition]:
         """Yield lease transitions, blocking until each one arrives. See ``leaderlease.Client.watch``."""
-        stream = self._inner.watch(name, since)
+        stream = self._inner.watch(name, since, recent=recent)
         try:
             while True:
                 try:

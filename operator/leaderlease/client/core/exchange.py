@@ -67,9 +67,9 @@ class Exchange:
         if not request.is_kept:
             self._requests.pop(request.id, None)
 
-    def watch(self, prefix: str, is_exact: bool, since: int) -> Watch:
+    def watch(self, prefix: str, is_exact: bool, since: int, *, is_recent: bool = False) -> Watch:
         """Subscribe to lease state changes. The subscription is restored after each reconnect."""
-        watch = Watch(self._next_request(), prefix, is_exact, since)
+        watch = Watch(self._next_request(), prefix, is_exact, since, is_recent=is_recent)
         self._watches[watch.id] = watch
         if self.is_ready:
             self.outgoing.append(watch.message())

@@ -93,13 +93,26 @@ class Watch:
     one after a reconnect, the transition is delivered as a ``resync`` event.
     """
 
-    __slots__ = ("_kinds", "_terms", "buffer", "error", "id", "is_exact", "is_resumed", "owner", "prefix", "since")
+    __slots__ = (
+        "_kinds",
+        "_terms",
+        "buffer",
+        "error",
+        "id",
+        "is_exact",
+        "is_recent",
+        "is_resumed",
+        "owner",
+        "prefix",
+        "since",
+    )
 
-    def __init__(self, number: int, prefix: str, is_exact: bool, since: int) -> None:
+    def __init__(self, number: int, prefix: str, is_exact: bool, since: int, *, is_recent: bool = False) -> None:
         self.id = number
         self.prefix = prefix
         self.is_exact = is_exact
         self.since = since
+        self.is_recent = is_recent
         self.is_resumed = False
         self.buffer: list[Transition] = []
         self.error: LeaderLeaseError | None = None
@@ -110,7 +123,7 @@ class Watch:
     def message(self) -> WatchRequest:
         """Build the request that starts or resumes this watch from the last known term."""
         since = self._terms.get(self.prefix, self.since) if self.is_exact else self.since
-        return WatchRequest(self.id, self.prefix, self.is_exact, since)
+        return WatchRequest(self.id, self.prefix, self.is_exact, since, self.is_recent)
 
     def take(self, transition: Transition) -> bool:
         """Buffer a transition unless it is stale or a duplicate. Return whether it was buffered."""

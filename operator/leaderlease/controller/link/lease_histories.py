@@ -9,6 +9,8 @@ Rule 3: a watch can silently miss changes, so the connected node's lease list is
 Rule 4: at startup and after an outage, the histories are not trusted until a majority has confirmed every declared or
         held lease.
 Rule 5: no transition marks the start of a lock delay. The periodic comparison notices it, and a majority confirms it.
+Rule 6: there may be a million vacant leases. Lists and the watch omit those that the node keeps only on disk. A
+        declared lease is never among them.
 """
 
 import asyncio
@@ -89,7 +91,7 @@ class LeaseHistories:
         try:
             while True:
                 try:
-                    async with contextlib.aclosing(client.watch("")) as transitions:
+                    async with contextlib.aclosing(client.watch("", recent=True)) as transitions:
                         async for transition in transitions:
                             self.take(client, transition)
                 except LeaderLeaseError as error:
@@ -126,7 +128,7 @@ class LeaseHistories:
         Raises:
             LeaderLeaseError: The node did not respond.
         """
-        listed = {info.name: info for info in await client.list()}
+        listed = {info.name: info for info in await client.list(recent=True)}
         for name in {*listed, *self._histories} - self._doubts.keys():
             info = listed.get(name)
             history = self.get(name)
@@ -154,7 +156,7 @@ class LeaseHistories:
         Raises:
             LeaderLeaseError: The connected node, or a majority of nodes, did not respond.
         """
-        listed = {info.name: info for info in await client.list()}
+        listed = {info.name: info for info in await client.list(recent=True)}
         names = iter({*listed, *self._histories, *declared})
 
         async def work() -> None:

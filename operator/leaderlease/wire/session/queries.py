@@ -18,24 +18,30 @@ class GetRequest(SessionMessage, frozen=True, tag="get"):
 
 
 class ListRequest(SessionMessage, frozen=True, tag="list"):
-    """List one page of the leases known to the node, sorted by name."""
+    """List one page of the leases known to the node, sorted by name.
+
+    ``is_recent`` omits the leases that are only on the node's disk. Nodes below protocol level 7 have no such leases.
+    """
 
     request: int
     prefix: str = ""
     after: str = ""
     limit: int = 1000
+    is_recent: bool = False
 
 
 class WatchRequest(SessionMessage, frozen=True, tag="watch"):
     """Watch the transitions of one lease, or of all leases whose names start with ``prefix``.
 
-    ``since`` is the last term that the client has seen.
+    ``since`` is the last term that the client has seen. ``is_recent`` omits the initial state of the leases that
+    ``ListRequest`` omits.
     """
 
     request: int
     prefix: str
     is_exact: bool = True
     since: int = 0
+    is_recent: bool = False
 
 
 class UnwatchRequest(SessionMessage, frozen=True, tag="unw"):

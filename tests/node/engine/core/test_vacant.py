@@ -41,6 +41,38 @@ def test_declared_lease_stays_in_memory_and_is_read_at_a_start() -> None:
     assert [in_memory(cluster, member) for member in "123"] == [[NAME]] * 3
 
 
+def test_lease_on_disk_is_read_when_it_is_declared() -> None:
+    cluster = Cluster()
+    release(cluster)
+    sweep(cluster)
+    declare(cluster, wire.Spec(1_000))
+    assert [in_memory(cluster, member) for member in "123"] == [[NAME]] * 3
+
+
+def test_long_leases_that_were_released_leave_no_deadline_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaderlease.node.engine.grants.expiry.STALE_MAX", 0)
+    cluster = Cluster()
+    holding(cluster, duration_ms=30_000)
+    for name in names(10):
+        release(cluster, name)
+    sweep(cluster)
+    assert len(cluster[2].expiries._heap) <= 2
+    cluster.run(25_000)
+    assert cluster[2].driver.stats.expired == 1
+
+
+def test_recent_list_and_watch_omit_only_the_leases_on_disk() -> None:
+    cluster = filled(5)
+    holding(cluster)
+    client = cluster[1].client()
+    client.tell(wire.ListRequest(1, is_recent=True))
+    client.tell(wire.WatchRequest(2, "", is_exact=False, is_recent=True))
+    next_term(cluster, names(5)[0])
+    listed, *transitions = client.inbox
+    assert [info.name for info in listed.items] == [NAME]
+    assert [(one.name, one.kind) for one in transitions] == [(NAME, "state"), (names(5)[0], "acquired")]
+
+
 def test_list_has_leases_from_memory_and_disk_in_pages() -> None:
     cluster = filled(11)
     holding(cluster, who=BOB, name=names(11)[5])

@@ -19,6 +19,8 @@ from leaderlease.paxos.register import expiry
 
 EXPIRIES_PER_TURN: Final = 128
 """Maximum number of lease timers checked per event loop iteration. A client crash can expire many leases at once."""
+STALE_MAX: Final = 4_096
+"""The heap is rebuilt when its skipped entries outnumber the others by more than this amount."""
 ISOLATED_RECHECK_MS: Final = 500
 """How often an overdue lease is rechecked while this node cannot reach a majority."""
 
@@ -46,6 +48,13 @@ class ExpiryTimers:
     def on_accepted(self, record: Record) -> None:
         """Schedule an expiry check for a newly accepted lease value."""
         self._watch(record.key)
+
+    def on_unloaded(self, key: str) -> None:
+        """Forget the deadline of a lease that has left memory. It was released, so the deadline may be an hour away."""
+        self._queued.pop(key, None)
+        if len(self._heap) > 2 * len(self._queued) + STALE_MAX:
+            self._heap = [(at_ms, queued) for queued, at_ms in self._queued.items()]
+            heapq.heapify(self._heap)
 
     def _watch(self, key: str) -> None:
         if not key.startswith(LEASE):

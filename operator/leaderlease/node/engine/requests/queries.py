@@ -189,7 +189,7 @@ class Queries:
             page = tuple(_hide_nonce(session, info) for info in found[:limit])
             session.push(LeasesAnswer(message.request, page, after))
 
-        if self._driver.acceptor.is_partial:
+        if self._driver.acceptor.is_partial and not message.is_recent:
             self.list_slowly(message.prefix, message.after, limit + 1, on_found)
         else:
             on_found(self.local_view(message.prefix, message.after, limit + 1))
@@ -261,7 +261,7 @@ class Queries:
 
         self._driver.vacant.load([LEASE + watch.prefix] if watch.is_exact else [], subscribe)
         if not watch.is_exact:
-            self._driver.background.run(replay(self._driver, watch, message.since, self._open_sessions[session]))
+            self._driver.background.run(replay(self._driver, watch, message, self._open_sessions[session]))
 
     def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
         """Cancel the session's watch that has the given request ID."""

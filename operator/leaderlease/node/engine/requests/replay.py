@@ -8,20 +8,22 @@ from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.vacant import keys_of
 from leaderlease.paxos.register import LEASE
+from leaderlease.wire.session import WatchRequest
 
 CONGESTED_MS: Final = 10
 """How long the initial replay of a prefix watch pauses when the client's connection is congested."""
 
 
-def replay(driver: Driver, watch: Watch, since: int, is_congested: Callable[[], bool]) -> Job:
+def replay(driver: Driver, watch: Watch, request: WatchRequest, is_congested: Callable[[], bool]) -> Job:
     """Send the initial state of every lease that matches a prefix watch, pausing if the connection is congested.
 
     New transitions are delivered immediately, even while the replay is in progress.
     """
     chosen = driver.chosen
+    since = request.since
     after = ""
     while chosen.is_subscribed(watch):
-        if driver.acceptor.is_partial:
+        if driver.acceptor.is_partial and not request.is_recent:
             driver.background.run_slowly(_replay_with_disk(driver, watch, since, is_congested, after))
             return
         if is_congested():
