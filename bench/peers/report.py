@@ -1,56 +1,153 @@
-"""Medians, spread and ratios of what was measured."""
+"""Medians, spread and ratios of what was measured, as Markdown for docs/performance.md."""
 
 import statistics
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, Final, NamedTuple
 
-from peers.systems import QUORUM_PEERS, LeaderLease
+import msgspec
+
+from peers.profiles import PROBE, PROFILES
+from peers.systems import RIVALS, LeaderLease
+from peers.work import CRASH_MS, LEASES_EACH, SCENARIOS, Figures, amounts
+
+RATE: Final = "per s"
 
 
-class Comparison(NamedTuple):
-    """One row: the figure of each run by system, and LeaderLease's median divided by that of the best quorum peer."""
+class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+    """One run of one scenario. ``result`` has its figures, or the reason why it failed."""
+
+    profile: str
+    system: str
+    scenario: str
+    result: Figures | str
+    version: str = ""
+
+
+class Results(msgspec.Struct, frozen=True, kw_only=True):
+    """What was asked for, and the outcomes so far."""
+
+    machine: dict[str, Any]
+    runs: int
+    scale: int
+    systems: list[str]
+    profiles: list[str]
+    outcomes: list[Outcome] = []
+
+
+class Row(NamedTuple):
+    """One figure of a scenario. ``text`` can name fields of ``Amounts``; ``own`` is LeaderLease's other scenario."""
 
     text: str
     unit: str
-    runs: Mapping[str, Sequence[float]]
-    medians: Mapping[str, float]
-    best_peer: str | None
-    ratio: float | None
+    scenario: str
+    figure: str
+    own: str = ""
+
+    def scenario_of(self, system: str) -> str:
+        return self.own if self.own and system == LeaderLease.name else self.scenario
 
 
-def compare(text: str, unit: str, runs: Mapping[str, Sequence[float]]) -> Comparison:
-    """Compare the systems. The highest rate is the best, and the lowest of anything else."""
-    medians = {name: statistics.median(values) for name, values in runs.items()}
-    peers = sorted(medians.keys() & set(QUORUM_PEERS), key=medians.__getitem__, reverse=unit == "per s")
-    if not peers or LeaderLease.name not in medians:
-        return Comparison(text=text, unit=unit, runs=runs, medians=medians, best_peer=None, ratio=None)
-    return Comparison(
-        text=text,
-        unit=unit,
-        runs=runs,
-        medians=medians,
-        best_peer=peers[0],
-        ratio=medians[LeaderLease.name] / medians[peers[0]],
-    )
+ROWS: Final = (
+    Row("Acquire again, p50", "ms", "again", "p50"),
+    Row("Acquire again, p99", "ms", "again", "p99"),
+    Row("Acquire again at the leader, p50", "ms", "again", "first_p50"),
+    Row("Acquire a new name, p50", "ms", "new", "p50"),
+    Row("Handover, p50", "ms", "handover", "p50"),
+    Row("Handover, p90", "ms", "handover", "p90"),
+    Row("Acquire and release, {clients:,} clients", RATE, "library", "per_second", own="protocol"),
+    Row("The same through the SDK", RATE, "library", "per_second"),
+    Row("Acquire under that load, p99", "ms", "library", "p99"),
+    Row("Peak memory of the largest server under that load", "MiB", "library", "peak_mib"),
+    Row("Renewals, {renewers} clients with one lease each", RATE, "renewals", "per_second"),
+    Row(f"Renewals, {{renewers}} clients with {LEASES_EACH} leases each", RATE, "batches", "per_second"),
+    Row(f"Holder of a {CRASH_MS:,} ms lease killed, p50", "ms", "holder", "p50"),
+    Row("Application killed under a wrapper, p50", "ms", "application", "p50"),
+    Row("Server killed, longest pause", "ms", "killed", "longest"),
+    Row("Server frozen, longest pause", "ms", "frozen", "longest"),
+    Row("TLS: acquire again, p50", "ms", "tls-again", "p50"),
+    Row("TLS: acquire and release, {clients:,} clients, SDK", RATE, "tls-library", "per_second"),
+    Row("TLS: {sessions:,} sessions, memory of the largest server", "MiB", "tls-sessions", "mib"),
+    Row("TLS: {sessions:,} sessions, CPU of all servers", "% of a core", "tls-sessions", "cpu_percent"),
+)
 
 
-def table(rows: Sequence[Comparison], systems: Sequence[str]) -> str:
-    """Return a Markdown table whose columns also line up in a terminal."""
-    lines = [["Median (lowest to highest)", *systems, "Ratio"]]
-    for row in rows:
-        ratio = "" if row.ratio is None else f"{_number(row.ratio, 2)} × {row.best_peer}"
-        lines.append([f"{row.text} ({row.unit})", *(_cell(row, name) for name in systems), ratio])
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    lines.insert(1, ["-" * width for width in widths])
-    return "\n".join(f"| {' | '.join(map(str.ljust, line, widths))} |" for line in lines)
+class Cell(NamedTuple):
+    """The figures of one system in one row, by run. ``gap`` says why there are none, or too few."""
+
+    values: Sequence[float]
+    gap: str = ""
 
 
-def _cell(row: Comparison, system: str) -> str:
-    if system not in row.runs:
-        return "n/a"
-    values = row.runs[system]
-    spread = f" ({_number(min(values))}–{_number(max(values))})" if len(values) > 1 else ""
-    return _number(row.medians[system]) + spread
+def ratio(unit: str, cells: Mapping[str, Cell]) -> tuple[float, str] | None:
+    """Divide LeaderLease's median by that of the better rival: the highest rate, or the lowest of anything else.
+
+    There is no ratio while a figure is missing or a run has failed, because the missing one could be the best.
+    """
+    able = {name: cells[name] for name in (LeaderLease.name, *RIVALS) if name in cells and cells[name].gap != "n/a"}
+    if LeaderLease.name not in able or len(able) < 2 or any(cell.gap for cell in able.values()):
+        return None
+    medians = {name: statistics.median(cell.values) for name, cell in able.items()}
+    own = medians.pop(LeaderLease.name)
+    best = (max if unit == RATE else min)(medians, key=medians.__getitem__)
+    return (own / medians[best], best) if medians[best] else None
+
+
+def markdown(results: Results) -> str:
+    """Return the conditions, and a section with a table for each profile."""
+    machine = results.machine
+    versions = {outcome.system: outcome.version for outcome in results.outcomes if outcome.version}
+    runs = "One run" if results.runs == 1 else f"Medians of {results.runs} runs (lowest to highest)"
+    python = f"Python {machine['python']}, {'' if machine['python_is_optimized'] else 'not '}optimized"
+    named = ", ".join([*(f"{name} {versions[name]}" for name in results.systems if name in versions), python])
+    parts = [f"{runs} on {machine['cores']} cores ({machine['cpu']}): {named}."]
+    for profile in results.profiles:
+        parts += [f"### {PROFILES[profile].title}", _conditions(results, profile), _table(results, profile)]
+    return "\n\n".join(parts) + "\n"
+
+
+def describe(outcome: Outcome) -> str:
+    """Return a line of progress."""
+    result = outcome.result
+    text = result if isinstance(result, str) else ", ".join(f"{key} {_number(value)}" for key, value in result.items())
+    return f"{outcome.profile}, {outcome.system}, {outcome.scenario}: {'FAILED: ' * isinstance(result, str)}{text}"
+
+
+def _conditions(results: Results, profile: str) -> str:
+    def measured(figure: str) -> str:
+        cells = (_cell(results, profile, system, Row("", "ms", PROBE, figure)) for system in results.systems)
+        values = [value for cell in cells for value in cell.values]
+        return _text(Cell(values, "" if values else "not measured"))
+
+    return f"Measured before each system, in ms: round trip {measured('round_trip_ms')}, fsync {measured('fsync_ms')}."
+
+
+def _table(results: Results, profile: str) -> str:
+    lines = [["", *results.systems, "Ratio"], ["---"] * (len(results.systems) + 2)]
+    for row in ROWS:
+        if SCENARIOS[row.scenario].is_delayed or not PROFILES[profile].is_delayed:
+            cells = {system: _cell(results, profile, system, row) for system in results.systems}
+            found = ratio(row.unit, cells)
+            text = f"{row.text.format_map(amounts(results.scale)._asdict())} ({row.unit})"
+            lines.append([text, *map(_text, cells.values()), f"{_number(found[0], 2)} × {found[1]}" if found else ""])
+    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+
+def _cell(results: Results, profile: str, system: str, row: Row) -> Cell:
+    scenario = row.scenario_of(system)
+    if scenario != PROBE and system in SCENARIOS[scenario].without:
+        return Cell([], "n/a")
+    found = [o.result for o in results.outcomes if (o.profile, o.system, o.scenario) == (profile, system, scenario)]
+    values = [result[row.figure] for result in found if not isinstance(result, str)]
+    if not values:
+        return Cell([], "failed" if found else "not measured")
+    return Cell(values, f"{len(found) - len(values)} failed" if len(values) < len(found) else "")
+
+
+def _text(cell: Cell) -> str:
+    if not cell.values:
+        return cell.gap
+    spread = f" ({_number(min(cell.values))}–{_number(max(cell.values))})" if len(cell.values) > 1 else ""
+    return _number(statistics.median(cell.values)) + spread + (f", {cell.gap}" if cell.gap else "")
 
 
 def _number(value: float, digits: int = 3) -> str:

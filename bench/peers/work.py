@@ -1,86 +1,199 @@
-"""The work that every system does, row by row."""
+"""The scenarios: the work that every system does. Each returns its figures by name."""
 
+import contextlib
+import os
+import signal
+import statistics
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from leaderlease.load import scenarios
-from leaderlease.load.scenarios import Bench, Sizes, fresh
-from peers.systems import Redis, System, ZooKeeper
+from leaderlease.load.raw_load import quantile
+from leaderlease.load.scenarios import Argument, Bench, Load, Sizes, fresh
+from peers.systems import SYSTEMS, Kubernetes, LeaderLease, Redis, System, ZooKeeper
+
+QUEUE_MS: Final = 150
+"""How long a candidate waits before the release. etcd needs up to 100 ms before it serves a new watch."""
+CRASH_MS: Final = 2000
+"""etcd grants no shorter lease."""
+WRAPPED_MS: Final = 60_000
+"""So long that an expiry cannot pass for a release."""
+SESSION_MS: Final = 9000
+"""All clients renew after a third of this, which is the time for which the CPU is measured."""
+LEASES_EACH: Final = 100
+APPLICATION: Final = ("sh", "-c", "echo $$; exec cat")
+"""It prints its process id, and runs until it is killed or the benchmark ends."""
+
+Figures = dict[str, float]
 
 
-class Row(NamedTuple):
-    """One figure. ``text`` can name fields of ``Sizes``; the system ``without`` cannot do this work."""
+class Amounts(NamedTuple):
+    """How much work there is. ``seconds`` is the length of a measurement; the scenarios take shares of it."""
 
-    text: str
-    unit: str
-    measure: Callable[[Bench, System], float]
-    without: str = ""
+    clients: int
+    renewers: int
+    sessions: int
+    trials: int
+    seconds: float
+    java_warm_up_s: float
 
 
-def sizes(scale: int) -> Sizes:
-    """Return the amount of work: ``scale`` multiplies clients, leases and repetitions."""
-    return Sizes(
-        acquires=500 * scale,
-        handovers=40 * scale,
-        cycle_clients=100 * scale,
-        cycle_s=3.0,
-        renew_sessions=30 * scale,
-        renew_leases=100,
-        renew_s=2.0,
-        crash_trials=7 * scale,
-        crash_ms=2000,  # etcd grants no shorter lease
-        node_kill_clients=6 * scale,
+def amounts(scale: int) -> Amounts:
+    """Return the work for ``--scale``, which multiplies clients and trials. 0 only checks that everything works."""
+    if not scale:
+        return Amounts(clients=6, renewers=3, sessions=6, trials=1, seconds=0.5, java_warm_up_s=1.0)
+    return Amounts(
+        clients=100 * scale,
+        renewers=30 * scale,
+        sessions=1000 * scale,
+        trials=7 * scale,
+        seconds=3.0,
+        java_warm_up_s=15.0,
     )
 
 
-def cycles(bench: Bench, seconds: float) -> float:
-    """Return acquires and releases per second."""
-    return _rate(bench.run("cycles", prefix=fresh("cycle"), clients=bench.sizes.cycle_clients, seconds=seconds))
+class Trial(Bench, contextlib.ExitStack):
+    """One scenario at running servers. Its first endpoint is the leader, and no generator outlives it."""
+
+    def __init__(self, system: System, work: Amounts) -> None:
+        sizes = Sizes(crash_trials=work.trials, crash_ms=CRASH_MS)
+        Bench.__init__(self, system.endpoints(), None, sizes, system.generator)
+        contextlib.ExitStack.__init__(self)
+        self.system = system
+        self.work = work
+
+    def start(self, kind: str, **arguments: Argument) -> Load:
+        if self.system.tls:
+            arguments["ca"] = str(self.system.tls.ca)
+        load = super().start(kind, **arguments)
+        self.callback(load.kill)
+        return load
 
 
-def _renewals(bench: Bench, leases: int) -> float:
-    sessions = bench.sizes.renew_sessions
-    seconds = bench.sizes.renew_s
-    return _rate(
-        bench.run("renewals", prefix=fresh("renew"), sessions=sessions, leases=leases, seconds=seconds, pace=leases)
-    )
+def percentiles(places: Sequence[Sequence[float]]) -> Figures:
+    """Summarize latencies from several places. Each counts equally, although a fast place has more samples."""
+    count = min(map(len, places))
+    pooled = [place[i * len(place) // count] for place in places for i in range(count)]
+    return {
+        "p50": quantile(pooled, 0.5),
+        "p90": quantile(pooled, 0.9),
+        "p99": quantile(pooled, 0.99),
+        "first_p50": quantile(places[0], 0.5),
+        "samples": len(pooled),
+    }
 
 
-def _rate(result: dict[str, Any]) -> float:
+def warm_up(trial: Trial) -> Figures:
+    """Java compiles while it runs."""
+    work = trial.work
+    return _library(trial, work.java_warm_up_s if trial.system.name == ZooKeeper.name else work.seconds / 6)
+
+
+def _library(trial: Trial, seconds: float) -> Figures:
+    result = trial.run("library", prefix=fresh("cycle"), clients=trial.work.clients, seconds=seconds)
+    return {**_rate(result), **percentiles(result["took_ms"]), "peak_mib": trial.system.memory_mib("VmHWM")}
+
+
+def _protocol(trial: Trial) -> Figures:
+    return _rate(trial.run("cycles", prefix=fresh("cycle"), clients=trial.work.clients, seconds=trial.work.seconds))
+
+
+def _latency(trial: Trial, kind: str, share: float, **arguments: Argument) -> Figures:
+    return percentiles(trial.run(kind, prefix=fresh(kind), seconds=share * trial.work.seconds, **arguments)["took_ms"])
+
+
+def _renewals(trial: Trial, leases: int) -> Figures:
+    work = trial.work
+    size = {"sessions": work.renewers, "leases": leases, "seconds": work.seconds / 2}
+    return _rate(trial.run("renewals", prefix=fresh("renew"), pace=10 * leases, **size))
+
+
+def _rate(result: Mapping[str, Any]) -> Figures:
     if result.get("failures"):
-        raise SystemExit(f"{result['failures']} requests failed, so the figure would mean nothing")
-    return float(result["per_second"])
+        raise RuntimeError(f"{result['failures']} requests failed, so the figure would mean nothing")
+    return {"per_second": result["per_second"]}
 
 
-def _pause(bench: Bench, system: System) -> float:
-    load = bench.start("steady", prefix=fresh("steady"), clients=bench.sizes.node_kill_clients, held=0)
-    try:
-        load.wait_for("ready")
-        time.sleep(bench.sizes.node_kill_s / 2)
-        system.kill_one()
-        time.sleep(bench.sizes.node_kill_s)
-        return float(max(load.result()["pauses_ms"].values()))
-    finally:
-        load.kill()
+def _killed_application(trial: Trial) -> Figures:
+    names = [f"bench/{fresh('wrapped')}" for _ in range(trial.work.trials)]
+    wrappers = [trial.start("wrapper", name=name, duration_ms=WRAPPED_MS, command=APPLICATION) for name in names]
+    pids = [_read_pid(wrapper) for wrapper in wrappers]
+    followers = [*trial.endpoints[1:], *trial.endpoints[:1]]
+    waiting = trial.start("candidates", endpoints=followers, names=names, duration_ms=WRAPPED_MS)
+    waiting.wait_for("ready")
+    killed = {}
+    for name, pid in zip(names, pids, strict=True):
+        time.sleep(QUEUE_MS / 1000)
+        killed[name] = time.monotonic()
+        os.kill(pid, signal.SIGKILL)
+    granted = waiting.result()["granted"]
+    return {"p50": statistics.median(1000 * (granted[name] - killed[name]) for name in names)}
 
 
-ROWS: Final = (
-    Row("Acquire and release, {cycle_clients} clients", "per s", lambda bench, _: cycles(bench, bench.sizes.cycle_s)),
-    Row("Acquire, one client, p50", "ms", lambda bench, _: scenarios.acquire(bench)["p50"]),
-    Row("Handover, p50", "ms", lambda bench, _: scenarios.release(bench)["p50"]),
-    Row(
-        "Holder of a {crash_ms:,} ms lease killed, p50",
-        "ms",
-        lambda bench, _: scenarios.crash(bench)["p50"] + bench.sizes.crash_ms,
+def _read_pid(wrapper: Load) -> int:
+    assert wrapper.process.stdout is not None
+    line = wrapper.process.stdout.readline()
+    if not line:
+        wrapper.wait_for("")  # It has exited, so this raises its error.
+    return int(line)
+
+
+def _sessions(trial: Trial) -> Figures:
+    load = trial.start("sessions", prefix=fresh("session"), sessions=trial.work.sessions, duration_ms=SESSION_MS)
+    load.wait_for("ready")
+    time.sleep(trial.work.seconds / 3)
+    start = time.monotonic()
+    before_s = trial.system.cpu_s()
+    time.sleep(SESSION_MS / 3000)
+    cpu_percent = 100 * (trial.system.cpu_s() - before_s) / (time.monotonic() - start)
+    mib = trial.system.memory_mib("VmRSS")
+    load.result()
+    return {"cpu_percent": cpu_percent, "mib": mib}
+
+
+def _pause(trial: Trial, fault: Callable[[], object]) -> Figures:
+    load = trial.start("failover", prefix=fresh("failover"), clients=6)
+    load.wait_for("ready")
+    time.sleep(trial.work.seconds / 6)
+    fault()
+    time.sleep(trial.work.seconds / 2)
+    return {"longest": max(load.result()["pauses_ms"])}
+
+
+class Scenario(NamedTuple):
+    """One measurement.
+
+    Attributes:
+        without: The systems that cannot do this work.
+        has_tls: Whether it runs on the servers with TLS.
+        is_delayed: Whether it also runs with delays. Memory, CPU time and timeouts do not depend on them.
+    """
+
+    measure: Callable[[Trial], Figures]
+    without: Sequence[str] = ()
+    has_tls: bool = False
+    is_delayed: bool = False
+
+
+SCENARIOS: Final[Mapping[str, Scenario]] = {
+    "protocol": Scenario(_protocol, without=[name for name in SYSTEMS if name != LeaderLease.name], is_delayed=True),
+    "library": Scenario(lambda trial: _library(trial, trial.work.seconds), is_delayed=True),
+    "again": Scenario(lambda trial: _latency(trial, "again", 1), is_delayed=True),
+    "new": Scenario(lambda trial: _latency(trial, "new", 1 / 2), is_delayed=True),
+    "handover": Scenario(lambda trial: _latency(trial, "handovers", 1, queue_ms=QUEUE_MS), is_delayed=True),
+    "holder": Scenario(lambda trial: {"p50": scenarios.crash(trial)["p50"] + CRASH_MS}),
+    "application": Scenario(_killed_application),
+    "renewals": Scenario(lambda trial: _renewals(trial, 1), is_delayed=True),
+    "batches": Scenario(lambda trial: _renewals(trial, LEASES_EACH), without=(ZooKeeper.name, Kubernetes.name)),
+    "frozen": Scenario(
+        lambda trial: _pause(trial, lambda: trial.callback(trial.system.freeze_one())), without=(Redis.name,)
     ),
-    Row("Renewals, {renew_sessions} clients with one lease each", "per s", lambda bench, _: _renewals(bench, 1)),
-    Row(
-        "Renewals, {renew_sessions} clients with {renew_leases} leases each",
-        "per s",
-        lambda bench, _: _renewals(bench, bench.sizes.renew_leases),
-        without=ZooKeeper.name,
+    "killed": Scenario(lambda trial: _pause(trial, trial.system.kill_one), without=(Redis.name,)),
+    "tls-library": Scenario(
+        lambda trial: _library(trial, trial.work.seconds), without=(Kubernetes.name,), has_tls=True
     ),
-    Row("Peak memory of the largest server", "MiB", lambda _, system: system.peak_mib()),
-    Row("Server killed, longest pause", "ms", _pause, without=Redis.name),  # Last: the server stays down.
-)
+    "tls-again": Scenario(lambda trial: _latency(trial, "again", 1 / 2), without=(Kubernetes.name,), has_tls=True),
+    "tls-sessions": Scenario(_sessions, without=(Kubernetes.name,), has_tls=True),
+}
+"""In the order in which they run. "killed" is the last on its servers, because one stays down."""

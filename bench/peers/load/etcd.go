@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,8 +16,8 @@ import (
 // etcdClient locks with etcd's own mutex, under a lease that was granted in advance.
 type etcdClient struct{ session *concurrency.Session }
 
-func connectEtcd(endpoints []string, duration time.Duration) (client, error) {
-	connection, err := etcd.New(etcd.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+func connectEtcd(endpoints []string, duration time.Duration, secure *tls.Config) (client, error) {
+	connection, err := etcd.New(etcd.Config{Endpoints: endpoints, TLS: secure, Logger: zap.NewNop()})
 	if err != nil {
 		return nil, err
 	}
@@ -25,7 +27,14 @@ func connectEtcd(endpoints []string, duration time.Duration) (client, error) {
 
 func (c etcdClient) acquire(ctx context.Context, name string) (operation, error) {
 	mutex := concurrency.NewMutex(c.session, name)
-	return mutex.Unlock, mutex.Lock(ctx)
+	return func(ctx context.Context) error {
+		select {
+		case <-c.session.Done():
+			return errors.New("the session has expired")
+		default:
+			return mutex.Unlock(ctx)
+		}
+	}, mutex.Lock(ctx)
 }
 
 // hold sends all keepalives on one stream before it reads the answers.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"path"
 	"time"
 
@@ -27,7 +28,7 @@ type kubernetesClient struct {
 
 func init() { klog.SetLogger(logr.Discard()) }
 
-func connectKubernetes(endpoints []string, duration time.Duration) (client, error) {
+func connectKubernetes(endpoints []string, duration time.Duration, _ *tls.Config) (client, error) {
 	config, err := clientcmd.BuildConfigFromFlags("", endpoints[0])
 	if err != nil {
 		return nil, err

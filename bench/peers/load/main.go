@@ -2,11 +2,13 @@
 //
 //	load SYSTEM KIND '{"endpoints": [...], ...}'
 //
-// Kinds, arguments and output are those of leaderlease.load.sdk_load, so the same scenarios steer both.
+// Kinds, arguments and output are those of ../sdk.py, so the same scenarios steer both.
 package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"log"
 	"os"
@@ -23,8 +25,8 @@ type client interface {
 
 type operation func(context.Context) error
 
-// A connector returns a client whose locks expire after the duration.
-type connector func(endpoints []string, duration time.Duration) (client, error)
+// A connector returns a client whose locks expire after the duration. It uses TLS unless secure is nil.
+type connector func(endpoints []string, duration time.Duration, secure *tls.Config) (client, error)
 
 var systems = map[string]connector{
 	"etcd": connectEtcd, "client-go": connectKubernetes, "ZooKeeper": connectZooKeeper, "Redis": connectRedis,
@@ -35,8 +37,12 @@ func main() {
 	if len(os.Args) != 4 || systems[os.Args[1]] == nil || kinds[os.Args[2]] == nil {
 		log.Fatalf("got %q; usage: load etcd|client-go|ZooKeeper|Redis KIND JSON", os.Args[1:])
 	}
-	w := work{connector: systems[os.Args[1]]}
+	w := work{system: os.Args[1]}
 	check(json.Unmarshal([]byte(os.Args[3]), &w))
+	if w.CA != "" {
+		w.secure = &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS13}
+		w.secure.RootCAs.AppendCertsFromPEM(must(os.ReadFile(w.CA)))
+	}
 	check(json.NewEncoder(os.Stdout).Encode(kinds[os.Args[2]](context.Background(), w)))
 }
 

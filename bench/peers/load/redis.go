@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -27,8 +28,8 @@ type redisClient struct {
 	duration time.Duration
 }
 
-func connectRedis(endpoints []string, duration time.Duration) (client, error) {
-	c := redisClient{redis.NewClient(&redis.Options{Addr: endpoints[0]}), rand.Text(), duration}
+func connectRedis(endpoints []string, duration time.Duration, secure *tls.Config) (client, error) {
+	c := redisClient{redis.NewClient(&redis.Options{Addr: endpoints[0], TLSConfig: secure}), rand.Text(), duration}
 	return c, c.Ping(context.Background()).Err()
 }
 

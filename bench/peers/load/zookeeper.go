@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -11,8 +13,16 @@ import (
 // zooKeeperClient locks by ZooKeeper's recipe: ephemeral, sequential nodes and a watch.
 type zooKeeperClient struct{ connection *zk.Conn }
 
-func connectZooKeeper(endpoints []string, duration time.Duration) (client, error) {
-	connection, events, err := zk.Connect(endpoints, duration, zk.WithLogInfo(false), zk.WithHostProvider(&rotation{servers: endpoints}))
+func connectZooKeeper(endpoints []string, duration time.Duration, secure *tls.Config) (client, error) {
+	dial := func(network, address string, timeout time.Duration) (link net.Conn, err error) {
+		if secure == nil {
+			link, err = net.DialTimeout(network, address, timeout)
+		} else {
+			link, err = tls.DialWithDialer(&net.Dialer{Timeout: duration}, network, address, secure)
+		}
+		return &impatient{Conn: link, patience: duration / 3}, err
+	}
+	connection, events, err := zk.Connect(endpoints, duration, zk.WithLogInfo(false), zk.WithDialer(dial), zk.WithHostProvider(&rotation{servers: endpoints}))
 	if err != nil {
 		return nil, err
 	}
@@ -39,6 +49,21 @@ func (c zooKeeperClient) hold(ctx context.Context, names []string) (operation, e
 		_, _, err := c.connection.Exists("/" + names[0])
 		return err
 	}, err
+}
+
+// impatient waits for a server's first answer only as long as ZooKeeper's own Java client does.
+// The library waits for over six session timeouts, which would count as a pause of the servers.
+type impatient struct {
+	net.Conn
+	patience time.Duration
+	hasAsked bool
+}
+
+func (c *impatient) SetReadDeadline(deadline time.Time) error {
+	if !c.hasAsked {
+		c.hasAsked, deadline = true, time.Now().Add(c.patience)
+	}
+	return c.Conn.SetReadDeadline(deadline)
 }
 
 const reconnectPause = 20 * time.Millisecond
