@@ -30,6 +30,7 @@ PLACES: Final = 3
 """The number of servers at which latencies are measured."""
 HANDOVER_PAUSE_S: Final = 0.02
 CONNECTING_MAX: Final = 20
+CONNECT_MAX_S: Final = 20.0
 STEADY_PAUSE_S: Final = 0.002
 
 Result = dict[str, Any]
@@ -61,7 +62,7 @@ class Clients(contextlib.AsyncExitStack):
         endpoints = self._work.endpoints
         first = number % len(endpoints)
         return await self.enter_async_context(
-            leaderlease.connect([*endpoints[first:], *endpoints[:first]], tls=self._tls)
+            leaderlease.connect([*endpoints[first:], *endpoints[:first]], tls=self._tls, wait=CONNECT_MAX_S)
         )
 
     def name(self, number: int) -> str:
