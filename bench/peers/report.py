@@ -64,10 +64,10 @@ ROWS: Final = (
     Row("Application killed under a wrapper, p50", "ms", "application", "p50"),
     Row("Server killed, longest pause", "ms", "killed", "longest"),
     Row("Server frozen, longest pause", "ms", "frozen", "longest"),
+    Row("{sessions:,} sessions, memory of the largest server", "MiB", "sessions", "mib"),
+    Row("{sessions:,} sessions, CPU of all servers", "% of a core", "sessions", "cpu_percent"),
     Row("TLS: acquire again, p50", "ms", "tls-again", "p50"),
     Row("TLS: acquire and release, {clients:,} clients, SDK", RATE, "tls-library", "per_second"),
-    Row("TLS: {sessions:,} sessions, memory of the largest server", "MiB", "tls-sessions", "mib"),
-    Row("TLS: {sessions:,} sessions, CPU of all servers", "% of a core", "tls-sessions", "cpu_percent"),
 )
 
 

@@ -142,7 +142,7 @@ def _read_pid(wrapper: Load) -> int:
 def _sessions(trial: Trial) -> Figures:
     load = trial.start("sessions", prefix=fresh("session"), sessions=trial.work.sessions, duration_ms=SESSION_MS)
     load.wait_for("ready")
-    time.sleep(trial.work.seconds / 3)
+    time.sleep(trial.work.seconds / 6)
     start = time.monotonic()
     before_s = trial.system.cpu_s()
     time.sleep(SESSION_MS / 3000)
@@ -167,7 +167,7 @@ class Scenario(NamedTuple):
     Attributes:
         without: The systems that cannot do this work.
         has_tls: Whether it runs on the servers with TLS.
-        is_delayed: Whether it also runs with delays. Memory, CPU time and timeouts do not depend on them.
+        is_delayed: Whether it also runs with delays, which matter little where timeouts or the CPU decide.
     """
 
     measure: Callable[[Trial], Figures]
@@ -186,6 +186,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
     "application": Scenario(_killed_application),
     "renewals": Scenario(lambda trial: _renewals(trial, 1), is_delayed=True),
     "batches": Scenario(lambda trial: _renewals(trial, LEASES_EACH), without=(ZooKeeper.name, Kubernetes.name)),
+    "sessions": Scenario(_sessions, without=(Kubernetes.name,)),
     "frozen": Scenario(
         lambda trial: _pause(trial, lambda: trial.callback(trial.system.freeze_one())), without=(Redis.name,)
     ),
@@ -194,6 +195,5 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         lambda trial: _library(trial, trial.work.seconds), without=(Kubernetes.name,), has_tls=True
     ),
     "tls-again": Scenario(lambda trial: _latency(trial, "again", 1 / 2), without=(Kubernetes.name,), has_tls=True),
-    "tls-sessions": Scenario(_sessions, without=(Kubernetes.name,), has_tls=True),
 }
 """In the order in which they run. "killed" is the last on its servers, because one stays down."""
