@@ -17,6 +17,8 @@ from leaderlease.paxos.messages import (
     BucketPage,
     Copied,
     CopyPage,
+    CopyRequest,
+    Moved,
     Nack,
     Peek,
     Prepare,
@@ -256,6 +258,21 @@ def test_v4_member_changes_no_register_while_somebody_may_need_it_as_a_source(
     own.is_sealed = is_sealed
     copies["1"].epoch, copies["2"].epoch = epochs
     assert is_superseded(own, "3", target, copies) is expected
+
+
+@pytest.mark.parametrize(("known", "expected"), [(2, [CopyPage, Moved]), (3, [Moved])])
+def test_v4_member_that_has_missed_a_whole_epoch_is_no_source_for_it(known: int, expected: list[type]) -> None:
+    """It may take over leases from the members of epoch 3, which need not include those that still wait for epoch 2."""
+    cluster = filled(3)
+    configuration = cluster.configuration
+    while configuration.epoch < known:
+        configuration = configuration.next(configuration.members)
+    cluster.loses = lambda source, target, message: True
+    cluster[3].membership.learn(configuration)
+    cluster.run(10)
+    cluster.loses, cluster.holds = nowhere, of_kind(CopyPage, Moved)
+    cluster[3].driver.on_message("2", CopyRequest(1, 0, epoch=2, wants_sums=False))
+    assert [type(message) for _, _, message in cluster.held] == expected
 
 
 # --- V5 ----------------------------------------------------------------------------------------------------------

@@ -338,7 +338,9 @@ class Membership:
 
     def on_copy_request(self, origin: str, message: CopyRequest) -> None:
         """Respond to a peer's ``CopyRequest`` with a page of this node's registers."""
-        self._source.on_request(origin, message)
+        # V4: a member that has missed a whole epoch may have taken over leases of a later one.
+        if self.is_learner or self.known.epoch <= self._driver.acceptor.epoch + 1:
+            self._source.on_request(origin, message)
         self.on_behind(origin)
 
     def on_page(self, origin: str, message: CopyPage) -> None:
