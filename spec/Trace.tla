@@ -46,7 +46,7 @@ TraceNext ==
     \/ Is("undrop") /\ Undrop(Step.a) /\ ab'[Step.a] = Step.ab /\ av'[Step.a] = Step.v /\ Done
     \/ /\ Is("repeat") /\ MayAnswer(Step.a)
        /\ \/ Repeat(Step.a)
-          \/ UNCHANGED vars /\ prom[Step.a] = ab[Step.a] /\ rem[Step.a] = GuardOf(av[Step.a])
+          \/ UNCHANGED vars /\ MayRepeat(Step.a) /\ rem[Step.a] = GuardOf(av[Step.a])
        /\ Guards /\ Done
     \/ /\ Is("restart")                                     \* R5: the promise may only have risen, to the ceiling
        /\ Step.prom >= prom[Step.a]

@@ -17,6 +17,14 @@ RULES = {
     "phase 1 in advance": Configuration("B102", 3),
     "release": Configuration("B123", 3, steps="release", clients="1 2 3"),
     "handover": Configuration("B112", 3, steps="handover renew"),
+    "next ballot": Configuration("B1N", 2, steps="tick renew release"),
+    "next ballot, repeated Accepts": Configuration("B1N", 2, steps="tick repeat release"),
+    "next ballot, a rival below it": Configuration("B12F", 3, steps="restart release", clients="1 2 3"),
+    "next ballot, a rival above it": Configuration("B1N2", 3, steps="release", clients="1 2 3"),
+    "next ballot, the holder moves": Configuration("B11F", 3, steps="release"),
+    "next ballot, of a second holder": Configuration("B12N", 3, steps="release", clients="1 2 3", holders="1 2"),
+    "next ballot, twice in a row": Configuration("B1NN", 3, steps="release", clients="1 2 3", holders="1 2"),
+    "next ballot, three to one": Configuration("B1N2", 3, steps="release", clients="1 2 3", new="a1"),
     "never, vacated": Configuration("B112", 3, steps="restart vacate", never="1 2"),
     "three to one": Configuration("B12", 2, new="a1"),
     "three to one, renewed": Configuration("B12", 2, steps="tick renew", new="a1"),
@@ -78,6 +86,13 @@ MUTANTS = {
                 Configuration("B112", 3, steps="handover"), "Belief"),
     "releaseany": ("section 3", "a release is for exactly one value",
                    Configuration("B123", 3, steps="release", clients="1 2 3"), "Belief"),
+    "nextexpired": ("S15", "an expiry does not free the next ballot", RULES["next ballot"], "Belief"),
+    "nextanyrelease": ("S15", "only the release of the ballot that brought it does",
+                       Configuration("B12N", 3, steps="release", clients="1 2 3"), "Belief"),
+    "nexttwice": ("S15", "it proposes once", Configuration("B1N", 2, steps="release", clients="1 2 3"), "Agreement"),
+    "nextignored": ("S15", "a member that only accepts has not promised",
+                    Configuration("B12F", 3, steps="release", clients="1 2 3"), "Belief"),
+    "nextvolatile": ("S15, R5", "its promise is below the ceiling", RULES["next ballot, a rival below it"], "Belief"),
     "sealvotes": ("K2", "a sealed member does not answer", REPLACED, "Belief"),
     "nocopy": ("K3", "a new member copies before it votes", REPLACED, "Belief"),
     "stayers": ("K3", "a member of both sets copies, too", SHRINKS, "Belief"),
@@ -148,6 +163,7 @@ These clauses have no switch:
 - R7, only a compaction deletes registers: ``dropany`` and ``nofloor`` show the effect of a plain deletion.
 - R8, an unknown disk does not vote: covered by ``amnesia``.
 - K1, each epoch has one member set, and K8, a removed member stays out: the sets are constants in the model.
+- S15, the next ballot is void in another epoch: it is a ballot like any other there, so ``epochblind`` covers it.
 - R9, a failed fsync is not retried: ``amnesia`` covers the possible effect.
 """
 
@@ -163,6 +179,7 @@ LARGE = {
     "a holder's next ballot, renewed": Configuration("B112", 3, steps="tick renew"),
     "handover, both renew": Configuration("B112", 3, steps="handover renew", holders="1 2"),
     "all of time": Configuration("B12", 2, steps="tick restart repeat renew release", holders="1 2"),
+    "next ballot, all of time": Configuration("B1N", 2, steps="tick restart repeat renew release"),
     "three ballots in time": Configuration("B112", 3, steps="tick restart"),
     "one of three replaced, renewed": Configuration("B12", 2, steps="tick renew", new="a1 a2 a4"),
     "a longer lease, late pages": Configuration("B12", 2, 3, steps="tick renew page", old="a1", new="a2"),
@@ -176,7 +193,7 @@ LARGE = {
 """Checks that take minutes to hours on an idle machine."""
 
 QUICK = frozenset(
-    {"three to one", "one to three", "compaction, one member", "a drop is lost"}
+    {"three to one", "one to three", "compaction, one member", "a drop is lost", "next ballot", "nextexpired"}
     | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor", "undropforgets"}
 )
 """Checks that take a second or two. ``make model`` runs these, and ``make nightly`` runs the others."""
