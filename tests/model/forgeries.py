@@ -136,9 +136,11 @@ def term_not_counted_up(trace: Trace) -> Trace | None:
     for seen in _steps(trace):
         value = seen.event.get("v")
         if seen.event["kind"] == "propose" and value.holder is not None:
+            # The model lets a ballot overlook a value that only a minority has, so the predecessor must have held.
             if holders.get(value.term - 1, value.nonce) != value.nonce:
                 return _forge(trace, seen.at, {**seen.event, "v": msgspec.structs.replace(value, term=value.term - 1)})
-            holders[value.term] = value.nonce
+        elif seen.event["kind"] == "believe":
+            holders[seen.event["t"]] = seen.event["c"]
     return None
 
 
@@ -173,7 +175,8 @@ def renewed_under_a_broken_promise(trace: Trace) -> Trace | None:
     for seen in _steps(trace):
         if seen.event["kind"] == "promise" and seen.event["v"] is not None and seen.event["v"].holder is not None:
             ballot, nonce = seen.event["ab"], seen.event["v"].nonce
-            if nonce not in seen.ended and ballot in trace.values and trace.owners.get(seen.event["prom"]) != nonce:
+            is_for_holder = trace.owners.get(seen.event["prom"]) == nonce or seen.event["prom"] in trace.brought_by
+            if nonce not in seen.ended and ballot in trace.values and not is_for_holder:
                 send = {"kind": "send renew", "e": 1, "c": nonce, "b": ballot}
                 answer = {"kind": "renewed", "a": seen.event["a"], "b": ballot, "age": 0, "left": 1_000_000}
                 return _forge(trace, seen.at + 1, send, answer)

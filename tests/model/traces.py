@@ -30,8 +30,9 @@ FOREVER: Final = 1_000_000
 
 RULES: Final = {
     "time": "section 4",
-    "promise": "R1 (the guard and its evidence), R3 (strictly greater)",
-    "propose": "R3 (one value for a ballot), R6 (a majority of promises), R7 (the highest value decides the term)",
+    "promise": "R1 (the guard and its evidence), R3 (strictly greater), S15 (the next ballot, only with its Accept)",
+    "propose": "R3 (one value for a ballot), R6 (a majority of promises), R7 (the highest value decides the term), "
+    "S15 (the next ballot, only after the release)",
     "accept": "R3 (the value of its ballot), R4 (not below the promise), section 4 (the whole duration)",
     "learn": "F8 (only a chosen value, and the promise stays)",
     "repeat": "R2 (only what is durable, under an unbroken promise)",
@@ -61,6 +62,7 @@ class Trace:
         floors: The term floor of each epoch.
         rho: The bound on the rate error of every clock.
         owners: Maps a ballot to the nonce that it was prepared for, or to an empty string if it has none yet.
+        brought_by: Maps a next ballot to the ballot whose Accept asked for its promise (S15).
         values: Maps a ballot to its proposed value.
     """
 
@@ -71,6 +73,7 @@ class Trace:
     margin: bool = True
     events: list[Event] = field(default_factory=list)
     owners: dict[Ballot, str] = field(default_factory=dict)
+    brought_by: dict[Ballot, Ballot] = field(default_factory=dict)
     values: dict[Ballot, Value] = field(default_factory=dict)
     now_ms: int = 0
 
@@ -136,7 +139,9 @@ def check(traces: Sequence[Trace], work: Path, timeout_s: float) -> list[Verdict
     work.mkdir(parents=True, exist_ok=True)
     writers = [_Writer(trace) for trace in traces]
     body = ",\n".join(writer.text() for writer in writers)
-    (work / "TraceData.tla").write_text(f"---- MODULE TraceData ----\nTraces == <<\n{body}\n>>\n====\n")
+    (work / "TraceData.tla").write_text(
+        f"---- MODULE TraceData ----\nEXTENDS Integers\nTraces == <<\n{body}\n>>\n====\n"
+    )
     result = tlc.run("Trace", _configuration(writers), work, timeout_s=timeout_s, workers=1)
     if not result.is_complete:
         raise ValueError(result.report)
@@ -183,7 +188,7 @@ class _Writer:
         fields = {
             "members": _tuple(f"{{{', '.join(self.members[name] for name in names)}}}" for names in trace.members),
             "floors": _tuple(map(str, trace.floors)),
-            "owner": _tuple(str(self.clients[trace.owners.get(ballot, "")]) for ballot in ordered),
+            "owner": _tuple(str(self._owner(ballot)) for ballot in ordered),
             "waits": _tuple(str(trace.waits_ms(nonce)) for nonce in self.nonces[1:]),
             "believes": _tuple(str(trace.believes_ms(nonce)) for nonce in self.nonces[1:]),
             "never": f"{{{', '.join(str(self.clients[nonce]) for nonce in sorted(nevers))}}}",
@@ -194,6 +199,11 @@ class _Writer:
     def longest_ms(self) -> int:
         """Return the longest lease validity period of any holder in the trace."""
         return max((self.trace.believes_ms(nonce) for nonce in self.nonces[1:]), default=1)
+
+    def _owner(self, ballot: Ballot) -> int:
+        if ballot in self.trace.brought_by:
+            return -self.ranks[self.trace.brought_by[ballot]]
+        return self.clients[self.trace.owners.get(ballot, "")]
 
     def _event(self, event: Event) -> str:
         return "[" + ", ".join(f"{name} |-> {self._term(name, item)}" for name, item in event.items()) + "]"

@@ -221,6 +221,8 @@ class Watcher:
         if isinstance(intent, Vacate | Transfer) and intent.nonce and has_released(intent.nonce):
             self.lets_go(msg.key, intent.nonce)
         trace.values.setdefault(msg.ballot, msg.value)
+        if msg.next:
+            trace.brought_by[msg.ballot.with_counter(msg.next)] = msg.ballot
         trace.add(self._now_ms(), "propose", b=msg.ballot, v=msg.value)
 
     def renews(self, msg: Renew) -> None:

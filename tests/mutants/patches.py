@@ -26,6 +26,7 @@ from mutants.holding import HOLDING
 from mutants.locks import LOCKS
 from mutants.members import MEMBERS
 from mutants.moving import MOVING
+from mutants.next_ballot import NEXT_BALLOT
 from mutants.other_work import OTHER_WORK
 from mutants.places import occurrences, replaced
 from mutants.reaching import REACHING
@@ -141,7 +142,7 @@ MUTANTS = (
            (f"{NODES}::test_r2_renewal_sends_value_to_member_that_lacks_it",)),
     # --- R3 -------------------------------------------------------------------------------------------------------
     Mutant("Prepare accepts an equal ballot", "R3c H12", "Acceptor._prepare",
-           "        if msg.ballot <= register.promised:", "        if msg.ballot < register.promised:",
+           "if msg.ballot <= (register.prepared", "if msg.ballot < (register.prepared",
            (f"{R3}::test_h12_prepare_with_already_promised_ballot_is_rejected",)),
     Mutant("two incarnations use the same ballots", "R3b H12", "Proposer.next_ballot",
            "return Ballot(self.counter, self.member, self.incarnation)", "return Ballot(self.counter, self.member, 1)",
@@ -174,7 +175,7 @@ MUTANTS = (
            "promised=register.promised",
            (f"{R4}::test_h10_accepting_a_value_also_raises_the_promised_ballot",)),
     Mutant("an Accept below the promise succeeds", "R4a H10", "Acceptor._accept",
-           "        if msg.ballot < register.promised:", "        if False:",
+           "msg.ballot < (register.prepared if is_repeat else register.promised)", "False",
            (f"{R4}::test_h10_accept_below_promised_ballot_is_rejected",)),
     Mutant("the reply is sent before the commit", "R4b H27", "Acceptor",
            "        return [Persist(record)]\n\n    def _install",
@@ -313,7 +314,7 @@ MUTANTS = (
            "return Decision(Value(term, holder, duration_ms), True) if held_term",
            (f"{R7}::test_acquiring_again_with_the_same_nonce_leaves_the_lease_unchanged",)),
     Mutant("a duration outside the bounds is stored", "R7e H20", "Acceptor.handle",
-           "            _check_accept(msg)\n", "            pass\n",
+           "            _check_accept(msg, self.counter_max)\n", "            pass\n",
            (f"{R7}::test_h20_accept_with_out_of_range_value_is_rejected_and_not_stored",)),
     # --- R8 -------------------------------------------------------------------------------------------------------
     Mutant("requests of another epoch are processed", "R8a H28", "Acceptor.handle",
@@ -451,6 +452,7 @@ MUTANTS = (
     *(Mutant(*one) for one in MOVING),
     *(Mutant(*one) for one in BEHIND),
     *(Mutant(*one) for one in FIRST_RENEWAL),
+    *(Mutant(*one) for one in NEXT_BALLOT),
     *(Mutant(*one) for one in ENDPOINT_ELECTION),
     *(Mutant(*one) for one in DISK_TIMEOUT),
     *(Mutant(*one) for one in (*ADDRESSES, *ADMINISTRATION, *AROUND, *EPOCHS, *HOLDING, *LIFECYCLE)),

@@ -208,8 +208,8 @@ def test_compaction_discards_ballots_prepared_in_advance() -> None:
         who = Holder("a", "", f"{number:032x}")
         client.acquire(who, name=f"job/j{number}")
         cluster.run()
-        client.release(who, name=f"job/j{number}")
-    cluster.run(1_000)
+        client.release(who, name=f"job/j{number}", is_holder=False)
+    cluster.run(1_500)
     assert len(cluster[1].leases.states) == STEP_ITEMS + 1
     _compact(cluster)
     assert cluster[1].leases.states == {}

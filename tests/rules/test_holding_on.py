@@ -28,7 +28,19 @@ from leaderlease.wire.session import (
     lease_mark,
 )
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind, renew_for
+from support.nodes import (
+    KEY,
+    NAME,
+    Client,
+    Cluster,
+    declare,
+    holding,
+    lease_at,
+    nowhere,
+    of_kind,
+    prepared_in_advance,
+    renew_for,
+)
 
 DURATIONS = pytest.mark.parametrize("duration_ms", [3_000, None], ids=["ends", "never"])
 
@@ -370,9 +382,7 @@ def test_s4_holder_resumes_its_lease_on_a_new_node_only_after_a_majority_renews_
 def test_s4_holder_can_switch_to_a_node_that_still_considers_the_lease_vacant() -> None:
     """Node 1 ran phase 1 while the lease was vacant and does not know that node 2 has since granted the lease."""
     cluster = Cluster()
-    holding(cluster).release(ALICE)
-    cluster.run(100)
-    assert lease_at(cluster).prepared is not None
+    prepared_in_advance(cluster)
     cluster.holds = of_kind(Prepare, Accept, Chosen, source="2", target="1")
     holding(cluster, member=2, who=BOB).cut()
     again = cluster[1].client("bob, again")

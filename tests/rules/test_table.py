@@ -52,7 +52,7 @@ def test_protocol_documentation_describes_every_rule_and_pitfall() -> None:
     """Code and tests cite rules by number, so ``docs/protocol.md`` must define each one."""
     page = (TESTS.parent / "docs" / "protocol.md").read_text()
     named = re.findall(r"^\| \**([RSH]\d+)\** \| \S", page, re.MULTILINE)
-    assert named == [f"{letter}{n}" for letter, last in (("R", 9), ("S", 14), ("H", 37)) for n in range(1, last + 1)]
+    assert named == [f"{letter}{n}" for letter, last in (("R", 9), ("S", 16), ("H", 37)) for n in range(1, last + 1)]
 
 
 def test_tests_listed_in_readme_table_exist() -> None:
@@ -81,7 +81,7 @@ def test_mutation_tests_cover_the_rules_and_pitfalls_of_the_protocol() -> None:
     left_out = {word for mutant in MUTANTS for word in mutant.rule.split()} - {NO_RULE}
     holes = {name for name in ROWS if name.startswith("H")} - set(WITHOUT_A_LINE)
     rules = {f"{letter}{n}" for letter in "RSK" for n in range(1, 10)}
-    rules |= {"S11", "S12", "S14"} | {f"L{n}" for n in range(1, 25)}
+    rules |= {"S11", "S12", "S14", "S15", "S16"} | {f"L{n}" for n in range(1, 25)}
     rules |= {f"V{n}" for n in range(1, 6)}
     assert {clause.rstrip("abcdefgh") for clause in CLAUSES} == rules
     assert left_out == set(CLAUSES) | holes | {f"F{n}" for n in range(1, 10)}

@@ -50,7 +50,7 @@ def _continues(earlier: Value, later: Value) -> bool:
 class _Key:
     """The checker's state for one register."""
 
-    __slots__ = ("accepts", "acks", "chosen", "duel", "epoch", "owners", "standbys", "top", "top_value")
+    __slots__ = ("accepts", "acks", "brought_by", "chosen", "duel", "epoch", "owners", "standbys", "top", "top_value")
 
     def __init__(self) -> None:
         self.accepts: dict[Ballot, Value] = {}
@@ -60,6 +60,8 @@ class _Key:
         """The ballots that alternating proposers have prepared since a value was last chosen."""
         self.owners: dict[int, str] = {}
         self.standbys: set[Ballot] = set()
+        self.brought_by: dict[Ballot, Ballot] = {}
+        """For each next ballot, the ballot whose Accept asked for its promise (S15)."""
         self.top = ZERO
         self.epoch = 0
         """The epoch in which ``top`` was chosen."""
@@ -140,6 +142,7 @@ class MemberJudge:
             self._renewed(node, target, message)
         elif kind is Prepare:
             self._prepare(node, message)
+            counts["phase 1 ran while the declaration was read"] += message.if_undeclared
             if message.seen:
                 self._shown.add((target, message.key, message.ballot))
                 counts["evidence shown"] += 1
@@ -222,6 +225,10 @@ class MemberJudge:
             self.counts["a standby ballot proposed the next holder"] += 1
             if seen is None or (message.key, attempt.seen()[0], digest(seen)) not in self._released:
                 self.violated(f"belief: {node.name} ends a term of {message.key} that its holder has not released (S7)")
+        if (brought_by := self._key(message.key).brought_by.get(message.ballot)) is not None:
+            self.counts["the next ballot proposed the next holder"] += 1
+            if seen is None or (message.key, brought_by, digest(seen)) not in self._released:
+                self.violated(f"belief: {node.name} uses the next ballot of {message.key} without a release (S15)")
         if seen is None or seen.holder is None or not seen.is_permanent or attempt.nonce == seen.nonce:
             return
         if message.value != seen:
@@ -298,9 +305,14 @@ class MemberJudge:
         if record is not None and record.value is not None and record.accepted == message.ballot:
             self._arm(message.key, record.value.nonce, node.member)
         before = self._promised.get((node.member, message.key), ZERO)
+        if self._key(message.key).brought_by.get(before) == message.ballot:
+            self.counts["an Accept was repeated below its next ballot"] += 1
+            return
         if message.ballot < before:
             self.violated(f"promise: {node.name} accepts {message.ballot} of {message.key} after promising {before}")
-        self._promised[node.member, message.key] = message.ballot
+        if message.next > node.disk.ceiling:
+            self.violated(f"durability: {node.name} promises the next ballot of {message.key} above its ceiling (S15)")
+        self._promised[node.member, message.key] = message.ballot.with_counter(message.next or message.ballot.counter)
 
     def _renewed(self, node: "Node", target: str, message: Renewed) -> None:
         renew = self._renews.get((target, message.attempt))
@@ -423,6 +435,8 @@ class MemberJudge:
 
     def _accept(self, node: "Node", message: Accept) -> None:
         key, ballot, value = self._key(message.key), message.ballot, message.value
+        if message.next:
+            key.brought_by[ballot.with_counter(message.next)] = ballot
         before = key.accepts.get(ballot)
         if before is not None:
             if before != value:

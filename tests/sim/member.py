@@ -220,6 +220,7 @@ class Node:
         self.referee.restarted(self)
         engine = connect_parts(self.driver, name=self.name, auto_declare=self.world.plan.auto_declare)
         self.engine_parts = engine
+        engine.sessions.openings.level_of = lambda member: self.peers.directory.reported_level(member)
         self._judge_copies()
         engine.changes.replace_after_ms = self.world.plan.replace_after_ms
         engine.changes.on_dismissed.append(lambda: self.process.later(MOVED_LINGER_S * 1000, self._exit))

@@ -65,4 +65,6 @@ FOUND = {
     439326465808: "false alarm: a late renewal reached an expired lease during a compaction "
     "(rules/test_k9.py::test_k9_expired_lease_can_be_renewed_during_compaction_unless_it_is_promised_to_a_rival)",
     439326465876: "false alarm: a node was back 5 ms after a power loss, and did not reset a holder's new connection",
+    35: "a release waited for the answer of a member that had restarted, and delayed the holder's next ballot "
+    "(node/engine/core/test_driver_attempts.py::test_s6_running_attempt_is_repeated_to_a_member_that_connects)",
 }

@@ -215,13 +215,13 @@ class Bench:
 
 
 def acquire(bench: Bench) -> dict[str, float]:
-    """Measure the acquire latency of one client when every acquire needs both Paxos phases."""
+    """Measure the acquire latency of one client that takes the same lease again at once."""
     result = bench.run("acquire", prefix=fresh("acquire"), count=bench.sizes.acquires)
     return {"p50": result["p50_ms"], "p99": result["p99_ms"]}
 
 
 def prepared(bench: Bench) -> dict[str, float]:
-    """Measure a single client's acquire latency when the node has completed Paxos phase 1 in advance."""
+    """Measure a single client's acquire latency for leases that have been vacant for a moment."""
     result = bench.run("prepared", prefix=fresh("prepared"), count=bench.sizes.acquires)
     return {"p50": result["p50_ms"], "p99": result["p99_ms"]}
 

@@ -22,14 +22,14 @@ from leaderlease.load import session_load
 PREPARED: Final = 40
 """Number of leases per batch in the ``prepared`` workload.
 
-The leases are released together, left idle until the node has run Paxos phase 1, and then acquired one by one.
+The leases are released together, left idle for a moment, and then acquired one by one.
 """
 PREPARED_PAUSE_S: Final = 0.08
-"""The delay between batches. It must exceed the 25 ms after which a node runs Paxos phase 1 in advance."""
+"""The delay between batches. It must exceed the 25 ms after which a node before 0.10.0 runs Paxos phase 1."""
 
 
 async def acquire(endpoints: Sequence[str], prefix: str, count: int) -> dict[str, Any]:
-    """Measure acquire latency when a lease is reacquired immediately, so that both Paxos phases are needed."""
+    """Measure acquire latency when a lease is reacquired immediately, with the promises from its last grant."""
     latencies = []
     async with leaderlease.connect(endpoints) as client:
         for i in range(-count // 10, count):
@@ -42,7 +42,7 @@ async def acquire(endpoints: Sequence[str], prefix: str, count: int) -> dict[str
 
 
 async def prepared(endpoints: Sequence[str], prefix: str, count: int) -> dict[str, Any]:
-    """Measure acquire latency for leases that have been vacant long enough for the node to complete Paxos phase 1."""
+    """Measure acquire latency for leases that have been vacant for a moment. Every version needs only phase 2."""
     latencies: list[float] = []
     async with leaderlease.connect(endpoints) as client:
         for turn in range(1 + -(-count // PREPARED)):

@@ -40,6 +40,10 @@ class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False)
         """The epoch in which this ballot is valid."""
         return epoch_of(self.counter)
 
+    def with_counter(self, counter: int) -> "Ballot":
+        """Return the ballot of the same proposer with another counter."""
+        return Ballot(counter, self.member, self.incarnation)
+
     def __str__(self) -> str:
         return f"{shown_counter(self.counter)}.{self.member[:8]}.{self.incarnation}"
 

@@ -22,6 +22,8 @@ DETAILS_LEVEL = 5
 """The first protocol level that supports ``DetailsRequest``."""
 REPLACES_LEVEL = 6
 """The first protocol level that keeps ``Spec.replaces``, and reports only chosen declarations in an exact read."""
+UNDECLARED_LEVEL = 7
+"""The first protocol level at which a member checks ``Prepare.if_undeclared``."""
 
 
 class Hello(SessionMessage, frozen=True, tag="hello"):

@@ -31,7 +31,7 @@ from leaderlease.paxos.messages import (
 from leaderlease.paxos.register import Learned
 from leaderlease.wire.session import Denied, Granted, KeepAlive
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, of_kind
+from support.nodes import KEY, NAME, Cluster, of_kind, prepared_in_advance
 from support.traffic import Traffic
 
 OTHER = "l/shop/other"
@@ -141,12 +141,7 @@ def test_request_to_resume_an_invalid_term_is_denied_immediately() -> None:
     The client therefore does not have to wait for a timeout (H18, R6).
     """
     cluster = Cluster()
-    client = cluster[1].client()
-    client.acquire(ALICE)
-    cluster.run(50)
-    client.release(ALICE)
-    cluster.run(50)
-    assert cluster[1].leases.states[KEY].prepared is not None
+    client = prepared_in_advance(cluster)
     client.acquire(BOB, held_term=7)
     cluster.run()
     assert [answer.name for answer in client.got(Denied)] == [NAME]

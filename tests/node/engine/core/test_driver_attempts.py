@@ -6,7 +6,8 @@ from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept, Accepted, Pong, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Outcome, Write
-from support.core import BOB
+from leaderlease.wire.session import Granted
+from support.core import ALICE, BOB
 from support.nodes import KEY, Cluster, holding, nowhere, of_kind, seal
 from support.traffic import Traffic, deliver_held
 
@@ -207,3 +208,17 @@ def test_ballot_timeout_ignores_round_trip_time_of_disconnected_member() -> None
     deliver_held(cluster, 1_000)
     cluster.crash(3)
     assert _timeout_ms(cluster) == ATTEMPT_TIMEOUT_MS
+
+
+def test_s6_running_attempt_is_repeated_to_a_member_that_connects() -> None:
+    """An attempt that waits for a lost answer until its timeout delays every other ballot for the lease."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Prepare)
+    alice = cluster[1].client("alice")
+    alice.acquire(ALICE)
+    cluster.run()
+    assert not alice.got(Granted)
+    cluster.loses = nowhere
+    cluster.restart(2)
+    cluster.run()
+    assert alice.got(Granted)

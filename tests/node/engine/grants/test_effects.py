@@ -15,7 +15,7 @@ from leaderlease.paxos.messages import Accepted, Chosen, Peeked, Prepare, Promis
 from leaderlease.paxos.proposer import Phase, Prepared
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, of_kind, reacquire, wake
+from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, of_kind, prepared_in_advance, reacquire, wake
 from support.steps import TEXT
 from support.traffic import Traffic
 
@@ -97,8 +97,7 @@ def test_node_finishes_handling_one_event_before_it_handles_a_nested_event() -> 
 def test_prepared_ballot_is_kept_until_another_ballot_supersedes_it() -> None:
     cluster = Cluster()
     prepared = cluster[1].leases.prepared
-    holding(cluster).release(ALICE)
-    cluster.run(100)
+    prepared_in_advance(cluster)
     wake(cluster)
     assert list(prepared.prepared) == [KEY]
     holding(cluster, 2, who=BOB)

@@ -47,7 +47,7 @@ def test_s10_idle_lease_retains_only_a_few_small_objects() -> None:
         return _kept(cluster)
 
     before = use(0)
-    assert len(cluster[1].leases.prepared.prepared) == NAMES
+    assert len(cluster[1].leases.next_ballots) == NAMES
     more = use(NAMES) - before
     each = {kind: count / NAMES for kind, count in more.items() if count >= NAMES}
     # Each of the three nodes keeps a register, its disk record and the watch history. The serving node also keeps a
@@ -65,7 +65,6 @@ def test_s10_idle_lease_retains_only_a_few_small_objects() -> None:
         "View",
         "Transition",
         "list",
-        "Lease",
         "Prepared",
     }
-    assert sum(each.values()) <= 45
+    assert sum(each.values()) <= 46

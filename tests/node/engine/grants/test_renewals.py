@@ -75,7 +75,7 @@ def test_r5_leases_are_reacquired_without_throttling_if_a_majority_rejects_renew
     seq = alice.keepalive()
     cluster.run(200)
     assert alice.got(LeaseConfirmed) == [LeaseConfirmed(NAME, ALICE.nonce, seq)]
-    assert cluster[2].register().accepted == cluster[2].register().promised == _held(cluster).ballot
+    assert cluster[2].register().accepted == cluster[2].register().prepared == _held(cluster).ballot
 
 
 def test_r5_leases_are_reacquired_gradually_if_only_one_member_rejects_renewals(
@@ -95,7 +95,7 @@ def test_r5_leases_are_reacquired_gradually_if_only_one_member_rejects_renewals(
         alice.keepalive()
         cluster.run(200)
     registers = [cluster[2].register(f"l/{name}") for name in NAMES]
-    assert all(register.promised == register.accepted for register in registers)
+    assert all(register.prepared == register.accepted for register in registers)
     assert {answer.failed for answer in alice.got(KeptAlive)} == {()}
 
 

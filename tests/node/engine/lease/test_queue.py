@@ -10,17 +10,19 @@ from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Accepted, Chosen, Peek, Peeked, Prepare, Promise, Renew
-from leaderlease.wire.session import CancelRequest, Denied, Failed, Granted, LeaseConfirmed, Lost
+from leaderlease.wire.session import CancelRequest, Denied, Failed, Granted, LeaseConfirmed, Lost, Spec
 from support.core import ALICE, BOB, CHARLIE
 from support.nodes import (
     KEY,
     NAME,
     Cluster,
     between,
+    declare,
     holding,
     lease_at,
     nowhere,
     of_kind,
+    prepared_in_advance,
     reacquire,
     refuse_renewals_at,
     wake,
@@ -205,6 +207,7 @@ def test_no_ballot_starts_while_local_acceptor_considers_lease_held() -> None:
 def test_node_waits_for_expiry_before_retrying_a_ballot_for_a_held_lease() -> None:
     """Node 2 missed the grant, and learns that the lease is held when its first ballot is rejected (H8)."""
     cluster = Cluster()
+    declare(cluster, Spec(5_000), member=3)
     cluster.loses = lambda source, target, message: target == "2"
     holding(cluster, duration_ms=5_000)
     cluster.loses = of_kind(Renew, Chosen, target="2")
@@ -219,6 +222,7 @@ def test_node_waits_for_expiry_before_retrying_a_ballot_for_a_held_lease() -> No
 def test_preempted_ballot_is_retried_after_backoff() -> None:
     """A rejection due to a higher ballot must neither fail the acquire request nor cause an immediate retry (R3)."""
     cluster = Cluster()
+    declare(cluster, Spec(1_000), member=3)
     for member in (2, 3):
         cluster[member].driver.on_message("3", Prepare(1, KEY, Ballot(30, "3", 1), ""))
     cluster.run()
@@ -342,10 +346,7 @@ def test_disconnected_candidate_is_removed_from_queue() -> None:
 def test_ballot_prepared_in_advance_is_discarded_when_preempted() -> None:
     """A higher ballot invalidates the promises that the node collected (R3)."""
     cluster = Cluster()
-    alice = holding(cluster, duration_ms=1_000)
-    alice.release(ALICE)
-    cluster.run(100)
-    assert lease_at(cluster).prepared is not None
+    prepared_in_advance(cluster)
     cluster[2].client("bob").acquire(BOB)
     cluster.run(100)
     assert lease_at(cluster).prepared is None

@@ -418,7 +418,7 @@ def test_h35_acquire_request_is_dropped_if_client_disconnects_during_declaration
     cluster.let_through()
     cluster.run(500)
     assert gone.session.waits == {}
-    assert cluster[1].driver.stats.ballots_started == 0
+    assert [cluster[member].holder() for member in (1, 2, 3)] == ["", "", ""]
 
 
 def test_watches_are_removed_when_connection_closes() -> None:

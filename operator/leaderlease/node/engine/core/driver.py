@@ -28,7 +28,7 @@ from leaderlease.node.engine.core.release_writer import ReleaseWriter
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.node.engine.core.vacant import VacantLeases
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Effect, Persist, Record, Respond
-from leaderlease.paxos.ballot import ZERO
+from leaderlease.paxos.ballot import ZERO, ceiling_ballot
 from leaderlease.paxos.membership import SEAL_KEY, Configuration
 from leaderlease.paxos.messages import (
     Accept,
@@ -54,7 +54,7 @@ from leaderlease.paxos.messages import (
     SyncRequest,
     WrongEpoch,
 )
-from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Phase, Proposer, Send
+from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Phase, Proposer, Send, Transfer
 from leaderlease.paxos.reconfiguration import Plan
 from leaderlease.paxos.register import Learned
 from leaderlease.storage.base import Storage
@@ -243,6 +243,11 @@ class Driver:
             self.reaches.pop(member, None)
             self.round_trip_ms.pop(member, None)
             self.stats.peer(member).disconnected()
+        else:
+            # S6: its answer was lost with the connection. An attempt that waited for its timeout, up to 8 s, would
+            # delay the holder's next ballot.
+            for running in list(self.attempts.values()):
+                self._send_all([send for send in running.attempt.repeat() if send[0] == member])
         for call in self.hooks.on_peer_change:
             call(member, is_up)
 
@@ -292,7 +297,11 @@ class Driver:
     def _carry_out(self, effects: list[Effect]) -> None:
         for effect in effects:
             if type(effect) is Respond:
-                self.reply(effect.origin, effect.reply)
+                reply = effect.reply
+                if type(reply) is Accepted and effect.origin != self.member and self.hooks.is_awaited(reply.key):
+                    # S15: a head start for the proposer's next candidate would starve the one that waits here.
+                    reply = Accepted(reply.key, reply.ballot, is_awaited=True)
+                self.reply(effect.origin, reply)
             elif type(effect) is Persist:
                 record = effect.record
                 self.storage.append(record, partial(self._durable, record))
@@ -361,6 +370,12 @@ class Driver:
     def _on_acceptor_request(self, origin: str, message: Prepare | Accept | Peek) -> None:
         if message.epoch < self.acceptor.latest_epoch and origin != self.member:
             self.hooks.on_behind(origin)
+        if type(message) is Prepare and message.if_undeclared and self.hooks.is_declared(message.key):
+            # S16: the declaration may exclude the candidate. A Nack must name a higher ballot to end the attempt.
+            self.reply(origin, Nack(message.key, message.ballot, ceiling_ballot(message.ballot.counter)))
+            return
+        if type(message) is Prepare and origin != self.member:
+            self.hooks.on_awaited_elsewhere(message.key)
         effects = self.acceptor.handle(origin, message, self.ports.now_ms())
         if type(message) is Peek:
             effects = self._with_waiting(message, effects)
@@ -368,6 +383,8 @@ class Driver:
             # Observe the ballot only after the acceptor has validated it, so that the proposer never adopts an invalid
             # counter (H12).
             self.proposer.observe(message.ballot)  # type: ignore[union-attr]
+            if type(message) is Accept and message.next > self.proposer.counter:
+                self.proposer.observe(message.ballot.with_counter(message.next))
             if type(message) is Accept and effects and type(effects[0]) is Respond and type(effects[0].reply) is Nack:
                 for call in self.hooks.on_accept_rejected:
                     call(message)
@@ -421,6 +438,8 @@ class Driver:
         intent: Intent | None,
         on_end: AttemptEnd,
         on_accept: Callable[[], None] = lambda: None,
+        *,
+        if_undeclared: bool = False,
     ) -> Attempt:
         """Start a Paxos attempt with a new ballot. If ``intent`` is None, only phase 1 is run.
 
@@ -429,7 +448,7 @@ class Driver:
         Accept may already have been sent.
 
         Each register has at most one running attempt. Starting a new attempt discards the previous one, like
-        ``abandon``.
+        ``abandon``. For ``if_undeclared``, see ``Prepare``.
         """
         awaited = frozenset(self.connected)
         attempt = Attempt(
@@ -442,6 +461,8 @@ class Driver:
             awaited=awaited,
             floor=self.configuration.floor,
         )
+        attempt.if_undeclared = if_undeclared
+        self._ask_for_next(attempt, intent)
         self.stats.ballots_started += 1
         self._run(attempt, on_end=on_end, on_accept=on_accept, sends=attempt.start())
         return attempt
@@ -451,9 +472,15 @@ class Driver:
     ) -> None:
         """Run phase 2 of a Paxos attempt that completed phase 1 in advance, so that only one round trip is needed."""
         attempt.awaited = frozenset(self.connected)
+        self._ask_for_next(attempt, intent)
         sends = attempt.propose(intent)
         self._run(attempt, on_end=on_end, on_accept=on_accept, sends=sends)
         self._after_step(attempt)
+
+    def _ask_for_next(self, attempt: Attempt, intent: Intent | None) -> None:
+        """Reserve the next ballot if the attempt grants a lease with a duration (S15)."""
+        if isinstance(intent, Acquire | Transfer) and intent.duration_ms is not None:
+            attempt.next = self.proposer.next_ballot().counter
 
     def abandon(self, key: str) -> Attempt | None:
         """Cancel and return the running Paxos attempt for ``key``, without sending messages or calling its callback."""
@@ -540,6 +567,7 @@ class Driver:
 
     def _on_nack(self, origin: str, message: Nack) -> None:
         self.proposer.observe(message.promised)
+        self.hooks.on_next_declined(message.key)
         attempt = self._current(message.key, message.ballot)
         if attempt is not None:
             self.stats.ballots_rejected["promised"] += 1
@@ -551,6 +579,10 @@ class Driver:
         if attempt is not None:
             attempt.on_accepted(origin, message)
             self._after_step(attempt)
+        if not message.next:
+            self.hooks.on_next_declined(message.key)
+        if message.is_awaited:
+            self.hooks.on_awaited_elsewhere(message.key)
 
     def _on_wrong_epoch(self, origin: str, message: WrongEpoch) -> None:
         self.stats.ballots_rejected["epoch"] += 1

@@ -17,6 +17,14 @@ class Hooks:
         """Returns the candidates waiting at this node, to be included in a Peek reply."""
         self.serves: Callable[[str], bool] = lambda key: False
         """Returns whether this node serves the lease holder, to be included in a Peek reply."""
+        self.is_awaited: Callable[[str], bool] = lambda key: False
+        """Returns whether a candidate waits for the lease at this node."""
+        self.is_declared: Callable[[str], bool] = lambda key: False
+        """Returns whether this node has a declaration of the lease."""
+        self.on_awaited_elsewhere: Callable[[str], None] = lambda key: None
+        """Called when another member reports a waiting candidate for a register, or starts a ballot for it."""
+        self.on_next_declined: Callable[[str], object] = lambda key: None
+        """Called when a member answers an Accept of this node without the promise of the next ballot (S15)."""
         self.on_unready: Callable[[tuple[str, ...]], None] = lambda pods: None
         """Called with the unready pods when another member forwards a readiness report."""
         self.on_accepted: list[Callable[[Record], None]] = []

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from leaderlease.log_fields import about
-from leaderlease.node.engine.core.client_session import SPEC
+from leaderlease.node.engine.core.client_session import LEASE, SPEC
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
@@ -131,6 +131,15 @@ class Declarations:
             on_spec(AUTOMATIC if self.is_automatic else None, "")
         else:
             self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
+
+    def is_declared(self, key: str) -> bool:
+        """Return whether this node has a declaration of the lease with this register key."""
+        return key[len(LEASE) :] in self.declared
+
+    def is_presumed_automatic(self, name: str) -> bool:
+        """Return whether ``look_up`` has to read from a majority, and admits everybody if it finds no declaration."""
+        is_cached = name in self.declared or self._undeclared_until_ms.get(name, 0) > self._driver.ports.now_ms()
+        return self.is_automatic and not is_cached
 
     def read_exact(self, name: str, on_read: Callable[[Exact | None, str], None]) -> None:
         """Read the chosen declaration (rule 6). If the read fails, ``on_read`` gets None and the reason."""

@@ -2,7 +2,8 @@
 
 Rule 1: this module makes no decisions. Only ``handle`` in ``lease/machine.py`` changes a lease's state.
 Rule 2: events are handled one at a time. Events triggered by an effect are queued.
-Rule 3: a lease with no holder, candidates or pending releases uses no memory beyond its register.
+Rule 3: a lease with no holder, candidates or pending releases uses no memory beyond its register, except for a
+        bounded number of ballots that are prepared in advance.
 """
 
 from collections import Counter, deque
@@ -17,6 +18,7 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.grants.next_ballots import NextBallots
 from leaderlease.node.engine.grants.prepared import PreparedLeases
 from leaderlease.node.engine.lease import effects, events, state
 from leaderlease.node.engine.lease.candidates import request_key
@@ -80,6 +82,7 @@ class Leases:
         self.on_granted: Callable[[str], None] = lambda key: None
         self.on_lock_outdated: Callable[[Chosen], None] = lambda message: None
         self.prepared = PreparedLeases(lambda key: self.take(key, events.PrepareAllowed()))
+        self.next_ballots = NextBallots()
         self._rank_of: dict[str, int] = {}
         self._timers: dict[str, Timer] = {}
         self._callers: dict[int, OnEnd] = {}
@@ -109,8 +112,31 @@ class Leases:
         """Recompute the member order for a new epoch, and discard ballots prepared in the previous epoch (K7)."""
         self._rank_of = {member: rank for rank, member in enumerate(self._driver.quorum.ordered)}
         self.prepared.clear()
+        self.next_ballots.clear()
         keys = [key for key, lease in self.states.items() if lease.prepared or lease.standby]
         self._driver.background.run(in_steps(keys, lambda key: self.take(key, events.EpochOpened(self._driver.epoch))))
+
+    def on_peer_change(self, member: str, is_up: bool) -> None:
+        """Discard the next ballots when a member connects. If it has restarted, its ceiling rejects them (R5)."""
+        if is_up and member in self._driver.quorum.members:
+            self.next_ballots.clear()
+
+    def is_awaited(self, key: str) -> bool:
+        """Return whether a candidate waits for the lease at this node."""
+        lease = self.states.get(key)
+        return lease is not None and lease.queue.next is not None and lease.queue.next.is_waiting
+
+    def on_awaited_elsewhere(self, key: str) -> None:
+        """Let another node's candidate go first after the grant that this node is making or renewing (S15)."""
+        self.next_ballots.discard(key)
+        lease = self.states.get(key)
+        if lease is not None and (lease.attempt or lease.tenure) and not lease.is_awaited_elsewhere:
+            self.take(key, events.AwaitedElsewhere())
+
+    def prepare_undeclared(self, key: str) -> None:
+        """Run phase 1 for a lease while its declaration is being read (S16)."""
+        if self.prepared.has_room_for_request():
+            self.take(key, events.PrepareAllowed(if_undeclared=True))
 
     # --- events ----------------------------------------------------------------------------------------------
 
@@ -161,7 +187,7 @@ class Leases:
             term = register.value.term
             remaining_ms = register.remaining_ms(now_ms)
             is_awaited = lease.queue.size and lease.queue.has_other_than(value.nonce)
-            if is_awaited or (remaining_ms and type(event) is events.AcquireRequested):
+            if is_awaited or lease.is_awaited_elsewhere or (remaining_ms and type(event) is events.AcquireRequested):
                 view = driver.chosen.views.get(key[len(LEASE) :])
                 promised = register.promised
                 chosen = view.ballot if view else ZERO
@@ -183,6 +209,7 @@ class Leases:
             promised=promised,
             chosen=chosen,
             order=order,
+            next_ballot=self.next_ballots.usable(key, register.promised if register is not None else ZERO),
         )
 
     def _order(self, register: Register) -> HandoverOrder:
@@ -192,7 +219,7 @@ class Leases:
         # Versions that report no epoch refuse renewals after any newer promise.
         keeps_renewing = register.since is not None and all(driver.epochs.get(peer) for peer in peers)
         place, promised_place = places(
-            self._rank_of, driver.member, accepted=register.accepted, promised=register.promised
+            self._rank_of, driver.member, accepted=register.accepted, promised=register.prepared
         )
         return HandoverOrder(
             place=place,
@@ -345,6 +372,8 @@ class Leases:
             is_prepared = effect.intent is None and attempt.phase is Phase.PREPARED
             if effect.intent is None:
                 self.prepared.ended(key, attempt.keep() if is_prepared else None)
+            elif (following := attempt.keep_next()) is not None:
+                self.next_ballots.keep(key, following)
             value = attempt.decision.value if attempt.decision is not None else None
             answered = attempt.accepted if value is not None else attempt.promises
             ended = events.BallotFinished(
@@ -360,6 +389,10 @@ class Leases:
             )
             self.take(key, ended)
 
+        # R3: a ballot proposes once.
+        next_ballot = self.next_ballots.discard(key)
+        if next_ballot is not None and next_ballot is effect.standby:
+            driver.stats.ballots_started += 1
         prepared = self.prepared.take(key) if effect.is_prepared else None
         prepared = effect.standby or prepared
         # K7: promises of an earlier epoch are void.
@@ -369,7 +402,14 @@ class Leases:
             )
             driver.resume(attempt, effect.intent, on_end=on_end, on_accept=on_accept)
         else:
-            driver.start(key, nonce=effect.nonce, intent=effect.intent, on_end=on_end, on_accept=on_accept)
+            driver.start(
+                key,
+                nonce=effect.nonce,
+                intent=effect.intent,
+                on_end=on_end,
+                on_accept=on_accept,
+                if_undeclared=effect.if_undeclared,
+            )
 
     def _start_standby(self, key: str, effect: effects.StartStandby) -> None:
         def on_end(attempt: Attempt) -> None:
@@ -510,7 +550,9 @@ class Leases:
         driver = self._driver
         value = driver.released.take(message)
         if value is None:
+            self._wake_if_value_was_missed(message)
             return
+        self.next_ballots.record_release(message.key, message.ballot)
         driver.chosen.ended(message.key[len(LEASE) :], value.term, "released")
         is_local = origin == driver.member
         if is_local or message.key in self.states:
@@ -518,6 +560,15 @@ class Leases:
                 ballot=message.ballot, value=value, is_local=is_local, successor=plain_name(message.successor)
             )
             self.take(message.key, event)
+
+    def _wake_if_value_was_missed(self, message: Release) -> None:
+        """Wake the candidates at the release of a value that this member has rejected, for example for their ballot."""
+        lease = self.states.get(message.key)
+        if lease is None or lease.pause is not state.Pause.LEASE_HELD:
+            return
+        register = self._driver.acceptor.registers.get(message.key)
+        if register is None or register.accepted < message.ballot:
+            self.take(message.key, events.LeaseExpired(is_local=False))
 
     def on_chosen(self, origin: str, message: Chosen) -> None:
         """Handle a ``Chosen`` message, in which another node reports that a majority has accepted a lease value."""

@@ -12,6 +12,8 @@ from leaderlease.paxos.proposer import Prepared
 
 PREPARED_MAX: Final = 10_000
 """Maximum number of vacant leases for which this node keeps a prepared ballot."""
+REQUESTED_MAX: Final = 2 * PREPARED_MAX
+"""Above this many prepared ballots, none is prepared while a declaration is read. Cancelled requests leave theirs."""
 PREPARING_MAX: Final = 32
 """Maximum number of leases prepared concurrently. A client crash can leave thousands of leases vacant at once."""
 
@@ -34,6 +36,10 @@ class PreparedLeases:
         if len(self.queue) < PREPARED_MAX:
             self.queue.append(key)
         self._next()
+
+    def has_room_for_request(self) -> bool:
+        """Return whether phase 1 may run for a request that has not been admitted yet."""
+        return len(self.prepared) < REQUESTED_MAX
 
     def ended(self, key: str, prepared: Prepared | None) -> None:
         """Record the result of Paxos phase 1 for a lease, and start phase 1 for the next lease in the queue.

@@ -213,7 +213,17 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
             if candidate.held_term:
                 _answer_if_queued(step, DenyRequest(candidate, event.seen, event.free_in_ms))
             deny_non_waiting(step, event.seen, event.free_in_ms)
-            pause_while_held(step, event.free_in_ms)
+            _wait_for_holder(step, candidate, event.free_in_ms)
+
+
+def _wait_for_holder(step: Step, candidate: Candidate, free_in_ms: int | None) -> None:
+    value = step.context.value
+    if candidate.is_waiting and value is not None and value.nonce == candidate.nonce:
+        # This member accepted the candidate, and has missed or rejected the value that won. Only a backoff delays a
+        # candidate that seems to hold the lease, and this member would not notice the winner's release.
+        _back_off(step)
+    else:
+        pause_while_held(step, free_in_ms)
 
 
 def finish_transferring(step: Step, attempt: Transferring, event: events.BallotFinished) -> None:

@@ -96,6 +96,7 @@ def release_value(
     elif value.is_permanent:
         queue_release(step, PendingRelease(value.nonce, ReleaseKind.RELEASED, caller))
     else:
+        vacancy.yield_if_awaited(step)
         step.effects.append(StopTimers(ballots, value, successor))
         step.effects.append(AnswerRelease(caller=caller, term=value.term))
 

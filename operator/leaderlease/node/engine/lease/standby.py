@@ -80,9 +80,12 @@ def record_release(step: Step, ballot: Ballot) -> None:
 
 
 def usable_promises(step: Step) -> Prepared | None:
-    """Return the promises collected in advance if they can now be used to propose the next holder (rule 1)."""
+    """Return the promises collected in advance if they can now be used to propose the next holder (rule 1).
+
+    Without a standby ballot, these are the promises that came with this node's last grant (S15).
+    """
     standby = step.lease.standby
     if standby is None or standby.prepared is None or not standby.is_released:
-        return None
+        return step.context.next_ballot
     # After a higher promise, the members would reject the ballot.
     return standby.prepared if standby.prepared.ballot == step.context.promised else None

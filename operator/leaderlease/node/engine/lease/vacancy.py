@@ -45,6 +45,22 @@ def on_timers_stopped(step: Step, event: events.TimersStopped) -> None:
         lease.pause = None
     else:
         pause_queue(step, Pause.YIELDING, SUCCESSOR_GRACE_MS)
+    lease.is_awaited_elsewhere = False
+
+
+def on_awaited_elsewhere(step: Step, event: events.AwaitedElsewhere) -> None:
+    """Remember until the release that a candidate at another node wants the lease."""
+    step.lease.is_awaited_elsewhere = True
+
+
+def yield_if_awaited(step: Step) -> None:
+    """At a release, let another node's candidate go before those that arrive here afterwards.
+
+    A client that asks again at once could otherwise win every race against the candidate that has waited.
+    """
+    order = step.context.order
+    if order is not None and step.lease.is_awaited_elsewhere and not step.lease.queue.size:
+        pause_queue(step, Pause.YIELDING, STANDBY_GRACE_STEPS * order.step_ms + step.context.yield_ms)
 
 
 def _schedule_handover(step: Step, *, is_local: bool) -> None:
@@ -54,6 +70,8 @@ def _schedule_handover(step: Step, *, is_local: bool) -> None:
     candidate has left.
     """
     order = step.context.order
+    if step.lease.is_awaited_elsewhere and step.lease.pause is Pause.YIELDING and not step.lease.queue.size:
+        return
     if order is None or not order.promised_place or not step.lease.queue.size:
         schedule_next_ballot(step, is_local=is_local)
     elif order.promised_place == order.place:
@@ -66,13 +84,13 @@ def schedule_next_ballot(step: Step, *, is_local: bool) -> None:
     """Schedule the ballot for the next candidate, either immediately or after other nodes have had their turn.
 
     ``is_local`` means that the lease was released through this node. In that case, if no candidate is waiting, phase 1
-    is scheduled in advance instead.
+    is scheduled in advance instead, unless the promises came with the last grant.
     """
     lease = step.lease
     context = step.context
     if not lease.queue.size:
         lease.pause = None
-        if is_local:
+        if is_local and context.next_ballot is None:
             schedule_check(step, PREPARE_AHEAD_MS)
     elif is_local and lease.consecutive_grants % CONSECUTIVE_GRANTS_MAX:
         lease.pause = None
@@ -96,5 +114,6 @@ def on_prepare_allowed(step: Step, event: events.PrepareAllowed) -> None:
     lease = step.lease
     context = step.context
     is_unused = not (lease.attempt or lease.tenure or lease.queue.size or lease.pending_releases or lease.prepared)
-    if is_unused and context.remaining_ms == 0 and context.is_connected:
-        start_ballot(step, Preparing(), StartBallot(nonce="", intent=None))
+    is_needed = context.next_ballot is None and not (event.if_undeclared and (lease.pause or context.is_stalled))
+    if is_unused and is_needed and context.remaining_ms == 0 and context.is_connected:
+        start_ballot(step, Preparing(), StartBallot(nonce="", intent=None, if_undeclared=event.if_undeclared))

@@ -1,5 +1,6 @@
 """Checks acquire requests against the lease declaration, and queues the eligible clients as candidates."""
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -27,7 +28,7 @@ from leaderlease.parsing.values import TEXT_CHARS_MAX, UID_CHARS_MAX, plain_line
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
 from leaderlease.paxos.messages import CandidateInfo
 from leaderlease.wire.reasons import NOT_DECLARED
-from leaderlease.wire.session import AcquireRequest, Failed, Spec
+from leaderlease.wire.session import UNDECLARED_LEVEL, AcquireRequest, Failed, Spec
 
 WAITS_MAX: Final = 20_000
 """Maximum number of pending acquire requests per session."""
@@ -48,6 +49,7 @@ class Admission:
         locks: Locks,
         readiness: Readiness,
         preferences: Preferences,
+        level_of: Callable[[str], int | None],
     ) -> None:
         self._driver = driver
         self._reads = reads
@@ -56,6 +58,7 @@ class Admission:
         self._locks = locks
         self._readiness = readiness
         self._preferences = preferences
+        self._level_of = level_of
         self.refusals = Refusals(driver.ports.now_ms)
 
     def on_acquire(self, session: Session, message: AcquireRequest) -> None:
@@ -96,7 +99,19 @@ class Admission:
             # A current holder continues regardless of the declaration, or learns that its term has ended.
             self._add_candidate(session, message, self._declarations.declared.get(message.name, AUTOMATIC))
             return
+        # A candidate that is not ready first lets the others go, so its ballot must not disturb theirs.
+        if (
+            self._declarations.is_presumed_automatic(message.name)
+            and not message.is_unready
+            and self._do_all_check_declarations()
+        ):
+            self._leases.prepare_undeclared(LEASE + message.name)
         self._declarations.look_up(message.name, partial(self._admit, session, message))
+
+    def _do_all_check_declarations(self) -> bool:
+        """Return whether every member that is reachable checks ``Prepare.if_undeclared``."""
+        peers = self._driver.connected - {self._driver.member}
+        return all((self._level_of(peer) or 0) >= UNDECLARED_LEVEL for peer in peers)
 
     def _admit(self, session: Session, message: AcquireRequest, spec: Spec | None, text: str) -> None:
         why_not = _refusal_reason(session.principal, message.name, message.holder, spec)

@@ -117,6 +117,7 @@ class Sessions:
             locks=locks,
             readiness=readiness,
             preferences=preferences,
+            level_of=lambda member: self.openings.level_of(member),  # The node sets it later.
         )
         self.openings = Openings(driver, declarations)
         self.queries = Queries(
