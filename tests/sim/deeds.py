@@ -185,8 +185,30 @@ class Deeds:
         if not holding:
             return
         actor, campaign = chance.choice(holding)
+        self._start_polling(actor, campaign, 500 + 1_500 * chance.random(), chance.choice([2.0, 10.0]))
+
+    def _poll_stale_node(self, chance: random.Random) -> None:
+        """Keep a holder's node from hearing its peers for longer than the duration, and poll it meanwhile.
+
+        The holder renews through another node, so the lease expires only at this one.
+        """
+        holding = [(actor, campaign) for actor, campaign in self._campaigns(Phase.HELD) if campaign.duration_ms]
+        if not holding:
+            return
+        actor, campaign = chance.choice(holding)
+        assert campaign.duration_ms is not None
+        span_ms = (campaign.duration_ms + campaign.owner.lock_delay_ms) * chance.uniform(1.2, 2.5)
+        pairs = [(other, actor.node) for other in self.world.plan.node_names if other != actor.node]
+        self.world.faults.cut(pairs, f"what its peers say to {actor.node}", span_ms)
+        self.counts["a node that missed the renewals was polled"] += 1
+        # The first request comes late, because an unanswered one keeps the poller from sending another.
+        self._start_polling(actor, campaign, span_ms * 1.2, 10.0, after_ms=span_ms * chance.uniform(0.85, 1.0))
+
+    def _start_polling(
+        self, actor: Actor, campaign: Campaign, span_ms: float, every_ms: float, *, after_ms: float = 0.0
+    ) -> None:
         poller = Actor(self.world, f"{actor.process.host}/poll", [actor.node])
-        until_ms, every_ms = self.engine.now + 500 + 1_500 * chance.random(), chance.choice([2.0, 10.0])
+        until_ms = self.engine.now + span_ms
 
         def ask() -> None:
             if self.engine.now > until_ms or self.world.is_healed:
@@ -196,4 +218,4 @@ class Deeds:
             self.counts["a holder's node was polled"] += self.world.referee.believes(actor, campaign)
             poller.process.later(every_ms, ask)
 
-        poller.process.soon(ask)
+        poller.process.later(after_ms, ask)

@@ -62,6 +62,7 @@ DEEDS = (
     "slow_disks",
     "move_while_asked",
     "poll",
+    "poll_stale_node",
     "redeclare",
     "change_members",
 )
@@ -72,6 +73,8 @@ MACHINES_MIN = 5
 """The minimum number of node machines in a run with membership changes."""
 DEED_SHARE = 0.2
 """The fraction of seeds in which each of ``DEEDS`` is enabled."""
+UNCONTENDED_SHARE = 0.2
+"""The fraction of seeds in which each lease has one regular client. Waiting candidates hide the paths without them."""
 DURATIONS_MS = (100, 150, 300, 300, 500, 1_000, 1_000, 2_000, 3_000)
 
 
@@ -156,6 +159,8 @@ class Plan:
     """The base probability that a node crashes or is partitioned at each step of a membership change."""
     replace_after_ms: int = 0
     has_storms: bool = False
+    is_uncontended: bool = False
+    """Whether each lease has one regular client until the faults end. Other clients only poll it."""
 
     @property
     def node_names(self) -> list[str]:
@@ -173,6 +178,7 @@ class Plan:
         weather = self.weather
         return (
             f"{self.nodes} nodes, {self.clients} clients, {len(self.leases)} leases ({leases}), "
+            f"{'uncontended, ' if self.is_uncontended else ''}"
             f"{self.active_ms / 1000:.0f} s, {'datagrams' if weather.is_datagram else 'streams'} "
             f"{weather.latency_ms:g} ms, fsync {self.fsync_ms:g} ms, rho {self.rho_ppm} ppm, "
             f"a fault every {self.fault_every_ms:.0f} ms of: {' '.join(self.faults) or 'none'}, "
@@ -313,6 +319,9 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
         _add_changes(plan, cut)
     if seed % 10 == STORM_DIGIT and may_have_storms:
         _add_storms(plan, cut)
+    elif random.Random(f"uncontended {seed}").random() < UNCONTENDED_SHARE:
+        plan.is_uncontended = True
+        plan.deeds += tuple({"poll_stale_node"} - {*plan.deeds, *cut.without})
     if plan.is_declared:
         plan.auto_declare = draw.random() < 0.5
     if cut.active_ms is not None:
@@ -329,5 +338,6 @@ def plan_of_changes(seed: int, changes: tuple[str, ...], interruptions: float) -
     cut = Cut(without=FAULTS + DEEDS, active_ms=6_000.0, clients=3, leases=("sim/l0", "sim/l1"))
     plan = make_plan(seed, cut, may_have_storms=False)
     _add_changes(plan, cut)
+    plan.is_uncontended = False
     plan.deeds, plan.changes, plan.interruptions = ("change_members",), changes, interruptions
     return plan

@@ -410,10 +410,16 @@ class World:
             self.start_client(actor.name)
 
     def _want_in(self, actor: Actor, lease: Lease, delay_ms: float) -> None:
-        if self.actors.get(actor.name) is not actor:
+        if self.actors.get(actor.name) is not actor or not self._is_regular(actor, lease):
             return
         is_waiting = self.is_healed or self.engine.random.random() < self.plan.patience
         actor.process.later(delay_ms, lambda: actor.want(lease, is_waiting or self.is_healed))
+
+    def _is_regular(self, actor: Actor, lease: Lease) -> bool:
+        plan = self.plan
+        if self.is_healed or not plan.is_uncontended:
+            return True
+        return actor.name == plan.client_names[plan.leases.index(lease) % plan.clients]
 
     def end_idling(self) -> None:
         """Let clients ask for the idle leases again."""
