@@ -70,7 +70,9 @@ class Rows(MemoryDisk):
     def begin(self, boot_nonce: str) -> None:
         """Record a new node incarnation on the disk."""
         super().begin(boot_nonce)
-        self._enter([(MEMBER, "", Self(self.member, self.boot.incarnation, self.boot.boot_nonce, self.boot.earlier))])
+        boot = self.boot
+        mine = Self(self.member, boot.incarnation, boot.boot_nonce, boot.earlier, keeps_notes=True, keeps_expiries=True)
+        self._enter([(MEMBER, "", mine)])
 
     def write(self, batch: Sequence[tuple[str, Body]]) -> None:
         """Apply one transaction atomically, as the rows that production code would write."""
@@ -236,6 +238,11 @@ class Disk(MemoryStorage):
         self._engine.later(self._engine.random.random() * 0.2, self.deliver, self._process)
         if self._queue and not self._is_over:
             self._ask()
+
+    def records_to_be(self) -> dict[str, Record]:
+        """Return the records that the disk has once the queued records and removals are written."""
+        records = self._disk.records | {key: body for key, body, _, _ in self._queue if type(body) is Record}
+        return {key: one for key, one in records.items() if one.value is not None or one != removal(key)}
 
     def heal(self) -> None:
         """Clear all injected faults."""

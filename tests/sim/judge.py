@@ -119,6 +119,10 @@ class MemberJudge:
         for name, key in before.items():
             self._key(name).chosen = key.chosen
 
+    def was_released(self, key: str, ballot: Ballot, value: Value) -> None:
+        """Record a release from before the run."""
+        self._released.add((key, ballot, digest(value)))
+
     def _key(self, key: str) -> _Key:
         found = self._keys.get(key)
         if found is None:
@@ -378,6 +382,8 @@ class MemberJudge:
             if member == node.member and before.epoch == acceptor.epoch:
                 register = acceptor.registers.get(key)
                 promised = register.promised if register is not None else acceptor._floor
+                if acceptor.is_unloaded(key):
+                    promised = max(promised, node.disk.records[key].promised)
                 if promised < before:
                     self.violated(f"promise: {node.name} promised {before} of {key} and restarts at {promised} (R5)")
         for key, register in acceptor.registers.items():
@@ -396,6 +402,9 @@ class MemberJudge:
                 self.counts["a compaction found a lease expired"] += (
                     acceptor.spared is not None and key in acceptor.expired
                 )
+                continue
+            if node.disk.records[key].expired:
+                # V2: ``shelves.py`` checks that no timer runs beside this note.
                 continue
             waits_ms, due_ms = register.expires_ms - now_ms, value.duration_ms + value.lock_delay_ms
             if waits_ms < due_ms:
@@ -494,7 +503,7 @@ class MemberJudge:
         handed = self._handed.pop(node.member, {})
         for record in node.disk.records.values():
             is_vote = not node.driver.acceptor.is_sealed or handed.get(record.key) == record.accepted
-            self.installed(node, record, is_vote=is_vote)
+            self.installed(node, record, is_whole=not record.expired, is_vote=is_vote)
 
     def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
         """Register a record that a member has stored durably, and check agreement if its value is now chosen.

@@ -300,6 +300,8 @@ class Node:
     def sends(self, member: str, message: Any) -> None:
         """Pass an outgoing peer message to all checkers and observers."""
         self.referee.sent(self, member, message)
+        if self.world.vacancies:
+            self.world.vacancies.checker.sent(self, member, message)
         if self.world.plan.changes:
             self.world.epochs.sent(self, member, message)
             self.world.timers.sent(self, message)
@@ -332,6 +334,9 @@ class Node:
         for key, register in self.driver.acceptor.registers.items():
             if register.value is not None:
                 record = Record(key, register.promised, register.accepted, register.value)
+                self.referee.installed(self, record, is_whole=False)
+        for key, record in self.disk.records.items():
+            if self.driver.acceptor.is_unloaded(key):
                 self.referee.installed(self, record, is_whole=False)
 
     def hello(self) -> Hello:

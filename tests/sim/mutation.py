@@ -2,6 +2,9 @@
 
     python tests/sim/mutation.py [--minutes M] [--seeds N] [--all] [--table] [WORD...]
 
+The mutants of vacant leases on disk get the seeds from ``SHELVING_FROM`` on instead, of which only those run that
+reach that code.
+
 Prints how many seeds it took to kill each mutant, and which check failed; ``--table`` prints a table. Every mutant gets
 a few seeds first, and survivors get more until the time runs out. Results are saved in ``build/sim-mutants.json``, and
 the next run resumes from them unless the production code or the simulator has changed.
@@ -28,12 +31,15 @@ TESTS = Path(__file__).resolve().parent.parent
 ROOT = TESTS.parent
 sys.path.insert(0, str(TESTS))
 from mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
+from mutants.vacant import VACANT  # noqa: E402
+from sim.plan import SHELVING_FROM  # noqa: E402
 
 REPLACED = (
     "storage/sqlite.py",
     "storage/writer.py",
     "storage/directory.py",
     "storage/wal.py",
+    "storage/lookups.py",
     "controller/",
     "sidecar/",
     "cli/",
@@ -48,6 +54,11 @@ COSTS_TIME = "it only delays an answer"
 SECOND_LINE = "another rule protects this, so a failure needs a second bug"
 SHOWN_ONLY_IF_IT_LIFTS = "proposers show evidence only where it lifts a guard"
 NOT_REACHED = {
+    "an acceptor answers for a lease that it has not read": SECOND_LINE,
+    "an outdated record is read while the node runs": "a simulated disk is damaged only while its node is down",
+    "stored expiries are trusted after a version that ignores them": "all members here have the same version",
+    "a learner keeps all vacant leases in memory": "it costs only memory",
+    "a member does not catch up on leases on disk": "a majority has each value, and a change of members copies it",
     "the holder's own ballot counts as evidence": SHOWN_ONLY_IF_IT_LIFTS,
     "evidence above the asking ballot counts": SHOWN_ONLY_IF_IT_LIFTS,
     "a renewal is acknowledged for another value": "one ballot has one value (R3)",
@@ -181,7 +192,9 @@ class Campaign:
             (operator / path.relative_to(self._scratch / "operator")).write_text(text)
             environ = dict(os.environ, PYTHONPATH=str(operator), PYTHONDONTWRITEBYTECODE="1")
             script = str(self._scratch / "tests" / "sim" / "swarm.py")
-            command = [sys.executable, script, "--seeds", f"{first}:{end}", "--first", "--workers", "1"]
+            base = SHELVING_FROM if any(mutant.name == one[0] for one in VACANT) else 0
+            command = [sys.executable, script, "--seeds", f"{base + first}:{base + end}", "--first", "--workers", "1"]
+            command += ["--vacancies"] if base else []
             left_s, own_s = max(1.0, self._until - time.monotonic()), SEED_TIMEOUT_S * (end - first)
             try:
                 done = subprocess.run(
@@ -191,7 +204,7 @@ class Campaign:
                 return Found(first) if left_s < own_s else Found(end, "it does not end")
         failed = FAILED.search(done.stdout)
         if failed is not None:
-            return Found(int(failed[1]) + 1, failed[2].partition(":")[0][:60])
+            return Found(int(failed[1]) - base + 1, failed[2].partition(":")[0][:60])
         return Found(end) if done.returncode == 0 else Found(0, f"BROKEN: {done.stderr.strip()[-200:]}")
 
 

@@ -75,6 +75,9 @@ DEED_SHARE = 0.2
 """The fraction of seeds in which each of ``DEEDS`` is enabled."""
 UNCONTENDED_SHARE = 0.2
 """The fraction of seeds in which each lease has one regular client. Waiting candidates hide the paths without them."""
+SHELVING_FROM = 500
+SHELVING_DIGITS = (0, 1, 2)
+"""From that seed on, vacant leases leave memory in the seeds that end in these digits. Most of them change members."""
 DURATIONS_MS = (100, 150, 300, 300, 500, 1_000, 1_000, 2_000, 3_000)
 
 
@@ -92,6 +95,26 @@ class Lease:
         """Return the lease's declaration with the given duration."""
         deadline_ms, period_ms = self.renew_deadline_ms, self.retry_period_ms
         return Spec(duration_ms, self.lock_delay_ms, renew_deadline_ms=deadline_ms, retry_period_ms=period_ms)
+
+
+@dataclass(frozen=True)
+class Shelving:
+    """The lowered limits of a run in which nodes move vacant leases to their disks. See ``vacancies.py``.
+
+    Attributes:
+        kept: The number of unused vacant leases that a node keeps in memory.
+        page: The number of records in one read.
+        stored: The number of vacant leases with which the first disks start.
+        earlier_readers: The machines that ask for copies without sums.
+    """
+
+    kept: int
+    sweep_ms: int
+    expired_kept_ms: int
+    page: int
+    digest_ms: int
+    stored: int
+    earlier_readers: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -161,6 +184,7 @@ class Plan:
     has_storms: bool = False
     is_uncontended: bool = False
     """Whether each lease has one regular client until the faults end. Other clients only poll it."""
+    shelving: Shelving | None = None
 
     @property
     def node_names(self) -> list[str]:
@@ -183,6 +207,7 @@ class Plan:
             f"{weather.latency_ms:g} ms, fsync {self.fsync_ms:g} ms, rho {self.rho_ppm} ppm, "
             f"a fault every {self.fault_every_ms:.0f} ms of: {' '.join(self.faults) or 'none'}, "
             f"besides: {' '.join(self.deeds + self.changes) or 'nothing'}"
+            f"{f', {self.shelving}' if self.shelving else ''}"
         )
 
 
@@ -278,6 +303,34 @@ def _add_storms(plan: Plan, cut: Cut) -> None:
     plan.patience, plan.reads_every_ms = 1.0, 2_000.0
 
 
+def _add_shelving(plan: Plan) -> None:
+    """Make the nodes keep at most one unused vacant lease in memory."""
+    draw = random.Random(f"shelves {plan.seed}")
+    plan.shelving = Shelving(
+        kept=draw.choice([0, 0, 1]),
+        sweep_ms=draw.choice([20, 100, 300]),
+        expired_kept_ms=draw.choice([0, 0, 300]),
+        page=draw.choice([2, 4, 16]),
+        digest_ms=draw.choice([700, 2_000]),
+        stored=draw.choice([0, 3, 12]),
+        earlier_readers=tuple(name for name in plan.node_names if draw.random() < 0.1),
+    )
+    # A declared lease stays in memory.
+    plan.is_declared, plan.auto_declare = plan.is_declared and draw.random() < 0.15, True
+
+
+def _shelve(plan: Plan, cut: Cut) -> None:
+    """Make vacant leases leave memory, and favor changes of members and compactions."""
+    draw = random.Random(f"shelving {plan.seed}")
+    plan.leases = plan.leases[:12]
+    if draw.random() < 0.6 and "change_members" not in plan.deeds + cut.without:
+        plan.deeds += ("change_members",)
+        _add_changes(plan, cut)
+    if plan.changes and "compact" not in cut.without:
+        plan.changes += ("compact",)
+    _add_shelving(plan)
+
+
 def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) -> Plan:
     """Generate the plan for a seed and apply ``cut`` to it."""
     draw = random.Random(f"plan {seed}")
@@ -322,6 +375,8 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
     elif random.Random(f"uncontended {seed}").random() < UNCONTENDED_SHARE:
         plan.is_uncontended = True
         plan.deeds += tuple({"poll_stale_node"} - {*plan.deeds, *cut.without})
+    if seed >= SHELVING_FROM and seed % 10 in SHELVING_DIGITS:
+        _shelve(plan, cut)
     if plan.is_declared:
         plan.auto_declare = draw.random() < 0.5
     if cut.active_ms is not None:
@@ -340,4 +395,11 @@ def plan_of_changes(seed: int, changes: tuple[str, ...], interruptions: float) -
     _add_changes(plan, cut)
     plan.is_uncontended = False
     plan.deeds, plan.changes, plan.interruptions = ("change_members",), changes, interruptions
+    return plan
+
+
+def plan_of_vacancies(seed: int, changes: tuple[str, ...], interruptions: float) -> Plan:
+    """Return a plan as ``plan_of_changes`` does, in which vacant leases leave memory."""
+    plan = plan_of_changes(seed, changes, interruptions)
+    _add_shelving(plan)
     return plan

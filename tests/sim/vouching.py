@@ -114,7 +114,8 @@ class Vouching:
         ):
             # A lost disk grants nothing. A restart, or an epoch opening that is already durable, starts a full timer.
             record = disk.records.get(key)
-            return record is not None and record.value is not None and record.value.nonce == span.nonce
+            value = record.value if record is not None and not record.expired else None
+            return value is not None and value.nonce == span.nonce
         register = node.driver.acceptor.registers.get(key)
         if register is None or register.value is None or register.value.nonce != span.nonce:
             return False

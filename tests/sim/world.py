@@ -7,6 +7,7 @@ faults stop, and every requested lease must be held again within ``PROGRESS_MS``
 import logging
 from collections import Counter
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -38,6 +39,7 @@ from sim.roster import Roster
 from sim.storms import Storms
 from sim.timers import TimerChecker
 from sim.trace import show_write
+from sim.vacancies import Vacancies
 from support.checkers.belief import check_belief
 from support.checkers.history import Violation
 from support.checkers.progress import check_progress
@@ -107,6 +109,7 @@ class World:
         self.roster = Roster(self)
         self.roster.found(plan.node_names[: plan.nodes - plan.spare])
         self.changes, self.interruptions, self.epochs = Changes(self), Interruptions(self), EpochChecker(self)
+        self.vacancies = Vacancies(self) if plan.shelving else None
         self.images: dict[str, Rows] = {}
         """The contents of disks before a rollback. The protocol is not responsible for data lost that way."""
         self.nodes: dict[str, Node] = {}
@@ -132,7 +135,8 @@ class World:
         level = logger.level
         logger.setLevel(logging.CRITICAL + 1)
         try:
-            self._run()
+            with self.vacancies.limits() if self.vacancies else nullcontext():
+                self._run()
         except Violation as error:
             violation = str(error)
         except Exception as error:  # report an exception like any other violation
@@ -147,6 +151,8 @@ class World:
 
     def _run(self) -> None:
         plan, engine = self.plan, self.engine
+        if self.vacancies:
+            self.vacancies.fill()
         for name in plan.node_names:
             self.chronicle.went(name)
             self.start_node(name)
@@ -158,6 +164,8 @@ class World:
         self._plan_reads()
         self.faults.begin()
         Deeds(self).begin()
+        if self.vacancies:
+            self.vacancies.begin()
         engine.run(plan.active_ms)
         self._end_changes(self.heal() + CHANGE_MS)
         healed_ms = engine.now
@@ -216,6 +224,8 @@ class World:
         self.engine.say("net", "ALL FAULTS END")
         self.is_healed = True
         self.flaps.clear()
+        if self.vacancies:
+            self.end_idling()
         self.faults.heal()
         weather = self.network.weather
         weather.loss = weather.doubled = weather.spike = 0.0
@@ -278,6 +288,8 @@ class World:
         backups.append(disk.copy())
         node = self.nodes[name] = Node(self, configuration, member, disk)
         self.engine.say(name, f"starts: incarnation {disk.boot.incarnation}, {len(disk.records)} records")
+        if self.vacancies:
+            self.vacancies.started(node)
         node.start()
         self.chronicle.started(node)
         if self.flaps.get(name):
