@@ -52,6 +52,9 @@ class Stranger:
         except RemoteProtocolError:
             # A bit has flipped on the way.
             return
+        if self._kind == "other members" and self._target.configuration.epoch != self._hello.epoch:
+            # The target has opened another epoch meanwhile, so it no longer compares the members.
+            return
         for message in messages:
             if isinstance(message, Hello):
                 self._world.referee.violated(f"honesty: {self._target.name} accepts an invalid peer: {self._kind} (R8)")
