@@ -180,10 +180,9 @@ async def failover(work: Work, clients: Clients) -> Result:
                 lease = await client.acquire(name, "bench")
                 longest = max(longest, time.monotonic() - latest)
                 latest = time.monotonic()
-                is_last = ended.is_set()  # Read before the release: only the next acquire shows a pause in it.
-                await lease.release()
-                if is_last:
+                if ended.is_set():
                     return 1000 * longest
+                await lease.release()
             await asyncio.sleep(STEADY_PAUSE_S)
 
     return {"pauses_ms": await asyncio.gather(*map(loop, connected, names))}

@@ -190,7 +190,8 @@ class Kubernetes(Etcd):
         super().start()
         server = ApiServer(self._home)
         self._stack.callback(server.stop)
-        server.start_api(etcd=self._urls, is_audited=False)
+        # The namespace with delays has no default route from which the server could learn an address.
+        server.start_api(etcd=self._urls, is_audited=False, options=["--advertise-address=127.0.0.1"])
         self._servers += server.processes.values()
         self._endpoints = [str(server.kubeconfig)]
         self.version = server.request("GET", "/version")["gitVersion"].removeprefix("v")

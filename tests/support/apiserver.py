@@ -93,7 +93,7 @@ class ApiServer:
         )
         self.start_api()
 
-    def start_api(self, etcd: Sequence[str] = (), *, is_audited: bool = True) -> None:
+    def start_api(self, etcd: Sequence[str] = (), *, is_audited: bool = True, options: Sequence[str] = ()) -> None:
         """Start the API server and wait until it is ready. If ``etcd`` is given, use the etcd at those URLs."""
         home = self.home
         audit = (f"--audit-policy-file={home}/audit-policy.json", f"--audit-log-path={self.audit_log}")
@@ -114,6 +114,7 @@ class ApiServer:
             *(audit if is_audited else ()),
             f"--audit-log-maxsize={AUDIT_MB_MAX}",
             *("--audit-log-mode=blocking", "--endpoint-reconciler-type=none"),
+            *options,
         )
         until("the API server is ready", self._is_ready, READY_TIMEOUT_S)
 

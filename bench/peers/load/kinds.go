@@ -239,16 +239,17 @@ func failover(ctx context.Context, w work) result {
 		for {
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 			release, err := clients[i].acquire(attempt, name)
-			isLast := ended.Load() // Read before the release: only the next acquire shows a pause in it.
 			if err == nil {
 				longest, latest = max(longest, time.Since(latest)), time.Now()
+				if ended.Load() {
+					cancel()
+					return milliseconds(longest)
+				}
 				err = release(attempt)
 			}
 			cancel()
 			if err != nil {
 				name = w.name(rand.Int()) // The failed attempt may have left its lock taken.
-			} else if isLast {
-				return milliseconds(longest)
 			}
 			time.Sleep(steadyPause)
 		}
