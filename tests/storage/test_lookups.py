@@ -1,12 +1,13 @@
 """Tests for what a node reads from its disk while it runs, and for the records that it leaves there at a start (V1)."""
 
+import contextlib
 import shutil
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.errors import CorruptRecord
+from leaderlease.errors import CorruptRecord, StorageError
 from leaderlease.paxos.register import Record
 from leaderlease.storage import writer
 from leaderlease.storage.directory import DATABASE, read_image, wal_of
@@ -131,3 +132,25 @@ def test_database_is_verified_without_changing_a_file(
     contents = read_image(crashed)
     assert (contents.problems, contents.records) == ([], _released(20))
     assert {path: path.read_bytes() for path in crashed.iterdir()} == files
+
+
+@pytest.mark.parametrize("name", [DATABASE, wal_of(Path(DATABASE)).name])
+def test_r9_files_with_a_damaged_header_are_left_as_they_are(
+    owner: Owner, directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """SQLite deletes a log that it takes for empty or stale."""
+    monkeypatch.setattr("leaderlease.storage.directory.LOG_BYTES", 1)
+    storage = owner.open(directory)
+    owner.store(storage, *_released(1))
+    crashed = tmp_path / "crashed"
+    with storage._writer.mutex:
+        shutil.copytree(directory, crashed)
+    storage.close()
+    whole = (crashed / name).read_bytes()
+    flipped = [whole[:at] + bytes([whole[at] ^ 1 << at % 3]) + whole[at + 1 :] for at in range(100)]
+    for number, damaged in enumerate([*flipped, *(whole[:size] for size in (0, 1, 99, 100))]):
+        (crashed / name).write_bytes(damaged)
+        files = {path: path.read_bytes() for path in crashed.iterdir()}
+        with contextlib.suppress(StorageError):
+            read_image(crashed)
+        assert {path: path.read_bytes() for path in crashed.iterdir()} == files, f"damage {number}"

@@ -31,6 +31,8 @@ SQLITE_MIN: Final = (3, 36)
 
 The WAL bugs in later versions affect only databases with multiple connections.
 """
+HEADER_BYTES: Final = 100
+"""The size of a database's header."""
 LOG_BYTES: Final = 8 << 20
 """Preallocated size of the write-ahead log, large enough for the unbatched commits between two checkpoints."""
 logger = logging.getLogger("leaderlease.storage")
@@ -276,10 +278,10 @@ def read_image(directory: Path, unloaded: Unloaded | None = None) -> Contents:
         raise WrongDirectory(f"{directory} contains no LeaderLease data: specify the data directory of a node")
     try:
         wal = read_wal(wal_of(path))
-        # SQLite would delete the log of an empty database.
+        # SQLite would delete the log of a database that it takes for empty.
         with path.open("rb") as file:
-            if not file.read(1):
-                raise corrupt(directory, [f"{DATABASE} is empty"])
+            if len(file.read(HEADER_BYTES)) < HEADER_BYTES:
+                raise corrupt(directory, [f"{DATABASE} is empty or truncated"])
         with contextlib.closing(_open_to_read(path, wal)) as connection:
             for pragma in ("locking_mode=EXCLUSIVE", "synchronous=OFF"):
                 connection.execute(f"PRAGMA {pragma}").fetchone()
