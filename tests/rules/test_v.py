@@ -215,6 +215,30 @@ def test_v3_member_catches_up_on_leases_that_the_others_have_only_on_disk() -> N
     assert on_disk(cluster, 3) == dict.fromkeys(names(10), 1)
 
 
+def test_v3_copy_that_began_during_a_compaction_is_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Member 3 drops two leases after it has compared them with a page, and before it learns of the next epoch."""
+    keep_in_memory(monkeypatch, 2)
+    cluster = filled(30)
+    cluster.compact(run_ms=400)
+    late = cluster[3]
+    late.membership.compaction._is_awaited = lambda: True
+    cluster.run(6_000)
+    cluster.loses = lambda source, target, message: target == "3"
+    known = late.membership.known
+    cluster[1].membership.propose(encode_configuration(known.next(known.members[::2])), lambda chosen: None)
+    cluster.run(100)
+    cluster.crash(2)
+    cluster.loses, cluster.holds = of_kind(Moved), of_kind(CopyPage)
+    late.membership._ask("1")
+    cluster.run()
+    late.driver.on_message("1", cluster.held.pop()[2])
+    late.driver.vacant.delete(late.membership.compaction._drop_loaded([LEASE + name for name in names(2)]))
+    cluster.loses = cluster.holds = nowhere
+    late.driver.on_message("1", Moved(cluster[1].membership.known))
+    cluster.run(8_000)
+    assert (late.driver.epoch, on_disk(cluster, 3)) == (3, {})
+
+
 # --- V4 ----------------------------------------------------------------------------------------------------------
 
 

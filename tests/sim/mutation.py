@@ -57,6 +57,8 @@ NOT_REACHED = {
     "an acceptor answers for a lease that it has not read": SECOND_LINE,
     "an outdated record is read while the node runs": "a simulated disk is damaged only while its node is down",
     "stored expiries are trusted after a version that ignores them": "all members here have the same version",
+    "a member that has missed an epoch is a source for it": "a removed node must still wait for the epoch before",
+    "a copy outlives the compaction during which it began": "the next epoch must be announced a moment after a page",
     "a learner keeps all vacant leases in memory": "it costs only memory",
     "a member does not catch up on leases on disk": "a majority has each value, and a change of members copies it",
     "the holder's own ballot counts as evidence": SHOWN_ONLY_IF_IT_LIFTS,

@@ -139,6 +139,9 @@ class Membership:
         self.known = configuration
         for call in self.on_known:
             call(configuration)
+        if driver.acceptor.spared is not None:
+            # V3: a copy has not noticed what the compaction dropped, so the sums might never confirm it.
+            self._unfollow_all()
         driver.seal(configuration)
         self._tell_all()
         self._follow()
@@ -336,6 +339,10 @@ class Membership:
             followed.timer.cancel()
         self.compaction.free([followed.copy.entries, followed.copy.differing])
 
+    def _unfollow_all(self) -> None:
+        for member in list(self._followed):
+            self._unfollow(member)
+
     def on_copy_request(self, origin: str, message: CopyRequest) -> None:
         """Respond to a peer's ``CopyRequest`` with a page of this node's registers."""
         # V4: a member that has missed a whole epoch may have taken over leases of a later one.
@@ -504,8 +511,7 @@ class Membership:
         for call in self.on_opened:
             call(target)
         self._follow_until_ms = 0
-        for member in list(self._followed):
-            self._unfollow(member)
+        self._unfollow_all()
         # A later configuration may have been chosen meanwhile.
         driver.seal(self.known)
         self._tell_all()
