@@ -207,6 +207,7 @@ async def test_damaged_record_ends_the_connection_with_the_error(pair: Pair) -> 
     await until_async(lambda: len(pair.app.events) == 2)
     assert pair.app.received == b"good"
     assert isinstance(pair.app.events[1], ssl.SSLError)
+    assert pair.stream.get_extra_info("peercert") is None, "a hello before the damage is still authenticated"
 
 
 async def test_handshake_that_takes_too_long_is_closed_without_telling_the_application(pair: Pair) -> None:

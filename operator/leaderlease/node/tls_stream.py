@@ -38,6 +38,7 @@ class TlsStream(asyncio.Protocol):
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._error: Exception | None = None
+        self._certificate: object = None
         self._timer = None
         self._is_made = self._is_closing = False
 
@@ -76,6 +77,8 @@ class TlsStream(asyncio.Protocol):
             if not self._is_made:
                 self._tls.do_handshake()
                 self._stop_timer()
+                # OpenSSL refuses to tell it after an error, or in the middle of a change of keys.
+                self._certificate = self._tls.getpeercert()
                 self._is_made = True
                 self._app.connection_made(cast(asyncio.Transport, self))
             while self._incoming.pending or self._tls.pending():
@@ -132,7 +135,7 @@ class TlsStream(asyncio.Protocol):
 
     def get_extra_info(self, name: str) -> Any:
         """Return the verified ``peercert``, or what the TCP transport knows by that name."""
-        return self._tls.getpeercert() if name == "peercert" else self._tcp.get_extra_info(name)
+        return self._certificate if name == "peercert" else self._tcp.get_extra_info(name)
 
     def pause_reading(self) -> None:
         """Stop reading from the socket."""
