@@ -84,6 +84,7 @@ ROWS: Final = (
     Row("sessions", "node_mib", "node with 10 000 TLS sessions, peak", "MiB", 400.0),
     Row("sessions", "node_percent", "  each renews a lease of 15 s", "% of a core", None),
     Row("sessions", "slowest_ms", "  slowest renewal", "ms", None),
+    Row("sessions", "repeated", "  acquires repeated", "", None),
     Row("sessions", "lost", "  leases lost", "", 0),
     Row("change", "pause", "change of members: longest pause", "ms", 250.0),
     Row("change", "lost", "  of 10 000 leases of 1 s, lost", "", 0),

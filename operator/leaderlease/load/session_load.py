@@ -16,7 +16,9 @@ from leaderlease.wire import tls
 from leaderlease.wire.session import Denied, Failed, Granted, KeepAlive, KeptAlive, Lost, own_hello
 
 OPENING_AT_ONCE: Final = 32
-"""How many sessions connect and acquire at a time."""
+"""How many sessions connect and acquire at a time. On a busy machine, more would miss the time limit for a hello."""
+REPEATS_MAX: Final = 3
+"""How often a session repeats an acquire that found no majority in time, as the SDK does."""
 SPARE_FILES: Final = 64
 RENEW_DEADLINE_SHARE: Final = 2 / 3
 """A lease is lost if it is not renewed for this share of its duration, as with the default of a LeaderLease."""
@@ -51,9 +53,10 @@ class Keeper:
         self._early_ms = 0
         self._sent: dict[int, float] = {}
         self._renewed_s = math.inf
-        self._granted: asyncio.Future[None] = self._loop.create_future()
+        self._answer: asyncio.Future[Any] = self._loop.create_future()
         self._is_lost = False
         self.slowest_s = 0.0
+        self.repeats = 0
         session.on_message = self._on_message
 
     @property
@@ -68,9 +71,16 @@ class Keeper:
         Raises:
             ConnectionError: The acquire was rejected.
         """
-        self._renewed_s = time.monotonic()
-        self._session.acquire(name, holder_named("bench"), self._duration_ms, is_waiting=True)
-        await self._granted
+        holder = holder_named("bench")
+        while True:
+            self._answer = self._loop.create_future()
+            self._renewed_s = time.monotonic()
+            self._session.acquire(name, holder, self._duration_ms, is_waiting=True)
+            if type(answer := await self._answer) is Granted:
+                break
+            if type(answer) is not Failed or answer.code != "quorum" or self.repeats == REPEATS_MAX:
+                raise ConnectionError(str(answer))
+            self.repeats += 1
         # Spread the keepalives over the period, like those of independent clients.
         self._loop.call_later(random.uniform(0, self._period_ms / 1000), self._renew)
 
@@ -92,34 +102,32 @@ class Keeper:
                 self._renewed_s = max(self._renewed_s, sent_s)
         elif kind is Lost:
             self._is_lost = True
-        elif kind is Granted and not self._granted.done():
-            self._granted.set_result(None)
-        elif kind in (Denied, Failed) and not self._granted.done():
-            self._granted.set_exception(ConnectionError(str(message)))
+        elif kind in (Granted, Denied, Failed) and not self._answer.done():
+            self._answer.set_result(message)
 
 
 async def open_all(count: int, open_one: Callable[[int], Awaitable[None]]) -> None:
-    """Call ``open_one`` with each number below ``count``, ``OPENING_AT_ONCE`` at a time."""
-    numbers = iter(range(count))
+    """Call ``open_one`` with each number below ``count``, ``OPENING_AT_ONCE`` at a time.
 
-    async def open_some() -> None:
-        for number in numbers:
-            await open_one(number)
-
-    await asyncio.gather(*(open_some() for _ in range(OPENING_AT_ONCE)))
+    Each group waits for the previous one. A node that is behind serves the newest client first, so with a steady
+    supply of newer ones, the oldest would wait forever.
+    """
+    for first in range(0, count, OPENING_AT_ONCE):
+        await asyncio.gather(*map(open_one, range(first, min(count, first + OPENING_AT_ONCE))))
 
 
 async def keep(keepers: Sequence[Keeper], seconds: float) -> dict[str, Any]:
     """Let the keepers renew for ``seconds``, between the lines "ready" and "done".
 
-    Returns: The number of leases that were ``lost``, and the longest wait for a renewal (``slowest_ms``). Both include
-    the time in which the sessions were opened.
+    Returns: The number of leases that were ``lost``, the longest wait for a renewal (``slowest_ms``), and the acquires
+    that were ``repeated``. All include the time in which the sessions were opened.
     """
     print("ready", flush=True)
     await asyncio.sleep(seconds)
     lost = sum(keeper.is_lost for keeper in keepers)
     print("done", flush=True)
-    return {"lost": lost, "slowest_ms": 1000 * max(keeper.slowest_s for keeper in keepers)}
+    slowest_ms = 1000 * max(keeper.slowest_s for keeper in keepers)
+    return {"lost": lost, "slowest_ms": slowest_ms, "repeated": sum(keeper.repeats for keeper in keepers)}
 
 
 async def sessions(
