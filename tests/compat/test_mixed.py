@@ -121,6 +121,21 @@ def test_older_node_and_current_node_form_a_majority_that_can_renew_a_lease(rele
         assert (info["state"], info["term"]) == ("held", 1)
 
 
+@pytest.mark.parametrize("release", RELEASES[-1:], ids=str)
+def test_lease_is_acquired_again_at_every_node_of_a_mixed_quorum(release: Release, tmp_path: Path) -> None:
+    """The older node ignores the request for the next promise, and its own ballots may start below it (S15)."""
+    terms = []
+    with MixedQuorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release) as quorum:
+        until_connected(quorum)
+        for endpoint in quorum.endpoints * 2:
+            with blocking.connect([endpoint]) as client:
+                for _ in range(3):
+                    lease = client.acquire("mixed/again", "pod", duration="60s")
+                    terms.append(lease.term)
+                    lease.release()
+    assert terms == sorted(set(terms))
+
+
 def test_mixed_version_quorum_serves_clients_from_disks_written_by_0_1_0(tmp_path: Path) -> None:
     old = unpack(V0_1_0)
     unpack_disks(V0_1_0, tmp_path)

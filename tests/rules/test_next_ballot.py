@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.grants import next_ballots, prepared
 from leaderlease.node.engine.grants.declarations import UNDECLARED_TTL_MS
 from leaderlease.paxos.acceptor import CEILING_BLOCK, Acceptor, Ceiling, Persist, Respond
@@ -300,9 +300,7 @@ def test_s15_next_ballot_proposes_only_once() -> None:
     cluster.run()
     bob.cut()
     cluster[1].client("charlie").acquire(CHARLIE)
-    cluster[1].driver.on_message("2", Nack(KEY, accepts.messages[0].ballot, BETWEEN.with_counter(50)))
-    cluster[1].driver.on_message("3", Nack(KEY, accepts.messages[0].ballot, BETWEEN.with_counter(50)))
-    cluster.run(100)
+    cluster.run(ATTEMPT_MAX_MS + ATTEMPT_TIMEOUT_MS)
     ballots = {accept.value.nonce: accept.ballot for accept in accepts.messages}
     assert ballots[BOB.nonce] < ballots[CHARLIE.nonce]
 

@@ -110,6 +110,20 @@ NOT_REACHED = {
     "a node that stores the holder late does not stand by": COSTS_TIME,
     "a refused Accept waits for a member that is down": COSTS_TIME,
     "a promise from a non-member is used": SECOND_LINE,
+    "the next ballot rejects a repeated Accept": COSTS_TIME,
+    "the next ballot outlives a restart": COSTS_TIME,
+    "a member with a candidate confirms the next ballot": COSTS_TIME,
+    "a late refusal leaves the next ballot": COSTS_TIME,
+    "a node does not yield to a candidate elsewhere": COSTS_TIME,
+    "the release of a missed value wakes nobody": COSTS_TIME,
+    "the next ballot counts as a standby": COSTS_TIME,
+    "a node that missed the winner retries without a pause": COSTS_TIME,
+    "an early ballot ignores the declaration": COSTS_TIME,
+    "an early ballot starts although declarations are required": COSTS_TIME,
+    "a refused early ballot waits for a silent member": COSTS_TIME,
+    "a sealed member promises the next ballot": SECOND_LINE,
+    "the next ballot outlives its epoch": SECOND_LINE,
+    "an early ballot goes to an earlier version": "all members here have the same version",
 }
 """Mutants that no seed can kill, and why."""
 STORE = ROOT / "build" / "sim-mutants.json"
