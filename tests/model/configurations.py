@@ -193,7 +193,7 @@ LARGE = {
 """Checks that take minutes to hours on an idle machine."""
 
 QUICK = frozenset(
-    {"three to one", "one to three", "compaction, one member", "a drop is lost", "next ballot", "nextexpired"}
+    {"three to one", "one to three", "compaction, one member", "a drop is lost", "nextanyrelease"}
     | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor", "undropforgets"}
 )
 """Checks that take a second or two. ``make model`` runs these, and ``make nightly`` runs the others."""

@@ -234,12 +234,16 @@ def opened_without_a_seal(trace: Trace) -> Trace | None:
 
 
 def _opened_otherwise(trace: Trace, **fields: object) -> Trace | None:
-    """Alter the first step that starts a new epoch, unless it is a compaction or no client has held the lease yet."""
-    has_believed = False
+    """Alter the first step that starts a new epoch, unless it is a compaction or its holder has stopped."""
+    nonce, left_ms = "", 0
     for seen in _steps(trace):
-        has_believed |= seen.event["kind"] == "believe"
-        if seen.event["kind"] == "open":
-            fits = has_believed and seen.event["v"].holder is not None and trace.members[0] != trace.members[1]
+        if seen.event["kind"] == "believe":
+            nonce, left_ms = seen.event["c"], seen.event["left"]
+        elif seen.event["kind"] == "time":
+            left_ms -= seen.event["ms"]
+        elif seen.event["kind"] == "open":
+            is_held = left_ms > 0 and nonce not in seen.ended and seen.event["v"].nonce == nonce
+            fits = is_held and trace.members[0] != trace.members[1]
             return _forge(trace, seen.at, {**seen.event, **fields}) if fits else None
     return None
 
