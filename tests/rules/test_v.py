@@ -157,6 +157,17 @@ def test_v2_note_is_removed_before_a_new_epoch_gives_the_lease_a_timer() -> None
     assert list(written) == [replace(EXPIRED, expired=False)]
 
 
+def test_v2_note_that_a_new_epoch_has_removed_is_written_again_when_the_lease_leaves_memory() -> None:
+    unloaded = Unloaded()
+    assert unloaded.takes(EXPIRED)
+    acceptor = Acceptor(1, [], 0, 0, unloaded=unloaded, is_stored=KEY.__eq__)
+    acceptor.load(EXPIRED)
+    assert acceptor.unload(KEY) == (EXPIRED, False)
+    acceptor.load(EXPIRED)
+    acceptor.open(2, {KEY: Copied(KEY, BALLOT, VALUE)}, 0, ends_ms={KEY: 0})
+    assert acceptor.unload(KEY) == (EXPIRED, True)
+
+
 # --- V3 ----------------------------------------------------------------------------------------------------------
 
 

@@ -106,7 +106,8 @@ class PartialTable(Table):
         invariant(self.may_unload(key) and self._is_stored(key), f"{key} was unloaded while it was needed")
         register = self.registers[key]
         record = _record_of(key, register)
-        is_changed = record != register.loaded or key in self.unnoted
+        lacks_note = key in self.unnoted or (record.expired and not register.is_expiry_noted)
+        is_changed = lacks_note or record != register.loaded
         self._rehash(key)
         # The hash stays in the sums.
         register.hash = 0
