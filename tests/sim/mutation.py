@@ -59,6 +59,7 @@ NOT_REACHED = {
     "stored expiries are trusted after a version that ignores them": "all members here have the same version",
     "a member that has missed an epoch is a source for it": "a removed node must still wait for the epoch before",
     "a copy outlives the compaction during which it began": "the next epoch must be announced a moment after a page",
+    "records that are verified together may have a bad checksum": "the sum over all rows finds it as well",
     "a learner keeps all vacant leases in memory": "it costs only memory",
     "a member does not catch up on leases on disk": "a majority has each value, and a change of members copies it",
     "the holder's own ballot counts as evidence": SHOWN_ONLY_IF_IT_LIFTS,

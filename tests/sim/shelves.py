@@ -2,7 +2,8 @@
 
 - Rule 1: within an epoch, a voting member's promise and accepted ballot never go back. A value disappears only if it
   was vacant, with a term of at most the floor (V1, V5).
-- Rule 2: a lease leaves memory only without a timer, and none runs while its record says that it has expired (V2).
+- Rule 2: a lease leaves memory only without a timer, and its record then says why. No timer runs while the record says
+  that the lease has expired (V2).
 - Rule 3: a node's sums, and its count of the leases on disk, equal those computed from scratch (V3).
 - Rule 4: a member opens an epoch with the highest value that its sources had when they sent their last page (K3, V3).
 - Rule 5: a sealed member keeps its values while it offers them as a source to a member that has not opened (V4).
@@ -145,6 +146,9 @@ class ShelfChecker:
 
     def _check(self, node: "Node") -> None:
         records = self._records(node)
+        for key, record in records.items():
+            if record.value is not None and record.value.holder is not None and not (record.released or record.expired):
+                self._violated(f"belief: {node.name} has no timer for {key}, and its disk does not say why (R5, V2)")
         self._check_timers(node)
         self._check_sums(node, records)
         if _is_voting(node):
