@@ -53,6 +53,7 @@ FEW = "a keepalive needs a second message only above 4,096 leases"
 COSTS_TIME = "it only delays an answer"
 SECOND_LINE = "another rule protects this, so a failure needs a second bug"
 SHOWN_ONLY_IF_IT_LIFTS = "proposers show evidence only where it lifts a guard"
+TOUCHED_IN_TIME = "rare: a ballot must touch a vacant lease just before it would be dropped"
 NOT_REACHED = {
     "an acceptor answers for a lease that it has not read": SECOND_LINE,
     "an outdated record is read while the node runs": "a simulated disk is damaged only while its node is down",
@@ -60,6 +61,16 @@ NOT_REACHED = {
     "a member that has missed an epoch is a source for it": "a removed node must still wait for the epoch before",
     "a copy outlives the compaction during which it began": "the next epoch must be announced a moment after a page",
     "records that are verified together may have a bad checksum": "the sum over all rows finds it as well",
+    "a page shows a lease as it was before it left memory": "rare: the lease must change and leave during one read",
+    "a stored expiry outlives a repeated acceptance": "the promise of the next ballot refuses most repeats (S15)",
+    "a member's own leases on disk are not compared": "rare: a source that omits nothing must lack such a lease",
+    "a member that may be a source takes over leases": "rare: a third member must then copy from the sealed one",
+    "a member that may be its own source takes over leases": "rare: it must then open from a former member",
+    "a left-over term above the floor is dropped": "rare: a vacant term above the floor must be missing at a member",
+    "a left-over lease with a new promise is dropped": TOUCHED_IN_TIME,
+    "a value of this epoch counts as left over": "a new term is above the floor, so the term protects it too",
+    "a term on disk above the floor is dropped": "rare: the term must begin and end between floor and seal",
+    "a new promise on disk is dropped": TOUCHED_IN_TIME,
     "a learner keeps all vacant leases in memory": "it costs only memory",
     "a member does not catch up on leases on disk": "a majority has each value, and a change of members copies it",
     "the holder's own ballot counts as evidence": SHOWN_ONLY_IF_IT_LIFTS,
