@@ -4,9 +4,7 @@ import asyncio
 import contextlib
 import secrets
 import time
-from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -56,7 +54,9 @@ def vacant(bench: Bench) -> dict[str, float]:
     load = _start_steady_load(bench)
     try:
         with connect(quorum.nodes[0].endpoint) as client:
-            deque(islice(client.watch("dead/"), count), maxlen=0)
+            # A watch skips what its reader is too slow for, but not the last lease.
+            last = "dead/job-" + max(map(str, range(count)))
+            next(transition for transition in client.watch("dead/") if transition.name == last)
         pause_ms = max(load.result()["pauses_ms"].values())
     finally:
         load.kill()
