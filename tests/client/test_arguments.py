@@ -38,6 +38,7 @@ VALID: dict[str, Any] = {
     "pods": None,
     "preference": "None",
     "prefix": "shop/",
+    "recent": False,
     "renew_deadline": 0,
     "retry_period": 0,
     "service_accounts": [],

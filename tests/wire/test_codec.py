@@ -136,13 +136,13 @@ def test_decoder_is_unaffected_by_reuse_of_read_buffer(container: type) -> None:
 
 def test_encoded_frame_matches_the_version_1_wire_format() -> None:
     """The frame layout is part of the protocol, so it must never change for version 1."""
-    body = b"\x91\x93\xa1g\x05\x07"
-    assert PEER.encode([peer.DigestRequest(5, 7)]) == struct.pack(">IBI", 6, 1, google_crc32c.value(body)) + body
+    body = b"\x91\x94\xa1g\x05\x07\xc0"
+    assert PEER.encode([peer.DigestRequest(5, 7)]) == struct.pack(">IBI", 7, 1, google_crc32c.value(body)) + body
 
 
 def test_fields_appended_by_newer_version_are_ignored() -> None:
     """Messages are encoded as arrays, so a newer sender can add fields at the end."""
-    body = msgspec.msgpack.encode([["g", 5, 7, {"new": [1, None]}]])
+    body = msgspec.msgpack.encode([["g", 5, 7, None, {"new": [1, None]}]])
     frame = struct.pack(">IBI", len(body), 1, google_crc32c.value(body)) + body
     assert PEER.decoder().feed(frame) == [peer.DigestRequest(5, 7)]
 

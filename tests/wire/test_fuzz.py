@@ -40,8 +40,8 @@ def framed(body: bytes, version: int = 1) -> bytes:
 
 
 def with_extra_field(rest: bytes) -> bytes:
-    """Return a frame body containing a ``DigestRequest`` with ``rest`` appended as an unknown third field."""
-    return b"\x91\x94\xa1g\x01\x02" + rest
+    """Return a frame body containing a ``DigestRequest`` with ``rest`` appended as an unknown fourth field."""
+    return b"\x91\x95\xa1g\x01\x02\xc0" + rest
 
 
 def renew_with(items: bytes) -> bytes:
