@@ -76,9 +76,8 @@ class Compaction:
             records = [record for record in page.unloaded if not self._driver.vacant.is_being_read(record.key)]
             self._left -= len(page.unloaded)
             dropped = acceptor.drop_unloaded(records, self._driver.configuration.floor)
+            yield from self._delete(dropped + self._drop_loaded(page.loaded))
             first = page.end
-            # The next read waits for this write anyway, so the rest can begin now.
-            yield from self._delete(dropped + self._drop_loaded(page.loaded), waits=not first)
         self.free(acceptor.end_compaction())
 
     def _drop_loaded(self, keys: list[str]) -> list[str]:
@@ -89,12 +88,10 @@ class Compaction:
             driver.chosen.forget(key[len(LEASE) :])
         return dropped
 
-    def _delete(self, keys: list[str], *, waits: bool = True) -> SlowJob:
-        """Delete records at once, and end the step. With ``waits``, it ends when the deletion is durable."""
-        if keys and waits:
+    def _delete(self, keys: list[str]) -> SlowJob:
+        """Delete records at once, wait until that is durable, and end the step."""
+        if keys:
             yield partial(self._driver.vacant.delete, keys)
-        elif keys:
-            self._driver.vacant.delete(keys)
         yield 0
 
     def free(self, garbage: Garbage) -> None:
