@@ -22,6 +22,7 @@ from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 from leaderlease.wire.standing import Inquiry
 from support.memory import MemoryDisk, MemoryStorage
+from support.pings import answer_ping
 from support.program import free_ports
 from support.virtual_time import VirtualTime
 from support.waiting import until_async
@@ -40,7 +41,7 @@ class End:
         self.peers = Peers(
             Directory(configuration, MemoryStorage(MemoryDisk(name)), lambda: hello),
             name,
-            on_message=lambda member, message: None,
+            on_message=lambda member, message: answer_ping(self.peers, member, message),
             on_change=lambda member, is_up: self.changes.append((member, is_up)),
             on_refused=lambda member, refused: None,
             now_us=lambda: 0,
