@@ -107,7 +107,8 @@ def test_h27_failed_batch_is_not_reported_durable(tmp_path: Path) -> None:
     storage.close()
 
 
-def test_h25_storage_with_bad_record_checksum_fails_to_open(tmp_path: Path) -> None:
+@pytest.mark.parametrize("damage", ["crc = crc + 1", "body = (SELECT body FROM entry WHERE key = 'l/b')"])
+def test_h25_storage_with_bad_record_checksum_fails_to_open(tmp_path: Path, damage: str) -> None:
     """A node that loaded only the readable records would forget promises and accepted values."""
     owner = Owner()
     storage = owner.open(tmp_path / "data")
@@ -115,7 +116,7 @@ def test_h25_storage_with_bad_record_checksum_fails_to_open(tmp_path: Path) -> N
     storage.close()
     connection = sqlite3.connect(tmp_path / "data" / DATABASE)
     with connection:
-        connection.execute("UPDATE entry SET crc = crc + 1 WHERE key = 'l/a'")
+        connection.execute(f"UPDATE entry SET {damage} WHERE key = 'l/a'")
     connection.close()
     with pytest.raises(CorruptRecord):
         owner.open(tmp_path / "data")

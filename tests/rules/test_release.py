@@ -175,6 +175,8 @@ def _missed_by_two() -> Cluster:
 def test_s7_node_learns_of_a_missed_release_during_the_next_election() -> None:
     """Node 1's promise reports the release, so node 2 immediately stops treating the lease as held."""
     cluster = _missed_by_two()
+    # With the next ballot, the election would have no phase 1.
+    cluster[1].leases.next_ballots.clear()
     bob = cluster[1].client("bob")
     bob.acquire(BOB)
     cluster.run(100)
