@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from leaderlease.load.scenarios import Bench, Load, cpu_seconds, fresh
+from leaderlease.load.scenarios import Bench, Load, cpu_seconds, fresh, peak_mib
 from leaderlease.local.quorum import LocalNode
 
 DURATION_MS: Final = 15_000
@@ -55,10 +55,4 @@ def measure_nodes(load: Load, nodes: list[LocalNode]) -> dict[str, float]:
     load.wait_for("done")
     spent_s = max(cpu_seconds([node]) - earlier for node, earlier in zip(nodes, before, strict=True))
     percent = 100 * spent_s / (time.monotonic() - started)
-    return {"node_mib": max(map(_peak_mib, nodes)), "node_percent": percent, **load.result()}
-
-
-def _peak_mib(node: LocalNode) -> float:
-    assert node.process is not None
-    status = Path(f"/proc/{node.process.pid}/status").read_text()
-    return int(status.partition("VmHWM:")[2].split()[0]) / 1024
+    return {"node_mib": max(map(peak_mib, nodes)), "node_percent": percent, **load.result()}
