@@ -10,12 +10,11 @@ from itertools import islice
 from typing import Final
 
 from leaderlease.paxos.acceptor import Acceptor
-from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.buckets import Sums, bucket_of, encode_sum, hash_of
 from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest, Timers
 from leaderlease.paxos.register import LEASE
 from leaderlease.paxos.timers import UNREAD, Reported, report
-from leaderlease.paxos.unloaded import entry_of
+from leaderlease.paxos.unloaded import absent, entry_of
 
 COPY_PAGE_MAX: Final = 1_024
 """Maximum number of registers in one ``CopyPage`` message."""
@@ -179,7 +178,7 @@ class Copy:
         """Return the copied entry for ``key``. The entry's value is None if the source member lacks the register."""
         if (entry := self.entries.get(key)) is not None:
             return entry
-        return own.entry(key) if self._is_omitted(key) else Copied(key, ZERO, None)
+        return own.entry(key) if self._is_omitted(key) else absent(key)
 
     def needs(self, key: str, own: Acceptor) -> bool:
         """Return whether a local register must stay in memory, because it differs from the source member's."""
@@ -227,7 +226,7 @@ class Copy:
         register = own.registers.get(key)
         if self._is_omitted(key) and register is not None and own.changes.latest(key) > self._began:
             # The source member has reported no change, so it probably has what this register was before.
-            entry = entry_of(register.loaded) if register.loaded is not None else Copied(key, ZERO, None)
+            entry = entry_of(register.loaded) if register.loaded is not None else absent(key)
         self.put(entry, own)
 
     def put(self, entry: Copied, own: Acceptor) -> None:

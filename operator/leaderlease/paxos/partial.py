@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 
 from leaderlease.errors import invariant
-from leaderlease.paxos.ballot import ZERO, first_counter
+from leaderlease.paxos.ballot import first_counter
 from leaderlease.paxos.buckets import hash_of
 from leaderlease.paxos.lease import digest
 from leaderlease.paxos.messages import Copied
 from leaderlease.paxos.register import LAPSED, LEASE, RELEASED, Garbage, Record, Register, fingerprint_of
 from leaderlease.paxos.table import Table
-from leaderlease.paxos.unloaded import Unloaded, entry_of
+from leaderlease.paxos.unloaded import Unloaded, absent, entry_of
 
 
 class PartialTable(Table):
@@ -61,7 +61,7 @@ class PartialTable(Table):
         """Return the entry that a copy has for a register, which must not be unloaded."""
         register = self.registers.get(key)
         if register is None or register.value is None:
-            return Copied(key, ZERO, None)
+            return absent(key)
         return Copied(
             key=key,
             ballot=register.accepted,

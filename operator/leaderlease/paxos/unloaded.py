@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.buckets import Sums, hash_of
 from leaderlease.paxos.messages import Copied
 from leaderlease.paxos.register import LEASE, Record
@@ -18,6 +19,11 @@ def is_vacant(record: Record) -> bool:
     if value is None or value.holder is None:
         return True
     return (record.released or record.expired) and value.duration_ms is not None
+
+
+def absent(key: str) -> Copied:
+    """Return the entry that a copy has for a register without a value."""
+    return Copied(key, ZERO, None)
 
 
 def entry_of(record: Record) -> Copied:

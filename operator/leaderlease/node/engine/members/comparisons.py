@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.background import SlowJob
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
-from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.buckets import BUCKETS, bucket_of
 from leaderlease.paxos.messages import BucketPage, BucketRequest, Copied
+from leaderlease.paxos.unloaded import absent
 
 STEP_TIMEOUT_MS: Final = 5_000
 """How long a step waits for the member's page."""
@@ -76,7 +76,7 @@ class Comparisons:
 
         def look() -> SlowJob:
             page = yield from driver.vacant.page(first)
-            entries = [_absent(entry.key) for entry in driver.vacant.entries(page, is_missing)]
+            entries = [absent(entry.key) for entry in driver.vacant.entries(page, is_missing)]
             self._report(Compared(entries, 0, page.end), on_step)
 
         driver.background.run_slowly(look())
@@ -107,11 +107,11 @@ class Comparisons:
             return
         del self._steps[message.request]
         # The member's page may end before the local one.
-        theirs = {key: _absent(key) for key in step.mine if not message.end or key < message.end}
+        theirs = {key: absent(key) for key in step.mine if not message.end or key < message.end}
         theirs |= {entry.key: entry for entry in message.entries}
         entries = []
         for key, entry in theirs.items():
-            mine = step.mine.get(key) or _absent(key)
+            mine = step.mine.get(key) or absent(key)
             if entry != mine and step.is_wanted(entry, mine):
                 entries.append(entry)
         self._report(Compared(entries, message.epoch, message.end), step.on_step)
@@ -127,7 +127,3 @@ class Comparisons:
 
 def _is_in(buckets: bytes, key: str) -> int:
     return buckets[bucket_of(key)]
-
-
-def _absent(key: str) -> Copied:
-    return Copied(key, ZERO, None)
