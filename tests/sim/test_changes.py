@@ -1,6 +1,5 @@
 """Tests that simulated membership changes keep all invariants, and that the checkers detect injected bugs."""
 
-from collections import Counter
 from collections.abc import Iterator
 
 import pytest
@@ -12,6 +11,7 @@ from leaderlease.paxos.quorum import quorum_of
 from leaderlease.paxos.register import expiry
 from sim.interruptions import STEPS
 from sim.plan import CHANGES, plan_of_changes
+from sim.reaching import assert_reaches
 from sim.world import Result, World
 
 pytestmark = pytest.mark.thorough
@@ -35,27 +35,17 @@ def _runs(*kinds: str, interruptions: float = 0.03) -> Iterator[Result]:
     return (World(plan_of_changes(seed, kinds, interruptions)).run() for seed in range(SEEDS_MAX))
 
 
-def _reaches(runs: Iterator[Result], wanted: set[str]) -> None:
-    counts = Counter[str]()
-    for result in runs:
-        assert not result.violation, result.seed
-        counts += result.counts
-        if wanted <= counts.keys():
-            return
-    pytest.fail(f"never reached: {wanted - counts.keys()}")
-
-
 @pytest.mark.parametrize("kind", CHANGES)
 def test_each_kind_of_membership_change_completes_without_violations(kind: str) -> None:
     """All checkers are active, and clients hold leases during the change."""
-    _reaches(_runs(kind), WANTED[kind])
+    assert_reaches(_runs(kind), WANTED[kind])
 
 
 @pytest.mark.nightly
 def test_membership_change_survives_crash_or_partition_at_every_step() -> None:
     """The change must complete once the faults stop."""
     wanted = {f"a node {how} when it {step}" for step in STEPS for how in ("crashed", "was cut off")}
-    _reaches(_runs("compact", "compact", "move", interruptions=0.2), wanted)
+    assert_reaches(_runs("compact", "compact", "move", interruptions=0.2), wanted)
 
 
 def test_checker_detects_a_node_that_renews_leases_in_an_epoch_it_has_left(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,6 +1,5 @@
 """Tests that simulated nodes keep all invariants with vacant leases on disk, and that the checkers detect bugs."""
 
-from collections import Counter
 from collections.abc import Iterator
 
 import pytest
@@ -9,6 +8,7 @@ from msgspec.structs import replace
 from leaderlease.paxos import partial, unloaded
 from leaderlease.paxos.copies import Copy
 from sim.plan import SHELVING_FROM, make_plan, plan_of_vacancies
+from sim.reaching import assert_reaches
 from sim.world import Result, World
 
 SEEDS_MAX = 200
@@ -36,27 +36,17 @@ def _runs(*kinds: str, interruptions: float = 0.03) -> Iterator[Result]:
     return (World(plan_of_vacancies(seed, kinds, interruptions)).run() for seed in range(SEEDS_MAX))
 
 
-def _reaches(runs: Iterator[Result], wanted: set[str]) -> None:
-    counts = Counter[str]()
-    for result in runs:
-        assert not result.violation, result.seed
-        counts += result.counts
-        if wanted <= counts.keys():
-            return
-    pytest.fail(f"never reached: {wanted - counts.keys()}")
-
-
 @pytest.mark.thorough
 def test_members_change_while_vacant_leases_are_only_on_disk() -> None:
     kept = unloaded.VACANT_KEPT
-    _reaches(_runs("compact", "move"), COMMON)
+    assert_reaches(_runs("compact", "move"), COMMON)
     assert kept == unloaded.VACANT_KEPT
 
 
 @pytest.mark.nightly
 def test_vacant_leases_on_disk_survive_all_kinds_of_faults() -> None:
     plans = map(make_plan, range(SHELVING_FROM, SHELVING_FROM + 10 * SEEDS_MAX))
-    _reaches((World(plan).run() for plan in plans if plan.shelving), COMMON | RARE)
+    assert_reaches((World(plan).run() for plan in plans if plan.shelving), COMMON | RARE)
 
 
 @pytest.mark.nightly
