@@ -77,7 +77,7 @@ VACANT: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a member that has missed an epoch is a source for it", "V4 H30", "Membership.on_copy_request",
      "self.known.epoch <= self._driver.acceptor.epoch + 1", "True",
      (f"{V}v4_member_that_has_missed_a_whole_epoch_is_no_source_for_it",)),
-    ("a learner keeps all vacant leases in memory", "V4", "Membership._take_over",
+    ("a learner keeps all vacant leases in memory", "V4", "Copying._take_over",
      "if entries and", "if False and", (f"{V}v4_learner_stores_vacant_leases_at_once_and_keeps_none_in_memory",)),
     ("a left-over term above the floor is dropped", "V5 H22", "PartialTable.is_left_over",
      " and register.value.term <= floor", "", (f"{V}v5_only_an_untouched_vacant_lease_below_the_floor_is_left_over",)),

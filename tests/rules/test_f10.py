@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from jwt.algorithms import ECAlgorithm
 
 from leaderlease.node.engine.core.background import STEP_ITEMS
-from leaderlease.node.engine.members.epochs import LOOK_MS
+from leaderlease.node.engine.members.copying import LOOK_MS
 from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos import timers
 from leaderlease.paxos.lease import Holder

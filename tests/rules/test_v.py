@@ -240,7 +240,7 @@ def test_v3_copy_that_began_during_a_compaction_is_confirmed(monkeypatch: pytest
     cluster.run(100)
     cluster.crash(2)
     cluster.loses, cluster.holds = of_kind(Moved), of_kind(CopyPage)
-    late.membership._ask("1")
+    late.membership.copying.ask("1")
     cluster.run()
     late.driver.on_message("1", cluster.held.pop()[2])
     late.driver.vacant.delete(late.membership.compaction._drop_loaded([LEASE + name for name in names(2)]))
@@ -270,7 +270,7 @@ def test_v4_member_that_missed_a_compaction_drops_its_leases_before_it_opens() -
     differing = []
     for _ in range(5_000):
         cluster.run(1)
-        differing += [len(one.copy.differing) for one in cluster[3].membership._followed.values()]
+        differing += [len(one.copy.differing) for one in cluster[3].membership.copying._followed.values()]
     assert (cluster[3].driver.epoch, on_disk(cluster, 3), cluster[3].driver.acceptor.vacant) == (2, {}, 0)
     assert max(differing) < 10
 

@@ -131,7 +131,7 @@ class ShelfChecker:
 
     def _records(self, node: "Node") -> dict[str, Record]:
         """Return the records of the leases that a node does not have in memory, as they are after its queued writes."""
-        is_opening = node.engine_parts.membership._opening is not None
+        is_opening = node.engine_parts.membership.opening is not None
         records = self._lives[node.name].stored if is_opening else node.storage.records_to_be()
         registers = node.driver.acceptor.registers
         return {key: record for key, record in records.items() if key.startswith(LEASE) and key not in registers}
@@ -203,7 +203,7 @@ class ShelfChecker:
 
     def _planned(self, node: "Node", others: Sequence[Copy], *, is_source: bool) -> None:
         life = self._lives[node.name]
-        followed = node.engine_parts.membership._followed.items()
+        followed = node.engine_parts.membership.copying._followed.items()
         sources = [life.pages[member, one.ended_request] for member, one in followed if one.copy in others]
         if is_source:
             sources.append(self._leases(node))

@@ -1,4 +1,4 @@
-"""Tests for how a node learns of the next epoch, copies the registers and starts voting (``members/epochs.py``)."""
+"""Tests for how a node learns of the next epoch, copies the registers and starts voting (``epochs``, ``copying``)."""
 
 from typing import Any
 
@@ -8,8 +8,9 @@ from msgspec.structs import replace
 from leaderlease.node.engine.core.background import REST_MIN_MS
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, MOVE_MAX_MS
 from leaderlease.node.engine.core.reads import READ_MAX_MS
-from leaderlease.node.engine.members import compaction, epochs
-from leaderlease.node.engine.members.epochs import CHECK_MS, CLOSE_MS, FOLLOW_MS, LEARNER_REST_FACTOR, LOOK_MS
+from leaderlease.node.engine.members import compaction, copying, epochs
+from leaderlease.node.engine.members.copying import CLOSE_MS, FOLLOW_MS, LEARNER_REST_FACTOR, LOOK_MS
+from leaderlease.node.engine.members.epochs import CHECK_MS
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, encode_configuration
@@ -145,10 +146,10 @@ def test_page_of_registers_is_ignored_if_it_answers_an_outdated_request(is_resta
     cluster.run()
     current, cluster.held = cluster.held[len(late) :], late
     deliver_held(cluster)
-    assert cluster[2].membership.progress() == (0, 0)
+    assert cluster[2].membership.copying.progress() == (0, 0)
     cluster.held = current
     deliver_held(cluster)
-    assert cluster[2].membership.progress() == (1, 1)
+    assert cluster[2].membership.copying.progress() == (1, 1)
 
 
 @pytest.mark.parametrize(("epoch", "expected"), [(0, []), (1, [Moved]), (2, []), (3, [CopyRequest])])
@@ -237,13 +238,13 @@ def test_register_copying_is_throttled_for_learners_but_not_for_members(
 
 def test_copied_registers_are_compared_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     """Batching lets the node answer keepalives during the comparison."""
-    monkeypatch.setattr(epochs, "COMPARED_PER_TURN", 2)
+    monkeypatch.setattr(copying, "COMPARED_PER_TURN", 2)
     cluster = _with_leases(2)
     cluster.holds = of_kind(CopyPage)
     cluster[1].membership.on_follow("2", FollowRequest(1))
     for is_close in (False, True):
         deliver_held(cluster)
-        assert cluster[1].membership.is_close() is is_close
+        assert cluster[1].membership.copying.is_close() is is_close
 
 
 def test_requests_for_next_epoch_are_queued_up_to_limit(monkeypatch: pytest.MonkeyPatch) -> None:

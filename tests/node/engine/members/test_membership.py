@@ -4,7 +4,7 @@ import pytest
 
 from leaderlease.errors import ConfigError, LeaseRefused, QuorumUnavailable
 from leaderlease.node.engine.core.background import REST_MIN_MS
-from leaderlease.node.engine.members.epochs import MEMBER_REST_FACTOR
+from leaderlease.node.engine.members.copying import MEMBER_REST_FACTOR
 from leaderlease.paxos.membership import Member
 from leaderlease.paxos.messages import Accepted, CopyPage, FollowRequest, Renewed
 from leaderlease.wire.session import Granted, KeptAlive, Lost
@@ -250,9 +250,9 @@ def test_members_pause_between_pages_when_copying_registers_in_background(monkey
     cluster.run(page_ms)
     cluster.let_through()
     cluster.run(MEMBER_REST_FACTOR * page_ms - 1)
-    assert cluster[1].membership.progress() == (1, 4)
+    assert cluster[1].membership.copying.progress() == (1, 4)
     cluster.run(2)
-    assert cluster[1].membership.progress() == (4, 4)
+    assert cluster[1].membership.copying.progress() == (4, 4)
 
 
 def test_compaction_pauses_between_writes(monkeypatch: pytest.MonkeyPatch) -> None:

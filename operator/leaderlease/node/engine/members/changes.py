@@ -402,7 +402,9 @@ class MemberChanges:
                 self._check_caught_up(target)
                 self._check_connected(target)
             return None
-        self._change = change = _Change(wanted, target or self._membership.known, now_ms, self._membership.last_request)
+        self._change = change = _Change(
+            wanted, target or self._membership.known, now_ms, self._membership.copying.last_request
+        )
         if target is None:
             # Rule 4: the members may not have opened yet, or this node may be out of date.
             change.step = "opening"
@@ -463,7 +465,7 @@ class MemberChanges:
                     )
                 )
                 return
-        if change.wanted.compact and not self._membership.has_copied_since(change.last_copy_request):
+        if change.wanted.compact and not self._membership.copying.has_copied_since(change.last_copy_request):
             late.append(driver.member)
         if late:
             states = [change.states[member] for member in late if member in change.states]
@@ -478,7 +480,9 @@ class MemberChanges:
         if self._waits_for_connections(change, now_ms):
             return
         if change.wanted.compact:
-            change.target = next_compaction(self._membership.known, change.wanted, self._membership.highest_term())
+            change.target = next_compaction(
+                self._membership.known, change.wanted, self._membership.copying.highest_term()
+            )
         change.is_proposed = True
         change.step = "changing"
         change.progress = (0, 0)
