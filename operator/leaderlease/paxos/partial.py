@@ -84,9 +84,7 @@ class PartialTable(Table):
         key = record.key
         invariant(key not in self.registers, f"{key} was loaded twice")
         register = self._register(key)
-        # K5, R5: as at a start.
-        promised = record.promised if record.promised.epoch == self.epoch else record.accepted
-        register.promised = max(promised, self._floor)
+        register.promised = self._stored_promise(record)
         if record.value is not None:
             self.unloaded -= 1
             self._fill(register, entry_of(record))
@@ -147,12 +145,10 @@ class PartialTable(Table):
     def drop_unloaded(self, records: Iterable[Record], floor: int) -> list[str]:
         """Do what ``drop`` does for unloaded leases, given their records. Return the keys of the dropped ones."""
         dropped = []
-        epoch_start = first_counter(self.epoch)
         for record in records if self.spared is not None else ():
-            value = record.value
-            if record.promised.counter <= epoch_start and (value is None or value.term <= floor):
+            if self._may_drop(record, floor):
                 dropped.append(record.key)
-                self.unloaded -= value is not None
+                self.unloaded -= record.value is not None
                 self.sums.add(record.key, -hash_of(entry_of(record)))
         return dropped
 
@@ -197,7 +193,8 @@ class PartialTable(Table):
         self.changes.forget(key)
 
     def _remove(self, key: str) -> None:
-        self.sums.add(key, -self.registers[key].hash)
+        if added := self.registers[key].hash:
+            self.sums.add(key, -added)
         super()._remove(key)
 
 
