@@ -170,7 +170,9 @@ async def test_h24_member_is_disconnected_when_its_clone_connects_to_the_cluster
         await part(ends, copy)
 
 
-async def test_h24_node_disconnects_a_peer_after_finding_a_clone_at_its_address() -> None:
+async def test_h24_node_disconnects_a_peer_after_finding_a_clone_at_its_address(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """The original connects first, and then the clone answers at the member's address (R8)."""
     ends = await members()
     a, b, _ = ends
@@ -180,7 +182,7 @@ async def test_h24_node_disconnects_a_peer_after_finding_a_clone_at_its_address(
         await until_async(lambda: "a" in b.up)
         b.makers[0] = copy.accept
         a.peers.start()
-        await until_async(lambda: "started twice" in a.peers.links["b"].last_error)
+        await until_async(lambda: "started twice" in caplog.text)
         assert not a.peers.is_asked()
         await until_async(lambda: "a" not in b.up)
     finally:
