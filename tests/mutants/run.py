@@ -42,6 +42,8 @@ OPTIONS = (
     # The plugins were imported before the fork, so pytest cannot rewrite their asserts.
     *("-W", "ignore::pytest.PytestAssertRewriteWarning"),
 )
+UNCHANGED_OPTIONS = (*OPTIONS, "--show-capture=no", "-rfE")
+"""For the unchanged code, the output must end with the failed test and its error, and not with its log."""
 
 sys.path.insert(0, str(TESTS))
 from mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
@@ -78,7 +80,7 @@ def copy_of(base: Path, folder: Path, mutant: Mutant | None) -> str:
     return ""
 
 
-def run_tests(folder: Path, tests: tuple[str, ...]) -> NoReturn:
+def run_tests(folder: Path, tests: tuple[str, ...], options: tuple[str, ...]) -> NoReturn:
     """Run the tests against the package copy in ``folder``, and exit this forked process with pytest's exit code."""
     code = WRONG_COPY
     try:
@@ -92,7 +94,7 @@ def run_tests(folder: Path, tests: tuple[str, ...]) -> NoReturn:
         import leaderlease
 
         if list(leaderlease.__path__) == [str(folder / "operator" / "leaderlease")]:
-            code = int(pytest.main([*OPTIONS, *(str(TESTS / test) for test in tests)]))
+            code = int(pytest.main([*options, *(str(TESTS / test) for test in tests)]))
         sys.stdout.flush()
     finally:
         os._exit(code)
@@ -105,7 +107,7 @@ def start(mutant: Mutant | None, tests: tuple[str, ...], base: Path, folder: Pat
     trial = Trial(mutant, folder, time.monotonic() + (ALL_TIMEOUT_S if mutant is None else TIMEOUT_S))
     process = os.fork()
     if process == 0:
-        run_tests(folder, tests)
+        run_tests(folder, tests, OPTIONS if mutant else UNCHANGED_OPTIONS)
     return process, trial
 
 
@@ -135,8 +137,8 @@ def ended(running: dict[int, Trial]) -> tuple[Trial, str]:
         time.sleep(POLL_S)
 
 
-def verdicts(wanted: list[Mutant | None], scratch: Path) -> dict[Mutant | None, str]:
-    """Test each mutant in ``wanted`` and return the results.
+def verdicts(wanted: list[Mutant | None], scratch: Path) -> tuple[dict[Mutant | None, str], str]:
+    """Test each mutant in ``wanted``, and return the results and the output for the original code.
 
     For a None entry, the tests of all these mutants are run against the original code.
     """
@@ -146,11 +148,13 @@ def verdicts(wanted: list[Mutant | None], scratch: Path) -> dict[Mutant | None, 
     every = tuple(sorted({test for mutant in wanted if mutant for test in mutant.tests}))
     running: dict[int, Trial] = {}
     found: dict[Mutant | None, str] = {}
+    unchanged = ""
 
     def collect() -> None:
+        nonlocal unchanged
         trial, found[trial.mutant] = ended(running)
-        if trial.mutant is None and found[None] != "SURVIVED":
-            print("\n".join((trial.folder / "output").read_text(errors="replace").splitlines()[-40:]))
+        if trial.mutant is None:
+            unchanged = (trial.folder / "output").read_text(errors="replace")
         shutil.rmtree(trial.folder)
 
     for number, mutant in enumerate(wanted):
@@ -164,7 +168,7 @@ def verdicts(wanted: list[Mutant | None], scratch: Path) -> dict[Mutant | None, 
             running[begun[0]] = begun[1]
     while running:
         collect()
-    return found
+    return found, unchanged
 
 
 def main(words: list[str]) -> int:
@@ -176,13 +180,14 @@ def main(words: list[str]) -> int:
     ]
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="mutants-") as scratch:
-        found = verdicts([None, *wanted], Path(scratch).resolve())
+        found, unchanged = verdicts([None, *wanted], Path(scratch).resolve())
     for mutant in wanted:
         print(f"{found[mutant]:9} {mutant.rule:16} {mutant.name}")
     killed = sum(found[mutant] == "killed" for mutant in wanted)
     print(f"{killed} of {len(wanted)} killed in {time.monotonic() - began:.0f} s")
     if found[None] != "SURVIVED":
-        print("the tests of these mutants also fail on the unchanged code: see above")
+        # Last, because the log of a CI run may be shortened to its end.
+        print("the tests of these mutants also fail on the unchanged code:", *unchanged.splitlines()[-40:], sep="\n")
         return 1
     return 0 if killed == len(wanted) else 1
 
