@@ -16,6 +16,15 @@ from support import messages as said
 from support.disks import Owner, record
 
 
+@pytest.mark.parametrize(
+    ("code", "operation"), [(sqlite3.SQLITE_IOERR_READ, "read"), (sqlite3.SQLITE_IOERR_FSYNC, "write")]
+)
+def test_disk_error_says_whether_a_read_or_a_write_failed(code: int, operation: str, tmp_path: Path) -> None:
+    error = sqlite3.OperationalError("disk I/O error")
+    error.sqlite_errorcode = code
+    assert f"a {operation} failed: disk I/O error" in str(storage_directory.explain(tmp_path, error))
+
+
 def _closed(path: Path) -> Path:
     owner = Owner()
     storage = owner.open(path)

@@ -37,6 +37,7 @@ LOG_BYTES: Final = 8 << 20
 """Preallocated size of the write-ahead log, large enough for the unbatched commits between two checkpoints."""
 logger = logging.getLogger("leaderlease.storage")
 _DISK_ERRORS: Final = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR}
+_READ_ERRORS: Final = {sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR_SHORT_READ}
 _DAMAGES: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
 _REFUSALS: Final = {sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_AUTH}
 _REBUILD: Final = (
@@ -127,7 +128,8 @@ def explain(directory: Path, error: Exception) -> StorageError:
     if code in _DAMAGES or (type(error) is sqlite3.DatabaseError and not code):
         return corrupt(directory, [str(error)])
     if code in _DISK_ERRORS:
-        return DiskFailed(f"{directory}: a write failed: {error}. {_KEEP}")
+        is_read = getattr(error, "sqlite_errorcode", 0) in _READ_ERRORS
+        return DiskFailed(f"{directory}: a {'read' if is_read else 'write'} failed: {error}. {_KEEP}")
     if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EIO):
         return DiskFailed(f"{directory}: {error}. {_KEEP}")
     if isinstance(error, OSError) or code in _REFUSALS:
