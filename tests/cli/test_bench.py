@@ -37,6 +37,15 @@ def test_only_the_named_scenario_runs() -> None:
     assert {row["scenario"] for row in json.loads(ran.stdout)["rows"]} == {"acquire"}
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize("scenario", ["sessions", "vacant"])
+def test_scenario_for_large_sizes_reports_all_its_rows(scenario: str) -> None:
+    ran = _bench("--quick", scenario, "-o", "json")
+    assert ran.returncode == 0, ran.stderr
+    fields = [row["field"] for row in json.loads(ran.stdout)["rows"]]
+    assert fields == [row.field for row in ROWS if row.scenario == scenario]
+
+
 def test_unknown_scenario_is_usage_error_that_lists_valid_scenarios() -> None:
     ran = _bench("speed")
     assert ran.returncode == 2

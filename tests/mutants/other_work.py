@@ -36,7 +36,7 @@ _OTHER_WORK: Final = (
      f"{INBOX}s10_renewal_is_sent_before_bulk_data_queued_for_slow_peer"),
     ("a job runs in one step", "in_steps", "done >= STEP_ITEMS", "False",
      f"{BACKGROUND}work_per_callback_does_not_grow_with_number_of_leases[close]"),
-    ("a prefix watch ignores a slow reader", "replay", "if is_congested():", "if False:",
+    ("a prefix watch ignores a slow reader", "Replay._from_memory", "if self._is_congested():", "if False:",
      f"{BACKGROUND}prefix_watch_pauses_for_slow_client_and_delivers_every_lease"),
     ("all overdue ballots end in one turn", "Driver._expire_old", "islice(overdue, STEP_ITEMS)", "overdue",
      f"{BACKGROUND}simultaneous_ballot_timeouts_are_processed_in_batches"),

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from leaderlease.client import sdk
 from leaderlease.client.blocking.client import connect
 from leaderlease.errors import QuorumUnavailable
 from leaderlease.load.scenarios import Bench, Load, fresh, peak_mib
@@ -53,10 +54,7 @@ def vacant(bench: Bench) -> dict[str, float]:
     start_s = _restart_s(quorum)
     load = _start_steady_load(bench)
     try:
-        with connect(quorum.nodes[0].endpoint) as client:
-            # A watch skips what its reader is too slow for, but not the last lease.
-            last = "dead/job-" + max(map(str, range(count)))
-            next(transition for transition in client.watch("dead/") if transition.name == last)
+        asyncio.run(_watch_all(quorum.nodes[0].endpoint, count))
         pause_ms = max(load.result()["pauses_ms"].values())
     finally:
         load.kill()
@@ -86,6 +84,14 @@ MEMBER_SCENARIOS: Final[Mapping[str, Callable[[Bench], dict[str, float]]]] = {
     "compact": compact,
 }
 """The membership scenarios by name. All of them need a local quorum."""
+
+
+async def _watch_all(endpoint: str, count: int) -> None:
+    """Read the initial states of the leases that ``_fill`` has stored."""
+    async with sdk.connect(endpoint) as client, contextlib.aclosing(client.watch("dead/")) as states:
+        async with asyncio.timeout(WAIT_S):
+            for _ in range(count):
+                await anext(states)
 
 
 def _restart_s(quorum: LocalQuorum) -> float:

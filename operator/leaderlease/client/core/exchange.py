@@ -75,10 +75,26 @@ class Exchange:
             self.outgoing.append(watch.message())
         return watch
 
+    def read(self, watch: Watch) -> list[wire.Transition]:
+        """Return the unread transitions of a watch, and ask for more of its initial state if the node has paused it."""
+        if watch.paused_after and self.is_ready and watch.id in self._watches:
+            self.outgoing.append(watch.message(after=watch.paused_after))
+        return watch.read()
+
     def unwatch(self, watch: Watch) -> None:
         """Cancel a watch."""
         if self._watches.pop(watch.id, None) is not None and self.is_ready:
             self.outgoing.append(wire.UnwatchRequest(watch.id))
+
+    def _observed(self, message: wire.Transition | wire.WatchPaused) -> None:
+        watch = self._watches.get(message.request)
+        if watch is None:
+            return
+        if isinstance(message, wire.WatchPaused):
+            watch.paused_after = message.after
+        elif not watch.take(message):
+            return
+        self.events.append(Observed(watch))
 
     def _send(self, request: Request) -> None:
         if self.is_ready and (text := unsendable(request.message, self.hello)):

@@ -16,9 +16,11 @@ from leaderlease.wire.session import (
 )
 
 WATCH_BUFFER_MAX: Final = 4_096
-"""Maximum number of unread transitions in a watch. On overflow, a ``resync`` replaces them."""
+"""After this many unread transitions, a watch keeps only the latest one of each lease."""
+WATCH_PAGE: Final = 1_024
+"""Number of initial states that a prefix watch requests at once. A node may send a few hundred more."""
 WATCH_NAMES_MAX: Final = 65_536
-"""Maximum number of leases for which a watch remembers the last transition, in order to detect replays."""
+"""Maximum number of leases for which a watch remembers the last transition, or keeps an unread one."""
 
 
 def _errors(root: type[LeaderLeaseError]) -> Iterator[type[LeaderLeaseError]]:
@@ -89,11 +91,17 @@ class Request:
 class Watch:
     """A stream of lease transitions that survives reconnects and reports when transitions may have been missed.
 
-    Rule: duplicate transitions and transitions from older terms are discarded. If the term has increased by more than
-    one after a reconnect, the transition is delivered as a ``resync`` event.
+    Rule 1: duplicate transitions and transitions from older terms are discarded. If the term has increased by more than
+        one after a reconnect, the transition is delivered as a ``resync`` event.
+    Rule 2: a slow reader still gets the latest state of each lease, as a ``resync`` if earlier transitions are dropped.
+        Only if more than ``WATCH_NAMES_MAX`` leases are unread does a single ``resync`` replace them all.
+
+    Attributes:
+        paused_after: The name after which the node has paused the initial state, or an empty string.
     """
 
     __slots__ = (
+        "_condensed",
         "_kinds",
         "_terms",
         "buffer",
@@ -103,6 +111,7 @@ class Watch:
         "is_recent",
         "is_resumed",
         "owner",
+        "paused_after",
         "prefix",
         "since",
     )
@@ -117,13 +126,25 @@ class Watch:
         self.buffer: list[Transition] = []
         self.error: LeaderLeaseError | None = None
         self.owner: Any = None
+        self.paused_after = ""
+        self._condensed = 0
+        """The length of the buffer when it was last condensed."""
         self._terms: dict[str, int] = {}
         self._kinds: dict[str, set[str]] = {}
 
-    def message(self) -> WatchRequest:
-        """Build the request that starts or resumes this watch from the last known term."""
-        since = self._terms.get(self.prefix, self.since) if self.is_exact else self.since
-        return WatchRequest(self.id, self.prefix, self.is_exact, since, self.is_recent)
+    def message(self, after: str = "") -> WatchRequest:
+        """Build the request that starts this watch, resumes it from the last known term, or asks for the next page."""
+        self.paused_after = ""
+        if self.is_exact:
+            return WatchRequest(self.id, self.prefix, True, self._terms.get(self.prefix, self.since), self.is_recent)
+        return WatchRequest(self.id, self.prefix, False, self.since, self.is_recent, after, WATCH_PAGE)
+
+    def read(self) -> list[Transition]:
+        """Remove and return the unread transitions."""
+        unread, self.buffer = self.buffer, []
+        self._condensed = 0
+        self.paused_after = ""
+        return unread
 
     def take(self, transition: Transition) -> bool:
         """Buffer a transition unless it is stale or a duplicate. Return whether it was buffered."""
@@ -145,17 +166,21 @@ class Watch:
         elif kind != "resync" and kind in kinds:
             return False
         if self.is_resumed and known is not None and term > known + 1 and kind != "resync":
-            transition = Transition(
-                request=self.id, name=name, kind="resync", term=term, holder=transition.holder, at_ms=transition.at_ms
-            )
+            transition = _as_resync(transition)
         self._remember(name, term, kinds | {kind})
-        if len(self.buffer) >= WATCH_BUFFER_MAX:
-            self.buffer.clear()
-            transition = Transition(
-                request=self.id, name=name, kind="resync", term=term, holder=transition.holder, at_ms=transition.at_ms
-            )
         self.buffer.append(transition)
+        if len(self.buffer) > self._condensed + WATCH_BUFFER_MAX:
+            self._condense()
         return True
+
+    def _condense(self) -> None:
+        """Keep only the latest unread transition of each lease (rule 2)."""
+        latest: dict[str, Transition] = {}
+        for transition in self.buffer:
+            earlier = latest.pop(transition.name, None)
+            latest[transition.name] = transition if earlier is None else _as_resync(transition)
+        self.buffer = list(latest.values()) if len(latest) <= WATCH_NAMES_MAX else [_as_resync(self.buffer[-1])]
+        self._condensed = len(self.buffer)
 
     def _remember(self, name: str, term: int, kinds: set[str]) -> None:
         if name not in self._terms and len(self._terms) >= WATCH_NAMES_MAX:
@@ -163,3 +188,7 @@ class Watch:
             del self._terms[oldest], self._kinds[oldest]
         self._terms[name] = term
         self._kinds[name] = kinds
+
+
+def _as_resync(transition: Transition) -> Transition:
+    return msgspec.structs.replace(transition, kind="resync", leaderless_ms=None)

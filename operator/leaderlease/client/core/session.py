@@ -37,7 +37,6 @@ from leaderlease.client.core.events import (
     Ended,
     Failure,
     Lapsed,
-    Observed,
     Ready,
     Rejected,
     StepDown,
@@ -243,10 +242,8 @@ class SessionCore(Exchange):
                     self._carry_out(campaign, campaign.taken(message.reason), now)
             case wire.StepDownRequested():
                 self._on_step_down(message, now)
-            case wire.Transition():
-                watch = self._watches.get(message.request)
-                if watch is not None and watch.take(message):
-                    self.events.append(Observed(watch))
+            case wire.Transition() | wire.WatchPaused():
+                self._observed(message)
             case Endpoints():
                 self.receive_endpoints(message)
             case wire.GoAway():

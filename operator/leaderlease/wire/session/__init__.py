@@ -68,6 +68,7 @@ from leaderlease.wire.session.queries import (
     UnwatchRequest,
     Verified,
     VerifyRequest,
+    WatchPaused,
     WatchRequest,
 )
 from leaderlease.wire.spec import Spec
@@ -128,6 +129,7 @@ __all__ = [
     "Verified",
     "VerifyRequest",
     "Waits",
+    "WatchPaused",
     "WatchRequest",
     "lease_mark",
     "own_hello",
@@ -171,6 +173,7 @@ NodeMessage = (
     | Leases
     | DeclaredSpecs
     | Transition
+    | WatchPaused
     | Verified
     | Details
     | NodeStatus

@@ -35,6 +35,9 @@ class WatchRequest(SessionMessage, frozen=True, tag="watch"):
 
     ``since`` is the last term that the client has seen. ``is_recent`` omits the initial state of the leases that
     ``ListRequest`` omits.
+
+    A prefix watch sends the initial state of the leases whose names sort after ``after``. If ``pause_after`` is not 0,
+    it stops with ``WatchPaused`` once it has sent at least that many.
     """
 
     request: int
@@ -42,6 +45,8 @@ class WatchRequest(SessionMessage, frozen=True, tag="watch"):
     is_exact: bool = True
     since: int = 0
     is_recent: bool = False
+    after: str = ""
+    pause_after: int = 0
 
 
 class UnwatchRequest(SessionMessage, frozen=True, tag="unw"):
@@ -125,6 +130,16 @@ class Transition(SessionMessage, frozen=True, tag="T"):
     holder: Holder | None
     at_ms: int
     leaderless_ms: int | None = None
+
+
+class WatchPaused(SessionMessage, frozen=True, tag="WP"):
+    """The node sends more of a watch's initial state only when it gets the request again, with this ``after``.
+
+    It goes on sending new transitions.
+    """
+
+    request: int
+    after: str
 
 
 class Verified(SessionMessage, frozen=True, tag="V"):

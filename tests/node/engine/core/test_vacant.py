@@ -73,6 +73,33 @@ def test_recent_list_and_watch_omit_only_the_leases_on_disk() -> None:
     assert [(one.name, one.kind) for one in transitions] == [(NAME, "state"), (names(5)[0], "acquired")]
 
 
+@pytest.mark.parametrize("kept", [0, 5, 100], ids=["on disk", "partly on disk", "in memory"])
+def test_watch_sends_each_page_of_states_only_on_request(kept: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    keep_in_memory(monkeypatch, kept)
+    monkeypatch.setattr("leaderlease.node.engine.requests.replay.STEP_ITEMS", PAGE)
+    monkeypatch.setattr("leaderlease.node.engine.requests.queries.WATCHES_MAX", 1)
+    cluster = filled(2 * PAGE + 1)
+    client, pages, after = cluster[1].client(), [], ""
+    for _ in range(3):
+        client.inbox.clear()
+        client.tell(wire.WatchRequest(1, "jobs/", is_exact=False, after=after, pause_after=PAGE))
+        cluster.run(1_000)
+        pages.append([one.name for one in client.got(wire.Transition)])
+        after = next((paused.after for paused in client.got(wire.WatchPaused)), "")
+    wanted = names(2 * PAGE + 1)
+    assert (pages, after) == ([wanted[:PAGE], wanted[PAGE:-1], wanted[-1:]], "")
+
+
+def test_paused_watch_reports_changes() -> None:
+    cluster = filled(2 * PAGE + 1)
+    client = cluster[1].client()
+    client.tell(wire.WatchRequest(1, "jobs/", is_exact=False, pause_after=1))
+    cluster.run(100)
+    assert type(client.inbox[-1]) is wire.WatchPaused
+    next_term(cluster, names(2 * PAGE + 1)[-1])
+    assert (client.inbox[-1].name, client.inbox[-1].kind) == (names(2 * PAGE + 1)[-1], "acquired")
+
+
 def test_list_has_leases_from_memory_and_disk_in_pages() -> None:
     cluster = filled(11)
     holding(cluster, who=BOB, name=names(11)[5])

@@ -21,7 +21,7 @@ from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.requests.refusals import Refusals
-from leaderlease.node.engine.requests.replay import replay
+from leaderlease.node.engine.requests.replay import Replay
 from leaderlease.parsing.names import parse_name
 from leaderlease.paxos.lease import Value
 from leaderlease.wire.session import (
@@ -241,7 +241,7 @@ class Queries:
 
     def on_watch(self, session: Session, message: WatchRequest) -> None:
         """Start a watch, replacing any existing watch that has the same request ID."""
-        if len(session.watches) >= WATCHES_MAX:
+        if len(session.watches) >= WATCHES_MAX and message.request not in session.watches:
             raise ConfigError(f"watch: a session can have at most {WATCHES_MAX} watches; open another session")
         if message.is_exact:
             parse_name(message.prefix)
@@ -261,7 +261,7 @@ class Queries:
 
         self._driver.vacant.load([LEASE + watch.prefix] if watch.is_exact else [], subscribe)
         if not watch.is_exact:
-            self._driver.background.run(replay(self._driver, watch, message, self._open_sessions[session]))
+            Replay(self._driver, session, watch, message, self._open_sessions[session]).start()
 
     def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
         """Cancel the session's watch that has the given request ID."""

@@ -1,58 +1,83 @@
-"""Sends the initial state of a prefix watch, from memory and from disk."""
+"""Sends the initial state of a prefix watch, from memory and from disk.
+
+Rule 1: new transitions are delivered immediately, even while the initial state is being sent.
+Rule 2: the client sets the pace. It cannot stop reading from its connection, which also brings its renewals, so it asks
+        for each page when its application has taken the previous one.
+"""
 
 from collections.abc import Callable
 from typing import Final
 
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job, SlowJob
 from leaderlease.node.engine.core.chosen import Watch
+from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.vacant import keys_of
 from leaderlease.paxos.register import LEASE
-from leaderlease.wire.session import WatchRequest
+from leaderlease.wire.session import WatchPaused, WatchRequest
 
 CONGESTED_MS: Final = 10
 """How long the initial replay of a prefix watch pauses when the client's connection is congested."""
 
 
-def replay(driver: Driver, watch: Watch, request: WatchRequest, is_congested: Callable[[], bool]) -> Job:
-    """Send the initial state of every lease that matches a prefix watch, pausing if the connection is congested.
+class Replay:
+    """Sends the state of the leases that one ``WatchRequest`` asks for."""
 
-    New transitions are delivered immediately, even while the replay is in progress.
-    """
-    chosen = driver.chosen
-    since = request.since
-    after = ""
-    while chosen.is_subscribed(watch):
-        if driver.acceptor.is_partial and not request.is_recent:
-            driver.background.run_slowly(_replay_with_disk(driver, watch, since, is_congested, after))
-            return
-        if is_congested():
-            yield CONGESTED_MS
-            continue
-        names = chosen.names.page(watch.prefix, after, STEP_ITEMS)
-        for name in names:
-            chosen.replay(watch, name, since)
-        if len(names) < STEP_ITEMS:
-            return
-        after = names[-1]
-        yield 0
+    def __init__(
+        self, driver: Driver, session: Session, watch: Watch, request: WatchRequest, is_congested: Callable[[], bool]
+    ) -> None:
+        self._driver = driver
+        self._session = session
+        self._watch = watch
+        self._request = request
+        self._is_congested = is_congested
+        self._after = request.after
+        self._sent = 0
 
+    def start(self) -> None:
+        """Send the first leases now, and the others in the background."""
+        self._driver.background.run(self._from_memory())
 
-def _replay_with_disk(
-    driver: Driver, watch: Watch, since: int, is_congested: Callable[[], bool], after: str
-) -> SlowJob:
-    chosen = driver.chosen
-    first, end = keys_of(watch.prefix, after)
-    while first != end and chosen.is_subscribed(watch):
-        if is_congested():
-            yield CONGESTED_MS
-            continue
-        page = yield from driver.vacant.page(first, end)
-        if not chosen.is_subscribed(watch):
-            return
-        terms = {record.key[len(LEASE) :]: record.value.term for record in page.unloaded if record.value is not None}
-        known = chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
-        for name in sorted({*known, *terms}):
-            chosen.replay(watch, name, since, vacant_term=terms.get(name, 0))
-        first = page.end
-        yield 0
+    def _from_memory(self) -> Job:
+        driver = self._driver
+        while driver.chosen.is_subscribed(self._watch):
+            if driver.acceptor.is_partial and not self._request.is_recent:
+                driver.background.run_slowly(self._with_disk())
+                return
+            if self._is_congested():
+                yield CONGESTED_MS
+                continue
+            names = driver.chosen.names.page(self._watch.prefix, self._after, STEP_ITEMS)
+            for name in names:
+                driver.chosen.replay(self._watch, name, self._request.since)
+            if len(names) < STEP_ITEMS or self._pauses(names):
+                return
+            yield 0
+
+    def _with_disk(self) -> SlowJob:
+        chosen = self._driver.chosen
+        first, end = keys_of(self._watch.prefix, self._after)
+        while first != end and chosen.is_subscribed(self._watch):
+            if self._is_congested():
+                yield CONGESTED_MS
+                continue
+            page = yield from self._driver.vacant.page(first, end)
+            if not chosen.is_subscribed(self._watch):
+                return
+            terms = {one.key[len(LEASE) :]: one.value.term for one in page.unloaded if one.value is not None}
+            names = sorted({*chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :]), *terms})
+            for name in names:
+                chosen.replay(self._watch, name, self._request.since, vacant_term=terms.get(name, 0))
+            first = page.end
+            if first != end and names and self._pauses(names):
+                return
+            yield 0
+
+    def _pauses(self, sent: list[str]) -> bool:
+        """Record the progress, and return whether the client must now ask for more (rule 2)."""
+        self._after = sent[-1]
+        self._sent += len(sent)
+        is_full = 0 < self._request.pause_after <= self._sent
+        if is_full:
+            self._session.push(WatchPaused(self._watch.request, self._after))
+        return is_full
