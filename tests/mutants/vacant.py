@@ -87,6 +87,6 @@ VACANT: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
      " and register.accepted.counter <= epoch_start", "",
      (f"{V}v5_value_of_this_epoch_is_not_left_over_after_a_restart",)),
     ("every lease on disk is dropped", "K9", "PartialTable.drop_unloaded",
-     "self._may_drop(record, floor)", "True",
+     "self._is_eligible(record, floor)", "True",
      (f"{V}k9_lease_on_disk_is_dropped_only_if_it_is_untouched_and_below_the_floor",)),
 )  # fmt: skip

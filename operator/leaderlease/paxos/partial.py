@@ -146,7 +146,7 @@ class PartialTable(Table):
         """Do what ``drop`` does for unloaded leases, given their records. Return the keys of the dropped ones."""
         dropped = []
         for record in records if self.spared is not None else ():
-            if self._may_drop(record, floor):
+            if self._is_eligible(record, floor):
                 dropped.append(record.key)
                 self.unloaded -= record.value is not None
                 self.sums.add(record.key, -hash_of(entry_of(record)))

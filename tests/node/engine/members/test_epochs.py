@@ -197,7 +197,7 @@ def test_member_stops_prefetching_registers_after_time_limit() -> None:
     cluster.run(FOLLOW_MS + LOOK_MS)
     assert sent.times_ms == list(range(0, FOLLOW_MS, LOOK_MS))
     assert {request.epoch for request in sent.messages} == {0}, "prefetching does not request lease timers"
-    assert node.progress() == (0, 0), "the copy is freed"
+    assert node.copying.progress() == (0, 0), "the copy is freed"
 
 
 def test_learner_is_no_longer_caught_up_when_it_stops_receiving_registers() -> None:
@@ -206,9 +206,9 @@ def test_learner_is_no_longer_caught_up_when_it_stops_receiving_registers() -> N
     learner = cluster.add_learner(4).membership
     cluster.loses = of_kind(CopyPage)
     cluster.run(CLOSE_MS)
-    assert learner.is_close()
+    assert learner.copying.is_close()
     cluster.run(1)
-    assert not learner.is_close()
+    assert not learner.copying.is_close()
 
 
 def test_stopped_learner_does_not_request_registers() -> None:

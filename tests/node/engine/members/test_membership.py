@@ -224,7 +224,7 @@ def test_member_with_older_version_blocks_compaction_even_while_down() -> None:
 def test_compaction_in_small_batches_drops_all_vacant_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     """With tiny batch sizes, every stage of the compaction takes several event loop iterations."""
     monkeypatch.setattr("leaderlease.paxos.copies.COPY_PAGE_MAX", 2)
-    for bound in ("epochs.COMPARED_PER_TURN", "compaction.DROPS_PER_TURN", "compaction.FREES_PER_TURN"):
+    for bound in ("copying.COMPARED_PER_TURN", "compaction.DROPS_PER_TURN", "compaction.FREES_PER_TURN"):
         monkeypatch.setattr(f"leaderlease.node.engine.members.{bound}", 2)
     cluster = Cluster()
     holding(cluster, 1)
