@@ -12,7 +12,7 @@ import pytest
 
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew
+from leaderlease.paxos.messages import Accept, Chosen, Prepare, Release, Renew
 from leaderlease.wire.session import (
     AcquireRequest,
     CancelRequest,
@@ -412,6 +412,31 @@ def test_s4_reconnected_candidate_is_granted_the_lease_on_its_new_connection(
     cluster.run(100)
     assert [grant.term for grant in new.got(Granted)] == [2]
     assert not new.got(Lost)
+
+
+@pytest.mark.parametrize("is_first", [False, True], ids=["behind another", "first"])
+@pytest.mark.parametrize("is_announced", [True, False], ids=["announced", "not announced"])
+def test_s4_candidate_that_moves_during_its_grant_gets_the_lease_at_its_new_node(
+    is_first: bool, is_announced: bool
+) -> None:
+    """Its old node is stopping. Otherwise nobody would lead for a whole duration."""
+    cluster = Cluster()
+    declare(cluster, Spec(60_000))
+    alice = holding(cluster, 3)
+    old, new, charlie = cluster[1].client("bob"), cluster[2].client("bob"), cluster[2].client("charlie")
+    old.acquire(BOB, duration_ms=60_000)
+    cluster.run(100)
+    cluster.holds = lambda source, target, message: isinstance(message, Accept) or target == "2"
+    alice.release(ALICE)
+    cluster.run(10)
+    old.cut()
+    for client, who in ((new, BOB), (charlie, CHARLIE)) if is_first else ((charlie, CHARLIE), (new, BOB)):
+        client.acquire(who, duration_ms=60_000)
+    cluster.loses = lambda source, target, message: isinstance(message, Chosen | Release) and not is_announced
+    cluster.let_through()
+    cluster.run(1_000)
+    assert not old.got(Granted)
+    assert ([grant.term for grant in new.got(Granted)], charlie.got(Granted)) == ([2], [])
 
 
 def _asks(client: Client, request: int, duration_ms: int | None, held_term: int = 0) -> None:

@@ -34,7 +34,7 @@ from leaderlease.paxos.register import NEVER, Record, Register
 from leaderlease.wire.session import Denied, Failed, Granted, KeptAlive, LeaseConfirmed, Lost
 
 ANNOUNCEMENT_WAIT_MS: Final = 500
-"""How long candidates wait for the announcement of a stored value that leaves their lease vacant."""
+"""How long candidates wait for the announcement of a stored value that leaves their lease vacant, or names one."""
 SILENT_MS: Final = 1_000
 """A candidate that has sent no message for this long is probed before it is granted a lease."""
 GONE_MS: Final = 15_000
@@ -282,7 +282,8 @@ class Leases:
         """Wake a lease's waiting candidates when the local acceptor stores a value already known to be chosen.
 
         If the value leaves the lease vacant, also check later that they were woken. Its announcement may never arrive,
-        and there is no timer left to expire. Waking them now could preempt the ballot that is writing the value.
+        and there is no timer left to expire. Waking them now could preempt the ballot that is writing the value. The
+        same applies if another node grants the lease to a candidate that has moved here.
         """
         driver = self._driver
         lease = self.states.get(record.key)
@@ -290,6 +291,8 @@ class Leases:
             return
         if record.key not in driver.acceptor.guarded:
             driver.ports.call_later(ANNOUNCEMENT_WAIT_MS, lambda: self._wake_if_still_vacant(record))
+        elif record.accepted.member != driver.member and _names_candidate(record, lease):
+            driver.ports.call_later(ANNOUNCEMENT_WAIT_MS, lambda: self.take(record.key, events.WakeTimerFired(0)))
         if lease.attempt is None:
             view = driver.chosen.views.get(record.key[len(LEASE) :])
             if view is not None and view.ballot == record.accepted:
@@ -605,6 +608,10 @@ def is_known_here(lease: Lease | None, nonce: str) -> bool:
         return False
     is_tried = isinstance(lease.attempt, state.CandidateAttempt) and lease.attempt.candidate.nonce == nonce
     return is_tried or (lease.tenure is not None and lease.tenure.nonce == nonce)
+
+
+def _names_candidate(record: Record, lease: Lease) -> bool:
+    return record.value is not None and any(lease.queue.with_nonce(record.value.nonce))
 
 
 def _uses_prepared(to_do: list[effects.Effect]) -> bool:

@@ -22,6 +22,7 @@ from leaderlease.node.engine.lease.step import (
     Step,
     end_tenure,
     pause_queue,
+    pin_first,
     schedule_check,
 )
 from leaderlease.paxos.messages import CandidateInfo
@@ -116,6 +117,9 @@ def serve(step: Step, candidate: Candidate) -> None:
             attempts.start_attempt(step, candidate)
     elif lease.is_reading:
         return
+    elif is_guarded and (holder := _queued_holder(step)) is not None:
+        pin_first(step, (holder,))
+        serve(step, holder)
     elif is_guarded and not lease.queue.has_non_waiting:
         _schedule_guard_check(step)
     elif lease.pause is not None:
@@ -127,6 +131,16 @@ def serve(step: Step, candidate: Candidate) -> None:
         start_read(step, is_complete=not is_guarded)
     else:
         attempts.start_attempt(step, candidate)
+
+
+def _queued_holder(step: Step) -> Candidate | None:
+    """Return the candidate that this member has accepted as the holder, if it waits here and can be served.
+
+    Its previous node has proposed it while it was moving here, so it does not know that it holds the lease (S4).
+    """
+    value = step.context.value
+    queued = step.lease.queue.with_nonce(value.nonce) if value is not None else ()
+    return next((one for one in queued if not (one.is_silent or one.is_barred)), None)
 
 
 def _schedule_guard_check(step: Step) -> None:
