@@ -30,7 +30,8 @@ class Port:
         self.address = listening.getsockname()
         self.turn = 0
         self.begun: list[int] = []
-        self.handshakes = Handshakes([listening], context, self._accept, 60)
+        self.room = math.inf
+        self.handshakes = Handshakes([listening], context, self._accept, 60, lambda count: count < self.room)
         self._stack = stack
 
     def _accept(self) -> asyncio.Protocol:
@@ -121,6 +122,43 @@ async def test_no_handshake_is_started_for_silent_or_disconnected_clients(port: 
     await asyncio.to_thread(last.recv, 1)
     await until_async(lambda: not port.handshakes._queue)
     assert len(port.begun) == 1
+
+
+async def test_clients_wait_while_no_more_unfinished_handshakes_fit_into_memory(port: Port) -> None:
+    port.room = GROUP_MAX + 1
+    clients = [port.connect() for _ in range(3 * GROUP_MAX)]
+    await port.until_begun(GROUP_MAX + 1)
+    for _ in range(10 * KEY_EXCHANGE_TURNS):
+        await asyncio.sleep(0)
+    assert len(port.begun) == GROUP_MAX + 1
+    for client in clients:
+        client.close()
+    await until_async(lambda: not (port.handshakes._unfinished or port.handshakes._queue))
+
+
+async def test_finished_handshakes_make_room_even_if_no_session_fits(port: Port) -> None:
+    port.room = 0
+    opening = (
+        asyncio.open_connection(*port.address, ssl=port.client_tls, server_hostname="localhost")
+        for _ in range(3 * GROUP_MAX)
+    )
+    streams = await asyncio.gather(*opening)
+    assert len(port.begun) == 3 * GROUP_MAX
+    await until_async(lambda: not port.handshakes._unfinished)
+    for _, writer in streams:
+        writer.close()
+        await writer.wait_closed()
+
+
+async def test_few_clients_may_wait_while_memory_is_short(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(handshakes, "WAITING_WHEN_FULL_MAX", 1)
+    port.room = 0
+    for _ in range(GROUP_MAX):
+        port.connect()
+    await port.until_begun(GROUP_MAX)
+    _, excess = port.connect(is_silent=True), port.connect(is_silent=True)
+    assert await asyncio.to_thread(excess.recv, 1) == b""
+    assert len(port.handshakes._silent) == 1
 
 
 async def test_waiting_client_is_disconnected_if_the_queue_is_full_or_the_port_closes(

@@ -86,6 +86,14 @@ async def test_memory_is_read_in_a_thread_whenever_the_sessions_have_grown(monke
     watch.close()
 
 
+async def test_memory_is_read_when_many_handshakes_begin_before_the_first_session() -> None:
+    watch = Readings().watch
+    watch.count_handshakes(SESSIONS_MIN // 2)
+    await watch._worker.catch_up()
+    assert watch.sessions_max == SESSIONS_MIN
+    watch.close()
+
+
 async def test_sessions_that_left_between_two_readings_keep_their_places(monkeypatch: pytest.MonkeyPatch) -> None:
     """They may have used up the reserve after the last reading, and their memory still looks used."""
     monkeypatch.setattr(node_memory, "READ_PERIOD_S", 0.001)
@@ -187,6 +195,12 @@ async def test_further_places_are_bounded_and_take_none_from_other_clients(
         short.callers[leaver].connection.drop("it leaves")
         await until_async(lambda: len(short.node.sessions.open_sessions) == 1)
         assert isinstance(await short.greet(inquiry), Hello)
+
+
+async def test_unfinished_handshakes_count_as_connections(short: Short) -> None:
+    further = node_server.GUESTS_MAX + node_server.TOLD_MAX
+    assert [short.server.has_room(count) for count in (further - 1, further)] == [True, False]
+    short.server.close()
 
 
 async def test_connections_without_a_hello_cannot_use_up_the_reserve(

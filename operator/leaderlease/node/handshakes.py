@@ -11,16 +11,18 @@ Rule 4: a CPU-starved node starts one handshake at a time. Otherwise handshakes 
         even more holders to reconnect.
 Rule 5: once the oldest client has waited for ``BEHIND_S``, the newest client is served first. Otherwise every client in
         turn would time out during its handshake.
+Rule 6: an unfinished handshake needs as much memory as a session. While no more fit, clients wait, and only a few may.
+        Otherwise the retries of the clients that were refused for lack of memory would use up the rest.
 """
 
 import asyncio
-import contextlib
 import select
 import socket
 import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
 from leaderlease.node.descriptors import CONNECTIONS_MAX
@@ -38,6 +40,10 @@ CLOSES_MAX: Final = 64
 """Maximum number of abandoned connections closed in one search for a client that is still waiting."""
 WAITING_MAX: Final = CONNECTIONS_MAX
 """Maximum number of connections waiting for a handshake. Further ones are closed."""
+WAITING_WHEN_FULL_MAX: Final = 512
+"""The same while memory is short (rule 6). Each socket needs a few KiB in the kernel."""
+FULL_PAUSE_S: Final = 0.01
+"""How often the queue checks whether another handshake fits."""
 ACCEPT_PAUSE_S: Final = 0.1
 """Delay before accepting again after running out of file descriptors. Clients wait in the listen queue meanwhile."""
 _GONE: Final = select.POLLHUP | select.POLLERR | getattr(select, "POLLRDHUP", 0)
@@ -49,6 +55,7 @@ class Handshakes:
     Args:
         accept: Factory that creates the protocol object for a connection.
         limit_s: Timeout that applies separately to a client's first bytes, its handshake and its TLS shutdown.
+        has_room: Returns whether another handshake fits into memory, given the number of unfinished ones.
     """
 
     def __init__(
@@ -57,7 +64,10 @@ class Handshakes:
         tls: ssl.SSLContext,
         accept: Callable[[], asyncio.Protocol],
         limit_s: float,
+        has_room: Callable[[int], bool],
     ) -> None:
+        self._has_room = has_room
+        self._unfinished: set[socket.socket] = set()
         self._loop = asyncio.get_running_loop()
         self._listening = list(listening)
         self._tls = tls
@@ -101,7 +111,7 @@ class Handshakes:
                 self._loop.remove_reader(listener.fileno())
                 self._loop.call_later(ACCEPT_PAUSE_S, self._watch, listener)
                 return
-            if len(self._silent) + len(self._queue) >= WAITING_MAX:
+            if len(self._silent) + len(self._queue) >= (WAITING_WHEN_FULL_MAX if self._is_full() else WAITING_MAX):
                 client.close()
                 continue
             self._silent[client] = self._loop.call_later(self._limit_s, self._enqueue, client)
@@ -117,6 +127,9 @@ class Handshakes:
 
     async def _serve_queue(self) -> None:
         while self._queue:
+            if self._is_full():
+                await asyncio.sleep(FULL_PAUSE_S)
+                continue
             before_s = _off_processor_s()
             self._begin_some()
             # The loop never sleeps during these iterations, so any time off the CPU means that it was starved.
@@ -125,10 +138,15 @@ class Handshakes:
             is_starved = _off_processor_s() - before_s >= STARVED_S
             self._at_once = 1 if is_starved else min(GROUP_MAX, self._at_once + 1)
 
+    def _is_full(self) -> bool:
+        """Return whether no further handshake may begin (rule 6). A few always may, so that clients learn why."""
+        return len(self._unfinished) >= GROUP_MAX and not self._has_room(len(self._unfinished))
+
     def _begin_some(self) -> None:
         for _ in range(self._at_once):
-            if (client := self._next()) is None:
+            if self._is_full() or (client := self._next()) is None:
                 return
+            self._unfinished.add(client)
             task = self._loop.create_task(self._shake_hands(client))
             self._under_way.add(task)
             task.add_done_callback(self._under_way.discard)
@@ -145,11 +163,14 @@ class Handshakes:
         return None
 
     async def _shake_hands(self, client: socket.socket) -> None:
-        with contextlib.suppress(OSError):  # The client has left.
+        on_settled = partial(self._unfinished.discard, client)
+        try:
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await self._loop.connect_accepted_socket(
-                lambda: TlsStream(self._tls, self._accept(), self._limit_s), client
+                lambda: TlsStream(self._tls, self._accept(), self._limit_s, on_settled), client
             )
+        except OSError:  # The client has left.
+            on_settled()
 
 
 def _off_processor_s() -> float:

@@ -55,8 +55,8 @@ class Listeners:
             flag="--listen-peer", address=self._config.listen_peer, tls=self._peer_tls, accept=accept
         )
 
-    async def open_for_clients(self, accept: Accept) -> None:
-        """Start listening on the client port, unless it is already open.
+    async def open_for_clients(self, accept: Accept, has_room: Callable[[int], bool]) -> None:
+        """Start listening on the client port, unless it is already open. For ``has_room``, see ``Handshakes``.
 
         Raises:
             ConfigError: The port cannot be opened.
@@ -70,7 +70,7 @@ class Listeners:
         if tls is not None:
             # The peer port needs no queue, so members never wait behind clients.
             sockets = [one.dup() for one in self.clients.sockets]
-            self._handshakes = Handshakes(sockets, tls, accept, HELLO_TIMEOUT_S)
+            self._handshakes = Handshakes(sockets, tls, accept, HELLO_TIMEOUT_S, has_room)
             try:
                 for one in sockets:
                     one.listen(LISTEN_BACKLOG)

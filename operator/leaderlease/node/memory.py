@@ -4,7 +4,7 @@ Rule 1: new sessions may use the free memory, except for a reserve for the work 
 Rule 2: freed memory often stays with the process, where it looks used. So a node also admits as many sessions as it has
         had before, unless most of what was free then is gone. That shows that something else has taken their memory.
 Rule 3: the first ``SESSIONS_MIN`` sessions are always admitted. Refusing them would save little.
-Rule 4: a thread reads the files, and only while the node has half that many sessions.
+Rule 4: a thread reads the files, and only while the node has half that many sessions, or TLS handshakes.
 """
 
 import asyncio
@@ -82,17 +82,22 @@ class MemoryWatch:
         if self._timer is None or sessions - self._fewest >= READ_SESSIONS:
             self._begin_reading()
 
+    def count_handshakes(self, handshakes: int) -> None:
+        """Note the number of unfinished handshakes. Many can begin before the first becomes a session."""
+        if self._timer is None and handshakes >= SESSIONS_MIN // 2:
+            self._begin_reading(is_wanted=True)
+
     def close(self) -> None:
         """Stop reading, until the next call of ``count``."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def _begin_reading(self) -> None:
+    def _begin_reading(self, *, is_wanted: bool = False) -> None:
         self.close()
         most = self._most
         sessions = self._fewest = self._most = self._sessions
-        if most >= SESSIONS_MIN // 2:
+        if is_wanted or most >= SESSIONS_MIN // 2:
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(READ_PERIOD_S, self._begin_reading)
 

@@ -13,6 +13,7 @@ Rule 3: an orderly close waits for the other side's, within the time limit. Clos
 import asyncio
 import contextlib
 import ssl
+from collections.abc import Callable
 from typing import Any, Final, cast
 
 SLICE_BYTES: Final = 16 << 10
@@ -26,12 +27,20 @@ class TlsStream(asyncio.Protocol):
 
     Args:
         limit_s: Timeout that applies separately to the handshake and to the shutdown.
+        on_settled: Called once, when the handshake has succeeded or the connection has ended without it.
     """
 
     _tcp: asyncio.Transport
     _timer: asyncio.TimerHandle | None
 
-    def __init__(self, context: ssl.SSLContext, app: asyncio.Protocol, limit_s: float) -> None:
+    def __init__(
+        self,
+        context: ssl.SSLContext,
+        app: asyncio.Protocol,
+        limit_s: float,
+        on_settled: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_settled = on_settled
         self._app = app
         self._limit_s = limit_s
         self._incoming = ssl.MemoryBIO()
@@ -80,6 +89,7 @@ class TlsStream(asyncio.Protocol):
                 # OpenSSL refuses to tell it after an error, or in the middle of a change of keys.
                 self._certificate = self._tls.getpeercert()
                 self._is_made = True
+                self._on_settled()
                 self._app.connection_made(cast(asyncio.Transport, self))
             while self._incoming.pending or self._tls.pending():
                 if not (record := self._tls.read(SLICE_BYTES)):
@@ -102,6 +112,8 @@ class TlsStream(asyncio.Protocol):
         self._stop_timer()
         if self._is_made:
             self._app.connection_lost(self._error or exc)
+        else:
+            self._on_settled()
 
     def pause_writing(self) -> None:
         """Tell the application that the other side reads too slowly."""
