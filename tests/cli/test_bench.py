@@ -31,6 +31,12 @@ def test_quick_run_reports_every_measurement_without_failures(tmp_path: Path) ->
     assert all(row.text.strip() in ran.stdout for row in ROWS)
 
 
+def test_quick_run_shows_no_verdict() -> None:
+    ran = _bench("--quick", "acquire")
+    assert ran.returncode == 0, ran.stderr
+    assert {"met", "missed"}.isdisjoint(ran.stdout.split())
+
+
 def test_only_the_named_scenario_runs() -> None:
     ran = _bench("--quick", "acquire", "-o", "json")
     assert ran.returncode == 0, ran.stderr

@@ -256,6 +256,8 @@ def _print_table(report: Mapping[str, Any]) -> None:
         sign = "≥" if row["is_at_least"] else "≤"
         aim = "" if row["aim"] is None else f"{sign} {_number(row['aim'])}"
         verdict = {True: "[green]met[/]", False: "[red]missed[/]", None: ""}[row["is_met"]]
+        if report["is_quick"]:
+            verdict = ""
         spread = f"{_number(row['min'])} – {_number(row['max'])}"
         table.add_row(row["text"], _number(row["median"]), spread, row["unit"], aim, verdict)
     console = Console() if sys.stdout.isatty() else Console(width=110)
