@@ -39,4 +39,7 @@ STANDBY: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("a refused Accept waits for a member that is down", "S6", "Attempt._end_if_nobody_can_accept",
      "self.awaited <= self.accepted | self.nacks", "False",
      ("node/engine/lease/test_queue.py::test_rejected_accept_is_retried_without_waiting_for_crashed_member",)),
+    ("a refused Accept waits for a member that stops meanwhile", "S6", "Driver.peer_changed",
+     "running.attempt.on_member_down(member)", "pass",
+     ("node/engine/lease/test_queue.py::test_rejected_accept_is_retried_if_the_other_member_stops_during_the_ballot",)),
 )  # fmt: skip

@@ -253,6 +253,22 @@ def test_rejected_accept_is_retried_without_waiting_for_crashed_member(is_prepar
     assert bob.got(Granted)
 
 
+@pytest.mark.parametrize("is_rejected_first", [True, False])
+def test_rejected_accept_is_retried_if_the_other_member_stops_during_the_ballot(is_rejected_first: bool) -> None:
+    cluster = Cluster()
+    cluster.holds, cluster.loses = of_kind(Accept), of_kind(Accept, target="3")
+    bob = cluster[1].client("bob")
+    bob.acquire(BOB)
+    cluster.run()
+    cluster[2].driver.on_message("2", Prepare(1, KEY, Ballot(30, "2", 1), ""))
+    steps = [cluster.let_through, lambda: cluster.crash(3)]
+    for step in steps if is_rejected_first else reversed(steps):
+        step()
+        cluster.run()
+    cluster.run(100)
+    assert bob.got(Granted)
+
+
 def test_h35_nonblocking_acquire_reports_unknown_outcome_when_replies_are_lost() -> None:
     """The value may have been accepted, so the node can neither grant nor deny the request (R6).
 

@@ -243,6 +243,9 @@ class Driver:
             self.reaches.pop(member, None)
             self.round_trip_ms.pop(member, None)
             self.stats.peer(member).disconnected()
+            for running in list(self.attempts.values()):
+                running.attempt.on_member_down(member)
+                self._after_step(running.attempt)
         else:
             # S6: its answer was lost with the connection. An attempt that waited for its timeout, up to 8 s, would
             # delay the holder's next ballot.
