@@ -17,6 +17,7 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.state import CandidateAttempt, Lease
 from leaderlease.node.engine.wiring import connect_parts
+from leaderlease.node.memory import MemoryWatch
 from leaderlease.node.node import LEAVE_TIMEOUT_S, LINGER_S, MOVED_LINGER_S
 from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import PING_PERIOD_S, PeerLink, Peers
@@ -138,6 +139,13 @@ class Connections(Peers):
         link.give_up()
 
 
+class UnlimitedMemory(MemoryWatch):
+    """A simulated node has no memory limit, and neither a thread nor an event loop with which to read one."""
+
+    def count(self, sessions: int) -> None:
+        """Do nothing."""
+
+
 class Ports:
     """The simulated clocks, timers and network of one node process. See ``node/engine/core/ports.py``."""
 
@@ -228,7 +236,7 @@ class Node:
         engine.membership.on_opened.append(self._on_opened)
         self.sessions, authenticator, self.catchup = engine.sessions, engine.authenticator, engine.catchup
         self._count_cancels()
-        self.server = Server(self.sessions, self._hello_to_clients, authenticator)
+        self.server = Server(self.sessions, self._hello_to_clients, authenticator, memory=UnlimitedMemory())
         self.peers = Connections(
             self,
             Directory(self.configuration, self.storage, self.hello),
