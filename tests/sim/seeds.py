@@ -68,4 +68,6 @@ FOUND = {
     35: "a release waited for the answer of a member that had restarted, and delayed the holder's next ballot "
     "(node/engine/core/test_driver_attempts.py::test_s6_running_attempt_is_repeated_to_a_member_that_connects)",
     740557953096: "false alarm: with 50 sessions, a simulated node tried to read the real machine's memory",
+    890: "a holder waited for a hung node instead of dialing its restarted one again "
+    "(client/transport/test_dialing.py)",
 }

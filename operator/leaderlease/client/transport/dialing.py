@@ -102,6 +102,9 @@ class Dialing:
         if is_holder:
             wait_ms = _holders(wait_ms)
         if free:
+            if is_holder and self._failed and len(free) == 1:
+                # Rule 3: if this last attempt hangs, there must be time left for the next pass.
+                wait_ms = min(wait_ms, BACKOFF_FIRST_MS)
             self._wait = (now, wait_ms)
             return min(free, key=lambda one: busy.count(one) + (one == current))
         has_all_failed = self._failed.issuperset(order)
