@@ -13,7 +13,9 @@ from leaderlease import blocking
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.ui import serve_page
 from leaderlease.cli.why import explain_lease
+from leaderlease.load.members import write_released
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.paxos.unloaded import VACANT_KEPT
 from leaderlease.ui import monitor, probe
 from leaderlease.ui.feed import Feed
 from leaderlease.ui.table import Table
@@ -164,6 +166,19 @@ async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def test_vacant_leases_that_are_only_on_disk_are_not_listed(tmp_path: Path) -> None:
+    """A million of them would fill the table before it has the leases that are held."""
+    with LocalQuorum(tmp_path, 1) as quorum:
+        quorum.stop()
+        asyncio.run(write_released([quorum.nodes[0].data], VACANT_KEPT + 5))
+        quorum.launch()
+        quorum.wait_ready(PATIENCE_S)
+        with Ui(tmp_path, quorum.endpoints) as ui:
+            tab = Tab(ui)
+            tab.until("live")
+            assert len(tab.leases) == VACANT_KEPT
 
 
 def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> None:

@@ -71,7 +71,7 @@ async def _read(client: Client) -> list[LeaseInfo]:
     if not client.endpoint:
         return []
     try:
-        return await client.list()
+        return await client.list(recent=True)
     except LeaderLeaseError:
         return []
 

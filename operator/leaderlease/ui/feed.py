@@ -165,7 +165,7 @@ class Feed:
                 await self._needs_list.wait()
 
     async def _watch(self, client: Client) -> None:
-        async for change in client.watch(f"{self.prefix}*"):
+        async for change in client.watch(f"{self.prefix}*", recent=True):
             if change.kind == "resync":
                 self._needs_list.set()
             known = self._table.rows.get(change.name) or Row(change.name)
@@ -179,7 +179,7 @@ class Feed:
             for name in list(table.rows):
                 table.remove(name)
         version = table.version
-        infos: dict[str, LeaseInfo | None] = {info.name: info for info in await client.list(self.prefix)}
+        infos: dict[str, LeaseInfo | None] = {info.name: info for info in await self._recent(client)}
         for other in chain.from_iterable(await asyncio.gather(*map(self._ask_witness, witnesses))):
             own = infos.get(other.name)
             if own is None or _progress(own) < _progress(other):
@@ -207,10 +207,14 @@ class Feed:
             return False
         return _progress(info) < (known.term, not known.holder)
 
+    async def _recent(self, client: Client) -> list[LeaseInfo]:
+        """List the leases without the vacant ones that are only on disk. They could crowd out those that are held."""
+        return await client.list(self.prefix, recent=True)
+
     async def _ask_witness(self, client: Client) -> list[LeaseInfo]:
         with contextlib.suppress(LeaderLeaseError, TimeoutError):
             async with asyncio.timeout(WITNESS_TIMEOUT_S):
-                return await client.list(self.prefix)
+                return await self._recent(client)
         return []
 
     async def _read_declarations(self, client: Client) -> dict[str, Spec]:
