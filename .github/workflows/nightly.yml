@@ -35,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, model, machine, pythons, dependencies, publish, api, certmanager, electors, oldest-api]
+        part: [sim, model, machine, processes, pythons, dependencies, publish, api, certmanager, electors, oldest-api]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
