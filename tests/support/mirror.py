@@ -81,9 +81,10 @@ class World:
         return [address for one in (found or {}).get("endpoints") or () for address in one["addresses"]]
 
     def reasons(self) -> list[str]:
-        """Return the reasons of all Events in the namespace, oldest first."""
+        """Return the reasons of the operator's Events in the namespace, oldest first. The API server adds its own."""
         found = self.api.request("GET", f"/apis/events.k8s.io/v1/namespaces/{self.namespace}/events")["items"]
-        return [event["reason"] for event in sorted(found, key=lambda event: str(event["eventTime"]))]
+        own = [event for event in found if event.get("reportingController", "").startswith("leaderlease.dev/")]
+        return [event["reason"] for event in sorted(own, key=lambda event: str(event["eventTime"]))]
 
     def mirror(self, name: str = "billing") -> dict[str, Any]:
         """Return the spec of the Kubernetes Lease that mirrors the named LeaderLease."""
