@@ -16,6 +16,7 @@ from aiohttp import web
 from yarl import URL
 
 from support.apiserver import ApiServer
+from support.waiting import PATIENCE_S
 
 START_S = 10.0
 CLOSE_S = 0.25
@@ -70,7 +71,6 @@ class ApiProxy:
 
     Attributes:
         kubeconfig: A kubeconfig file that points to this proxy.
-        seen: All requests answered so far, including rejected ones.
         gone: The number of watches that the API server closed because their resource version was too old.
     """
 
@@ -80,7 +80,9 @@ class ApiProxy:
         api.write_kubeconfig(home / f"{user}.direct", user, "system:masters")
         self._tls = ssl.create_default_context(cafile=str(api.home / "ca.crt"))
         self._tls.load_cert_chain(home / f"{user}.pem")
-        self.seen: list[Seen] = []
+        self._seen: list[Seen] = []
+        self._forwarded: set[threading.Event] = set()
+        """An event for each write that the API server has not answered yet."""
         self.gone = 0
         self.are_watches_cut = False
         self._refusals: list[Refusal] = []
@@ -102,6 +104,16 @@ class ApiProxy:
         self.kubeconfig.write_text(json.dumps({**body, "users": users, "contexts": [context]}))
 
     # --- what tests do ---------------------------------------------------------------------------------------
+
+    @property
+    def seen(self) -> list[Seen]:
+        """All requests so far, including rejected ones.
+
+        This waits for the answers to forwarded writes, because a test can read their results before the proxy has them.
+        """
+        for answered in self._forwarded.copy():
+            assert answered.wait(PATIENCE_S), "the API server has not answered a write"
+        return list(self._seen)
 
     def refuse(
         self, count: int, status: int, wants: Callable[[str, str], bool], headers: dict[str, str] | None = None
@@ -181,6 +193,9 @@ class ApiProxy:
         headers = {name: request.headers[name] for name in _HEADERS if name in request.headers}
         url = URL(f"{self._api.url}{request.raw_path}", encoded=True)
         body = await request.read() or None
+        answered = threading.Event()
+        if request.method != "GET":
+            self._forwarded.add(answered)
         try:
             async with self._session.request(
                 request.method,
@@ -202,6 +217,9 @@ class ApiProxy:
             if request.transport is not None:
                 request.transport.abort()
             raise
+        finally:
+            answered.set()
+            self._forwarded.discard(answered)
 
     async def _watch(self, request: web.Request, answer: aiohttp.ClientResponse) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
@@ -225,7 +243,7 @@ class ApiProxy:
             await response.write(line)
 
     def _note(self, request: web.Request, status: int) -> None:
-        self.seen.append(Seen(request.method, request.path, request.query_string, status))
+        self._seen.append(Seen(request.method, request.path, request.query_string, status))
 
     def _refused(self, request: web.Request, status: int, headers: dict[str, str]) -> web.Response:
         self._note(request, status)
