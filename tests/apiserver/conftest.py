@@ -98,7 +98,7 @@ def operator(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Replica
 def policy(api: ApiServer) -> Iterator[None]:
     """The chart's admission policies."""
     if api.version < (1, 30):
-        pytest.skip("admission policies need Kubernetes 1.30")
+        pytest.xfail("admission policies need Kubernetes 1.30")
     with enforcing(api):
         yield
 

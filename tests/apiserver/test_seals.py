@@ -25,7 +25,7 @@ pytestmark = pytest.mark.apiserver
 def policy(api: ApiServer) -> Iterator[None]:
     """The chart's admission policies."""
     if api.version < (1, 30):
-        pytest.skip("admission policies need Kubernetes 1.30; test_seals_refused.py covers this version")
+        pytest.xfail("admission policies need Kubernetes 1.30; test_seals_refused.py covers this version")
     with enforcing(api):
         yield
 
