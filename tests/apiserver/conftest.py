@@ -97,8 +97,6 @@ def operator(api: ApiServer, replicas: list[Replica], tmp_path: Path) -> Replica
 @pytest.fixture
 def policy(api: ApiServer) -> Iterator[None]:
     """The chart's admission policies."""
-    if api.version < (1, 30):
-        pytest.xfail("admission policies need Kubernetes 1.30")
     with enforcing(api):
         yield
 

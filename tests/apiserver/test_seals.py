@@ -24,8 +24,6 @@ pytestmark = pytest.mark.apiserver
 @pytest.fixture(scope="module", autouse=True)
 def policy(api: ApiServer) -> Iterator[None]:
     """The chart's admission policies."""
-    if api.version < (1, 30):
-        pytest.xfail("admission policies need Kubernetes 1.30; test_seals_refused.py covers this version")
     with enforcing(api):
         yield
 

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from leaderlease.controller.kube.endpoint_names import LABEL_SEALED
@@ -48,7 +49,9 @@ def set_policy(api: ApiServer, *, is_wanted: bool) -> None:
 
 @contextmanager
 def enforcing(api: ApiServer) -> Iterator[None]:
-    """Keep the admission policies installed."""
+    """Keep the admission policies installed. Where Kubernetes has none, the test is an expected failure."""
+    if api.version < (1, 30):
+        pytest.xfail("admission policies need Kubernetes 1.30; test_seals_refused.py covers this version")
     set_policy(api, is_wanted=True)
     try:
         yield
