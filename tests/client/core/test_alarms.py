@@ -51,6 +51,18 @@ def test_r6_h31_each_alarm_fires_once_and_on_time_even_if_the_clocks_diverge() -
             del wanted[who]
 
 
+def test_alarms_with_one_deadline_share_an_entry_and_are_cancelled_separately() -> None:
+    alarms: Alarms[int] = Alarms()
+    start = Instant(0.0, 0.0)
+    for who in range(4):
+        alarms.set(who, start, 100.0)
+    assert (len(alarms._boot), len(alarms._raw)) == (1, 1)
+    alarms.set(0, start, NEVER)
+    alarms.set(2, start, 200.0)
+    assert alarms.take(Instant(100.0, 100.0)) == [1, 3]
+    assert alarms.take(Instant(200.0, 200.0)) == [2]
+
+
 def test_cancelled_alarms_do_not_accumulate() -> None:
     """A session may acquire and release one-hour leases for years, so its memory use must stay bounded."""
     alarms: Alarms[int] = Alarms()

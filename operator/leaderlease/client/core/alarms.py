@@ -11,6 +11,8 @@ from typing import Final, Generic, TypeVar
 from leaderlease.client.core.clock import Instant
 
 T = TypeVar("T")
+Deadline = tuple[float, float]
+"""The readings of the boot-time clock and of the raw clock at which an alarm fires."""
 STALE_MIN: Final = 64
 """The number of stale heap entries that is always tolerated.
 
@@ -19,36 +21,44 @@ Beyond this number, stale entries are purged once they outnumber the live entrie
 
 
 class Alarms(Generic[T]):
-    """A collection of deadline timers, with at most one timer per object."""
+    """A collection of deadline timers, with at most one timer per object.
+
+    The leases of a session are renewed together, so objects with the same deadline share their heap entries.
+    """
 
     def __init__(self) -> None:
-        self._boot: list[tuple[float, int, T]] = []
-        self._raw: list[tuple[float, int, T]] = []
-        self._numbers: dict[T, int] = {}
-        self._number = 0
+        self._boot: list[tuple[float, Deadline]] = []
+        self._raw: list[tuple[float, Deadline]] = []
+        self._deadlines: dict[T, Deadline] = {}
+        self._waiting: dict[Deadline, dict[T, None]] = {}
 
     def set(self, who: T, now: Instant, after_ms: float) -> None:
         """Schedule an alarm for ``who`` in ``after_ms`` milliseconds, replacing any existing alarm.
 
         If ``after_ms`` is infinite, the alarm is cancelled.
         """
+        if (earlier := self._deadlines.pop(who, None)) is not None:
+            del self._waiting[earlier][who]
+            if not self._waiting[earlier]:
+                del self._waiting[earlier]
         if after_ms == math.inf:
-            self._numbers.pop(who, None)
             return
-        self._number += 1
-        self._numbers[who] = self._number
-        heapq.heappush(self._boot, (now.boot_ms + after_ms, self._number, who))
-        heapq.heappush(self._raw, (now.raw_ms + after_ms, self._number, who))
-        if len(self._boot) + len(self._raw) > 4 * len(self._numbers) + STALE_MIN:
-            for heap in (self._boot, self._raw):
-                heap[:] = [entry for entry in heap if self._is_set(entry)]
-                heapq.heapify(heap)
+        deadline = self._deadlines[who] = (now.boot_ms + after_ms, now.raw_ms + after_ms)
+        if (others := self._waiting.get(deadline)) is not None:
+            others[who] = None
+            return
+        self._waiting[deadline] = {who: None}
+        heapq.heappush(self._boot, (deadline[0], deadline))
+        heapq.heappush(self._raw, (deadline[1], deadline))
+        if len(self._boot) + len(self._raw) > 4 * len(self._waiting) + STALE_MIN:
+            self._boot = sorted((one[0], one) for one in self._waiting)
+            self._raw = sorted((one[1], one) for one in self._waiting)
 
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until the next alarm fires, or infinity if none is set."""
         due = math.inf
         for heap, reading in ((self._boot, now.boot_ms), (self._raw, now.raw_ms)):
-            while heap and not self._is_set(heap[0]):
+            while heap and heap[0][1] not in self._waiting:
                 heapq.heappop(heap)
             if heap:
                 due = min(due, heap[0][0] - reading)
@@ -56,14 +66,10 @@ class Alarms(Generic[T]):
 
     def take(self, now: Instant) -> list[T]:
         """Return the objects whose alarms have fired, and clear those alarms."""
-        found = []
+        found: list[T] = []
         for heap, reading in ((self._boot, now.boot_ms), (self._raw, now.raw_ms)):
-            while heap and (heap[0][0] <= reading or not self._is_set(heap[0])):
-                entry = heapq.heappop(heap)
-                if self._is_set(entry):
-                    del self._numbers[entry[2]]
-                    found.append(entry[2])
+            while heap and heap[0][0] <= reading:
+                found += self._waiting.pop(heapq.heappop(heap)[1], ())
+        for who in found:
+            del self._deadlines[who]
         return found
-
-    def _is_set(self, entry: tuple[float, int, T]) -> bool:
-        return self._numbers.get(entry[2]) == entry[1]
