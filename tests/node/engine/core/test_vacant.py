@@ -56,7 +56,7 @@ def test_long_leases_that_were_released_leave_no_deadline_in_memory(monkeypatch:
     for name in names(10):
         release(cluster, name)
     sweep(cluster)
-    assert len(cluster[2].expiries._heap) <= 2
+    assert sum(map(len, cluster[2].expiries._keys_at.values())) <= 2
     cluster.run(25_000)
     assert cluster[2].driver.stats.expired == 1
 

@@ -1,6 +1,7 @@
 """Tests that a node's expiry timers (``node/engine/grants/expiry.py``) detect each expiry once and on time."""
 
 from leaderlease.node.engine.core.chosen import Watch
+from leaderlease.node.engine.grants.expiry import EXPIRIES_PER_TURN
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Chosen, Prepare, Renew
@@ -17,6 +18,10 @@ def _watching(cluster: Cluster, member: int, name: str = NAME) -> list[Transitio
 
 def _kinds(seen: list[Transition]) -> list[str]:
     return [transition.kind for transition in seen if transition.kind != "state"]
+
+
+def _entries(cluster: Cluster, member: int) -> int:
+    return sum(map(len, cluster[member].expiries._keys_at.values()))
 
 
 def test_h6_restarted_node_detects_expiry_of_lease_loaded_from_disk() -> None:
@@ -98,6 +103,20 @@ def test_short_lease_expires_on_time_when_granted_after_a_long_one() -> None:
     assert _kinds(seen) == ["expired"]
 
 
+def test_leases_that_are_renewed_together_share_a_deadline_and_all_expire_on_time() -> None:
+    cluster = Cluster()
+    client = cluster[1].client()
+    count = EXPIRIES_PER_TURN + 2
+    for number in range(count):
+        client.acquire(Holder("a", "", f"{number:032x}"), name=f"job/j{number}", duration_ms=1_000)
+        cluster.run(3)
+    client.keepalive()
+    cluster.run(999)
+    assert (len(cluster[2].expiries._heap), _entries(cluster, 2), cluster[2].driver.stats.expired) == (1, count, 0)
+    cluster.run(2)
+    assert (_entries(cluster, 2), cluster[2].driver.stats.expired) == (0, count)
+
+
 def test_repeated_grants_of_one_lease_do_not_grow_the_expiry_heap() -> None:
     cluster = Cluster()
     client = cluster[1].client()
@@ -107,7 +126,7 @@ def test_repeated_grants_of_one_lease_do_not_grow_the_expiry_heap() -> None:
             cluster.run(30)
             client.release(who)
             cluster.run(30)
-    assert len(cluster[1].expiries._heap) <= 1
+    assert _entries(cluster, 1) <= 1
 
 
 def test_released_lease_is_not_also_reported_as_expired() -> None:
@@ -177,7 +196,7 @@ def test_expiry_heap_has_one_entry_per_lease_and_none_for_permanent_locks() -> N
         cluster.run(50)
     client.acquire(ALICE, name="shop/permanent", duration_ms=None)
     cluster.run()
-    assert (len(client.got(Granted)), len(cluster[3].expiries._heap)) == (4, 1)
+    assert (len(client.got(Granted)), _entries(cluster, 3)) == (4, 1)
     cluster.run(1_100)
     assert cluster[3].expiries._heap == []
 

@@ -1,8 +1,8 @@
 """Wakes candidates and notifies watchers when this member's lease timers expire.
 
-Rule 1: deadlines are stored in a heap with one entry per register. Renewals do not update the heap. Instead, a renewed
-        register is requeued when its old deadline arrives. A new entry is added only if the deadline moves earlier, and
-        the old entry is then skipped.
+Rule 1: each register has one entry, under its deadline. Renewals do not update it. Instead, a renewed register is
+        requeued when its old deadline arrives. A new entry is added only if the deadline moves earlier, and the old
+        entry is then skipped. Leases that are renewed together have one deadline, so the heap of deadlines stays small.
 Rule 2: without a majority, this node cannot distinguish an expiry from its own isolation, so it reports nothing and
         checks again later.
 """
@@ -10,6 +10,7 @@ Rule 2: without a majority, this node cannot distinguish an expiry from its own 
 import heapq
 from typing import Final
 
+from leaderlease.node.engine.core.background import in_steps
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
@@ -20,7 +21,7 @@ from leaderlease.paxos.register import expiry
 EXPIRIES_PER_TURN: Final = 128
 """Maximum number of lease timers checked per event loop iteration. A client crash can expire many leases at once."""
 STALE_MAX: Final = 4_096
-"""The heap is rebuilt when its skipped entries outnumber the others by more than this amount."""
+"""The entries are rebuilt when the skipped ones outnumber the others by more than this amount."""
 ISOLATED_RECHECK_MS: Final = 500
 """How often an overdue lease is rechecked while this node cannot reach a majority."""
 
@@ -31,7 +32,9 @@ class ExpiryTimers:
     def __init__(self, driver: Driver, leases: Leases) -> None:
         self._driver = driver
         self._leases = leases
-        self._heap: list[tuple[int, str]] = []
+        self._heap: list[int] = []
+        self._keys_at: dict[int, list[str]] = {}
+        self._entries = 0
         self._queued: dict[str, int] = {}
         self._timer: Timer | None = None
         self._timer_at_ms = 0
@@ -41,9 +44,9 @@ class ExpiryTimers:
         """Schedule an expiry check for every running lease timer.
 
         This is needed at startup, when all timers restart, and after an epoch change, which may shorten a timer.
+        It runs in the background, because the renewals that have waited for the new epoch come first.
         """
-        for key in self._driver.acceptor.guarded:
-            self._watch(key)
+        self._driver.background.run(in_steps(list(self._driver.acceptor.guarded), self._watch))
 
     def on_accepted(self, record: Record) -> None:
         """Schedule an expiry check for a newly accepted lease value."""
@@ -52,26 +55,41 @@ class ExpiryTimers:
     def on_unloaded(self, key: str) -> None:
         """Forget the deadline of a lease that has left memory. It was released, so the deadline may be an hour away."""
         self._queued.pop(key, None)
-        if len(self._heap) > 2 * len(self._queued) + STALE_MAX:
-            self._heap = [(at_ms, queued) for queued, at_ms in self._queued.items()]
-            heapq.heapify(self._heap)
+        if self._entries > 2 * len(self._queued) + STALE_MAX:
+            self._keys_at = {}
+            for queued, at_ms in self._queued.items():
+                self._keys_at.setdefault(at_ms, []).append(queued)
+            self._heap = sorted(self._keys_at)
+            self._entries = len(self._queued)
 
     def _watch(self, key: str) -> None:
-        if not key.startswith(LEASE):
-            return
-        expires_ms = self._driver.acceptor.registers[key].expires_ms
-        if 0 < expires_ms < self._queued.get(key, NEVER):
-            self._push(key, expires_ms)
+        register = self._driver.acceptor.registers.get(key)
+        if register is not None and key.startswith(LEASE) and 0 < register.expires_ms < self._queued.get(key, NEVER):
+            self._push(key, register.expires_ms)
 
     def _push(self, key: str, at_ms: int) -> None:
         self._queued[key] = at_ms
-        heapq.heappush(self._heap, (at_ms, key))
+        self._entries += 1
+        if at_ms in self._keys_at:
+            self._keys_at[at_ms].append(key)
+            return
+        self._keys_at[at_ms] = [key]
+        heapq.heappush(self._heap, at_ms)
         self._arm()
+
+    def _pop(self) -> tuple[int, str]:
+        """Remove and return an entry with the earliest deadline."""
+        at_ms = self._heap[0]
+        keys = self._keys_at[at_ms]
+        if len(keys) == 1:
+            del self._keys_at[heapq.heappop(self._heap)]
+        self._entries -= 1
+        return at_ms, keys.pop()
 
     def _arm(self) -> None:
         if not self._heap:
             return
-        at_ms = self._heap[0][0]
+        at_ms = self._heap[0]
         if self._timer is not None:
             if self._timer_at_ms <= at_ms:
                 return
@@ -84,9 +102,9 @@ class ExpiryTimers:
         self._timer = None
         now_ms = self._driver.ports.now_ms()
         for _ in range(EXPIRIES_PER_TURN):
-            if not self._heap or self._heap[0][0] > now_ms:
+            if not self._heap or self._heap[0] > now_ms:
                 break
-            at_ms, key = heapq.heappop(self._heap)
+            at_ms, key = self._pop()
             if self._queued.get(key) == at_ms:
                 del self._queued[key]
                 self._check(key, now_ms)
