@@ -13,7 +13,7 @@ from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos import timers
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import SEAL_KEY, first_configuration
-from leaderlease.paxos.messages import Accept, CopyPage, Renew
+from leaderlease.paxos.messages import Accept, CopyPage, CopyRequest, Moved, Renew
 from leaderlease.paxos.reconfiguration import DISPUTE_MS
 from leaderlease.paxos.register import seal_record
 from leaderlease.wire.session import Granted, Lost, Spec, Transition, Verified, VerifyRequest, WatchRequest
@@ -35,6 +35,12 @@ def _remove(cluster: Cluster) -> None:
 
 def _compact(cluster: Cluster) -> None:
     assert cluster.compact().step == ""
+
+
+def _compact_until_known(cluster: Cluster) -> None:
+    cluster.compact(run_ms=0)
+    while cluster[1].membership.known.epoch == 1:
+        cluster.run(1)
 
 
 CHANGES = pytest.mark.parametrize("change", [_add, _remove, _compact], ids=["add", "remove", "compact"])
@@ -161,9 +167,7 @@ def test_epoch_change_waits_only_briefly_for_a_third_member_to_break_a_tie() -> 
     cluster.loses = lambda source, target, message: (
         type(message) is CopyPage and "3" in (source, target) and cluster[1].membership.known.epoch == 2
     )
-    cluster.compact(run_ms=0)
-    while cluster[1].membership.known.epoch == 1:
-        cluster.run(1)
+    _compact_until_known(cluster)
     cluster.run(DISPUTE_MS + LOOK_MS)
     assert (cluster[1].driver.epoch, cluster[1].is_live()) == (2, True)
 
@@ -177,11 +181,67 @@ def test_copying_several_pages_of_lease_timers_does_not_delay_an_epoch_change(
     for number in range(9):
         client.acquire(Holder("a", "", f"{number:032x}"), name=f"job/j{number}", duration_ms=60_000)
         cluster.run()
-    cluster.compact(run_ms=0)
-    while cluster[1].membership.known.epoch == 1:
-        cluster.run(1)
+    _compact_until_known(cluster)
     assert [len(list(cluster[one].driver.acceptor.live(cluster.now_ms))) for one in "123"] == [9, 9, 9]
     assert [cluster[member].driver.epoch for member in "123"] == [2, 2, 2]
+
+
+def test_member_does_not_request_timers_again_while_it_waits_for_them() -> None:
+    """Each member announces the change twice, and once more when it has opened."""
+    cluster = Cluster()
+    holding(cluster)
+    asked = []
+
+    def is_held(source: str, target: str, message: object) -> bool:
+        is_for_timers = type(message) is CopyRequest and message.epoch == 2 and source == "1"
+        if is_for_timers:
+            asked.append(target)
+        return is_for_timers
+
+    cluster.holds = is_held
+    _compact_until_known(cluster)
+    cluster.run(LOOK_MS)
+    assert sorted(asked) == ["2", "3"]
+    cluster.let_through()
+    cluster.run()
+    assert (cluster[1].driver.epoch, cluster[1].is_live()) == (2, True)
+
+
+def test_member_asks_again_at_once_if_the_news_of_a_seal_has_overtaken_an_earlier_page() -> None:
+    cluster = Cluster()
+    holding(cluster)
+    cluster.crash(3)
+
+    def is_held(source: str, target: str, message: object) -> bool:
+        is_early_page = type(message) is CopyPage and source == "2" and not message.is_sealed
+        return is_early_page and cluster[1].membership.known.epoch == 2
+
+    cluster.loses = of_kind(Moved, source="1")
+    cluster.holds = is_held
+    _compact_until_known(cluster)
+    cluster[1].membership.copying.ask("2")
+    cluster.run()
+    cluster[2].membership.learn(cluster[1].membership.known)
+    cluster.run()
+    assert cluster[1].driver.epoch == 1
+    cluster.let_through()
+    cluster.run()
+    assert cluster[1].driver.epoch == 2
+
+
+def test_new_epoch_answers_renewals_before_it_has_checked_all_expiry_times(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster()
+    client = cluster[1].client()
+    for number in range(2 * STEP_ITEMS):
+        client.acquire(Holder("a", "", f"{number:032x}"), name=f"job/j{number}", duration_ms=60_000)
+        cluster.run()
+    checked: set[str] = set()
+    checked_at_opening = []
+    leases = set(cluster[1].driver.acceptor.guarded)
+    monkeypatch.setattr(cluster[1].expiries, "_watch", checked.add)
+    cluster[1].membership.on_opened.append(lambda _: checked_at_opening.append(len(checked & leases)))
+    _compact(cluster)
+    assert (checked_at_opening, len(checked & leases)) == ([STEP_ITEMS], 2 * STEP_ITEMS)
 
 
 @CHANGES

@@ -3,6 +3,8 @@
 Rule 1: copying is incremental, so copying in advance shortens the switch between epochs.
 Rule 2: when copying in advance, a node waits between pages of registers so that keepalives are answered in time. The
         delay is longer on a busy node.
+Rule 3: news about a member does not repeat a request that it has yet to answer. Each answer may carry thousands of
+        timers, and nothing is renewed until they have all been read.
 """
 
 from collections.abc import Callable, Sequence
@@ -58,14 +60,18 @@ class NodeState(Protocol):
 
 
 class _Followed:
-    """The registers copied so far from one peer, and the state of the latest request to that peer."""
+    """The registers copied so far from one peer, and the state of the latest request to that peer.
 
-    __slots__ = ("asked_ms", "completion", "copy", "ended_ms", "ended_request", "is_compared", "request", "timer")
+    Attributes:
+        awaited_epoch: The epoch that the request names, or 0 once it has been answered.
+        has_moved: Whether the peer has sealed or opened since the request, so that the answer may be outdated.
+    """
 
     def __init__(self, driver: Driver, comparisons: Comparisons, member: str) -> None:
         self.copy = Copy()
         self.completion = Completion(driver, comparisons, member, self.copy)
-        self.request = self.asked_ms = 0
+        self.request = self.asked_ms = self.awaited_epoch = 0
+        self.has_moved = False
         self.ended_ms = -CLOSE_MS
         self.ended_request = 0
         self.is_compared = False
@@ -116,6 +122,14 @@ class Copying:
         elif member in self._followed and node.is_learner and not node.is_behind and self._driver.acceptor.is_partial:
             # Every lease that this node takes over from the others would differ from that copy, and stay in memory.
             self._unfollow(member)
+
+    def on_moved(self, member: str) -> None:
+        """Request the registers of a peer that may have sealed or opened the epoch that this node awaits (rule 3)."""
+        followed = self._followed.get(member)
+        if followed is not None and followed.awaited_epoch == self._node.known.epoch:
+            followed.has_moved = True
+        else:
+            self.ask(member)
 
     def confirmed(self) -> dict[str, Copy]:
         """Return the copies that are complete now, by member."""
@@ -178,9 +192,10 @@ class Copying:
         self._request += 1
         followed.request = self._request
         followed.asked_ms = driver.ports.now_ms()
+        followed.has_moved = False
         self._again_in(member, followed, PAGE_TIMEOUT_MS)
         if member in driver.reachable:
-            epoch = self._node.known.epoch if self._node.is_behind else 0
+            epoch = followed.awaited_epoch = self._node.known.epoch if self._node.is_behind else 0
             driver.send(member, followed.copy.request(self._request, epoch, wants_sums=followed.completion.wants_sums))
 
     def _again_in(self, member: str, followed: _Followed, delay_ms: float) -> None:
@@ -214,6 +229,7 @@ class Copying:
         followed = self._followed.get(origin)
         if followed is None or followed.request != message.request:
             return
+        followed.awaited_epoch = 0
         own = self._driver.acceptor
         followed.copy.take(message, own, self._driver.ports.now_ms())
         self._take_over(origin, message.entries)
@@ -238,7 +254,7 @@ class Copying:
         if self._node.is_behind and followed.copy.lacks_timers(self._node.known.epoch):
             self.ask(origin)
             return
-        self._again_in(origin, followed, LOOK_MS)
+        self._again_in(origin, followed, 0 if followed.has_moved else LOOK_MS)
         self._on_copied()
 
     def _complete(self, member: str, followed: _Followed, page: CopyPage) -> None:

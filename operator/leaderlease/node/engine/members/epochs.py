@@ -111,7 +111,7 @@ class Membership:
         """
         self.learn(message.configuration)
         if self.is_behind and message.configuration.epoch == self.known.epoch:
-            self.copying.ask(origin)
+            self.copying.on_moved(origin)
 
     def on_sealed(self) -> None:
         """Notify the peers that this member has stopped voting in the old epoch, so its registers can be copied."""
