@@ -42,6 +42,7 @@ def report(table: Table, entries: Sequence[Copied], below: int, now_ms: int, *, 
         below = max(0, top - TIMERS_PAGE_MAX + len(keys))
         keys += islice(table.guarded, below, top)
     registers = table.registers
+    # ``Register.remaining_ms`` would also read each value, which slows this down while nothing is renewed.
     ends_ms = [registers[key].expires_ms for key in keys]
     remaining_ms = [end_ms - now_ms if now_ms < end_ms < NEVER else 0 for end_ms in ends_ms]
     return Timers(tuple(keys), tuple(remaining_ms), below, is_first)
