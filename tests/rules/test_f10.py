@@ -229,7 +229,7 @@ def test_member_asks_again_at_once_if_the_news_of_a_seal_has_overtaken_an_earlie
     assert cluster[1].driver.epoch == 2
 
 
-def test_new_epoch_answers_renewals_before_it_has_checked_all_expiry_times(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_epoch_opens_before_all_expiry_times_are_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster()
     client = cluster[1].client()
     for number in range(2 * STEP_ITEMS):
