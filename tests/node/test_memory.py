@@ -71,16 +71,24 @@ class Readings:
         return self.memory
 
 
+async def _wait_for_readings(watch: MemoryWatch) -> None:
+    """Wait until the event loop has noted the readings that have begun.
+
+    The result of a job reaches the loop after those of earlier jobs. ``catch_up`` would wait only for the thread.
+    """
+    await watch._worker.call(lambda: None)
+
+
 async def test_memory_is_read_in_a_thread_whenever_the_sessions_have_grown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_memory, "READ_PERIOD_S", 3_600)
     readings = Readings()
     watch = readings.watch
     watch.count(SESSIONS_MIN // 2 - 1)
-    await watch._worker.catch_up()
+    await _wait_for_readings(watch)
     assert not readings.threads
     for sessions in (200, 200 + READ_SESSIONS):
         watch.count(sessions)
-        await watch._worker.catch_up()
+        await _wait_for_readings(watch)
         assert watch.sessions_max == sessions
     assert threading.current_thread() not in readings.threads
     watch.close()
@@ -89,7 +97,7 @@ async def test_memory_is_read_in_a_thread_whenever_the_sessions_have_grown(monke
 async def test_memory_is_read_when_many_handshakes_begin_before_the_first_session() -> None:
     watch = Readings().watch
     watch.count_handshakes(SESSIONS_MIN // 2)
-    await watch._worker.catch_up()
+    await _wait_for_readings(watch)
     assert watch.sessions_max == SESSIONS_MIN
     watch.close()
 
