@@ -300,6 +300,8 @@ class Turn:
         assert running is not None
         if attempt.phase is Phase.ACCEPTING and running.took < 0:
             self.change(running=replace(running, age=self.node.heard[running.session], took=0))
+        if running.is_hurried and attempt.is_divided():
+            attempt.preempt()
         if attempt.phase is Phase.DONE or (attempt.phase is Phase.PREPARED and attempt.intent is None):
             self.end()
 
@@ -337,6 +339,12 @@ class Turn:
         attempt, self.running = self.running, None
         if attempt is not None and attempt.phase is Phase.ACCEPTING:
             self.do_stop_timers(effects.StopTimers(frozenset({attempt.ballot}), effect.value))
+
+    def do_hurry_ballot(self, effect: effects.HurryBallot) -> None:
+        """End the ballot in progress once a majority has answered and is divided."""
+        if self.running is not None:
+            self.change(running=replace(self.node.running, is_hurried=True))
+            self.after_step()
 
     # --- renewals and reads --------------------------------------------------------------------------------------
 

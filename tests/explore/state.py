@@ -27,6 +27,7 @@ class Running(Struct, frozen=True):
         session: The client session. Lease validity is measured from its last message before phase 2.
         age: One plus the number of time steps since that message was sent, or 0 if there is no such message.
         took: The number of time steps since phase 2 started, or -1 before phase 2.
+        is_hurried: Whether a holder waits behind this ballot.
         awaited: If phase 1 runs in advance, the ballot of the current grant, which must be released first.
     """
 
@@ -35,6 +36,7 @@ class Running(Struct, frozen=True):
     ballot: Ballot
     age: int = 0
     took: int = -1
+    is_hurried: bool = False
     awaited: Ballot | None = None
 
 

@@ -282,6 +282,23 @@ def test_s12_proposer_detects_when_it_needs_votes_from_members_that_have_not_rep
     assert attempt.needs_silent_members() is expected
 
 
+def test_s12_ballot_is_divided_once_a_majority_has_promised_or_reported_a_running_timer() -> None:
+    attempt = _attempt()
+    _promise(attempt, "1")
+    assert not attempt.is_divided()
+    _live(attempt, "2", 11, ALICE)
+    assert attempt.is_divided()
+
+
+def test_s12_ballot_is_not_divided_while_a_member_is_being_shown_evidence() -> None:
+    attempt = _attempt()
+    _promise(attempt, "1", 22, Value(2, BOB, 1_000))
+    assert _live(attempt, "2", 11, ALICE) != []
+    assert not attempt.is_divided()
+    _live(attempt, "2", 11, ALICE)
+    assert attempt.is_divided()
+
+
 def test_r1_prepare_is_not_resent_when_members_agree_on_the_holder() -> None:
     attempt = _attempt()
     _live(attempt, "1", 11, ALICE)

@@ -10,6 +10,7 @@ from leaderlease.node.engine.lease.effects import (
     BeginTenure,
     EndTenure,
     FailRequest,
+    HurryBallot,
     SchedulePrepare,
     StartBallot,
     StopTimers,
@@ -33,6 +34,7 @@ from leaderlease.node.engine.lease.releases import PENDING_RELEASES_MAX, VACATE_
 from leaderlease.node.engine.lease.state import (
     Acquiring,
     Cancel,
+    Confirming,
     Lease,
     Pause,
     PendingRelease,
@@ -172,7 +174,28 @@ def test_holder_loses_its_lease_only_to_a_value_chosen_with_a_higher_ballot(valu
 def test_node_stops_reacquiring_a_lease_when_the_holder_moves_to_another_node() -> None:
     before = lease(tenure=tenure(reacquire_ms=NOW + 1), attempt=BUSY)
     assert on(before, ValueChosen(NEWER, HELD)) == gives(tenure=TENURE)
-    assert on(before, ValueChosen(BALLOT, HELD)) == NOTHING
+    assert on(before, ValueChosen(BALLOT, HELD)) == gives(HurryBallot())
+
+
+MOVED = replace(ALICE, held_term=TERM)
+REJECTED = tenure(reacquire_ms=NOW)
+
+
+@pytest.mark.parametrize(
+    ("before", "is_hurried"),
+    [
+        (lease(MOVED, BOB, attempt=Acquiring(BOB)), True),
+        (lease(MOVED, attempt=Preparing()), True),
+        (lease(BOB, tenure=REJECTED, attempt=Acquiring(BOB)), True),
+        (lease(MOVED, attempt=Acquiring(MOVED)), False),
+        (lease(ALICE, BOB, attempt=Acquiring(BOB)), False),
+        (lease(BOB, tenure=TENURE, attempt=Acquiring(BOB)), False),
+        (lease(tenure=REJECTED, attempt=Reacquiring(REJECTED)), False),
+        (lease(MOVED, BOB, attempt=Confirming(BOB, NEWER, BOBS)), False),
+    ],
+)
+def test_ballot_is_hurried_only_while_a_holder_waits_behind_it(before: Lease, is_hurried: bool) -> None:
+    assert on(before, LOOK) == (gives(HurryBallot()) if is_hurried else NOTHING)
 
 
 def test_node_discards_its_prepared_ballot_when_another_node_grants_the_lease() -> None:

@@ -97,6 +97,7 @@ class Running(msgspec.Struct, eq=False):
     limit_us: int
     due_us: int
     accept_us: int = 0
+    is_hurried: bool = False
 
 
 class Driver:
@@ -490,6 +491,13 @@ class Driver:
         running = self.attempts.pop(key, None)
         return running.attempt if running is not None else None
 
+    def hurry(self, key: str) -> None:
+        """Preempt the running attempt for ``key`` once a majority has answered and is divided, which may be now."""
+        running = self.attempts.get(key)
+        if running is not None:
+            running.is_hurried = True
+            self._after_step(running.attempt)
+
     def _run(self, attempt: Attempt, on_end: AttemptEnd, on_accept: Callable[[], None], sends: list[Send]) -> None:
         slowest_ms = max(self.round_trip_ms.values(), default=0.0)
         limit_ms = max(ATTEMPT_TIMEOUT_MS, ROUND_TRIPS_MAX * slowest_ms)
@@ -601,6 +609,8 @@ class Driver:
         if isinstance(attempt.intent, Acquire) and attempt.intent.held_term and attempt.needs_silent_members():
             # S12: the silent members may be hung, and a holder cannot wait for the timeout. A higher ballot can succeed
             # without them.
+            attempt.preempt()
+        elif running.is_hurried and attempt.is_divided():
             attempt.preempt()
         if attempt.phase is Phase.DONE or (attempt.intent is None and attempt.phase is Phase.PREPARED):
             self._end(running)

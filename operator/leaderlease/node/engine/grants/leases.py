@@ -93,6 +93,7 @@ class Leases:
             effects.StartBallot: self._start_ballot,
             effects.StartStandby: self._start_standby,
             effects.AbandonBallot: self._abandon_ballot,
+            effects.HurryBallot: lambda key, effect: driver.hurry(key),
             effects.AwaitResponse: self._await_response,
             effects.StartConfirmation: self._start_confirmation,
             effects.StartRead: self._start_read,

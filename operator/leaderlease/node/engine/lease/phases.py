@@ -75,6 +75,7 @@ EVENT_TRANSITIONS: Final[dict[Phase, dict[type[events.Event], set[Phase]]]] = {
     },
     Phase.PROBING: {
         events.BallotFinished: _NO_ATTEMPT | {Phase.ACQUIRING},
+        events.AcquireRequested: {Phase.WAITING, Phase.HOLDING},
         events.SessionResponded: _NO_ATTEMPT | {Phase.ACQUIRING},
         events.WakeTimerFired: _NO_ATTEMPT,
     },

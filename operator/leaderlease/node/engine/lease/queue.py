@@ -14,7 +14,7 @@ from leaderlease.node.engine.lease import attempts, events, releases
 from leaderlease.node.engine.lease.candidates import Candidate, request_key
 from leaderlease.node.engine.lease.effects import FailRequest, StartRead
 from leaderlease.node.engine.lease.preference import ranking
-from leaderlease.node.engine.lease.state import WAITERS_MAX, CandidateAttempt, Pause, with_cancel
+from leaderlease.node.engine.lease.state import WAITERS_MAX, CandidateAttempt, Pause, Probing, with_cancel
 from leaderlease.node.engine.lease.step import (
     BACKOFF_MAX_MS,
     HAS_RELEASED,
@@ -56,6 +56,9 @@ def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
         lease.pinned = candidate.nonce
         lease.pause = None
         lease.failures = 0
+        if candidate.held_term and isinstance(lease.attempt, Probing) and lease.attempt.is_prepared:
+            # S12: a holder cannot wait for the probe of a silent candidate, which is repeated later.
+            lease.attempt = None
     else:
         lease.queue = lease.queue.joined(candidate).ranked(context.preference, lease.pinned)
 

@@ -1,0 +1,144 @@
+"""A holder does not wait behind another ballot for its lease that needs the answer of a failed member (S12).
+
+Node 2 has missed the grant, so it allows such ballots, and the holder needs a new ballot there when node 1 fails.
+"""
+
+from collections.abc import Callable
+
+import pytest
+
+from leaderlease.node.engine.grants.leases import SILENT_MS
+from leaderlease.node.engine.lease.events import PrepareAllowed, ReleaseQueued, WakeTimerFired
+from leaderlease.node.engine.lease.state import (
+    Acquiring,
+    PendingRelease,
+    Preparing,
+    Probing,
+    ReleaseKind,
+    Vacating,
+)
+from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.messages import Prepare
+from support.moving import Mover
+from support.nodes import Cluster, of_kind
+
+NAME = "shop/l0"
+KEY = "l/shop/l0"
+RIVAL = Holder("bob", "", "b" * 32)
+DURATION_MS = 500
+
+
+def _run_a_ballot_for_a_candidate(cluster: Cluster) -> type:
+    cluster[2].client().acquire(RIVAL, name=NAME)
+    return Acquiring
+
+
+def _run_a_ballot_for_a_former_holder(cluster: Cluster) -> type:
+    cluster[2].client().acquire(RIVAL, name=NAME, held_term=7)
+    return Acquiring
+
+
+def _run_phase_1_in_advance(cluster: Cluster) -> type:
+    cluster[2].leases.take(KEY, PrepareAllowed())
+    return Preparing
+
+
+def _write_the_release_of_another_nonce(cluster: Cluster) -> type:
+    cluster[2].leases.take(KEY, ReleaseQueued(PendingRelease(RIVAL.nonce, ReleaseKind.RELEASED)))
+    return Vacating
+
+
+OTHER_BALLOTS = pytest.mark.parametrize(
+    "start",
+    [
+        _run_a_ballot_for_a_candidate,
+        _run_a_ballot_for_a_former_holder,
+        _run_phase_1_in_advance,
+        _write_the_release_of_another_nonce,
+    ],
+)
+
+
+def _hold_unknown_to_node_2(cluster: Cluster) -> Mover:
+    """Return a holder at node 1 that knows only nodes 1 and 2. Node 2 has heard nothing about the lease."""
+    cluster.loses = lambda source, target, message: target == "2"
+    mover = Mover(cluster, "12").hold(1, DURATION_MS)
+    cluster.loses = lambda source, target, message: {source, target} == {"1", "2"}
+    # Node 3 then answers with the holder's timer, and not with a higher promise.
+    cluster[2].driver.proposer.counter = cluster[1].driver.proposer.counter
+    return mover
+
+
+def _prepare_at_node_2_before_the_grant(cluster: Cluster) -> None:
+    cluster[2].leases.take(KEY, PrepareAllowed())
+    cluster.run()
+
+
+def _assert_kept_at_node_2(mover: Mover) -> None:
+    mover.run(4 * DURATION_MS)
+    assert (mover.lost, mover.node) == (0, "2")
+
+
+@OTHER_BALLOTS
+def test_holder_keeps_its_lease_when_it_moves_to_a_node_that_is_running_another_ballot(
+    start: Callable[[Cluster], type],
+) -> None:
+    cluster = Cluster()
+    mover = _hold_unknown_to_node_2(cluster)
+    kind = start(cluster)
+    cluster.run()
+    assert isinstance(cluster[2].leases.states[KEY].attempt, kind)
+    mover.kill("1")
+    _assert_kept_at_node_2(mover)
+
+
+def test_holder_keeps_its_lease_when_the_other_ballot_is_answered_after_it_has_moved() -> None:
+    cluster = Cluster()
+    mover = _hold_unknown_to_node_2(cluster)
+    cluster.holds = of_kind(Prepare)
+    _run_phase_1_in_advance(cluster)
+    mover.kill("1")
+    mover.run(30)
+    assert mover.node == "2"
+    cluster.let_through()
+    _assert_kept_at_node_2(mover)
+
+
+def test_holder_keeps_its_lease_when_a_rival_waits_in_phase_2_for_a_hung_member() -> None:
+    cluster = Cluster()
+    _prepare_at_node_2_before_the_grant(cluster)
+    mover = _hold_unknown_to_node_2(cluster)
+    _run_a_ballot_for_a_candidate(cluster)
+    cluster.run()
+    assert cluster[2].holder(KEY) == "bob"
+    mover.hung.add("1")
+    cluster.loses = lambda source, target, message: "1" in (source, target)
+    _assert_kept_at_node_2(mover)
+
+
+def test_holder_keeps_its_lease_when_its_new_node_waits_for_a_silent_candidate() -> None:
+    cluster = Cluster()
+    _prepare_at_node_2_before_the_grant(cluster)
+    mover = _hold_unknown_to_node_2(cluster)
+    node = cluster[2]
+    rival = node.client()
+    rival.session.can_be_asked = True
+    node.driver.is_disk_stalled = lambda: True  # the candidate waits, and falls silent
+    rival.acquire(RIVAL, name=NAME)
+    cluster.run()
+    del node.driver.is_disk_stalled
+    rival.session.heard_ms -= SILENT_MS
+    node.leases.take(KEY, WakeTimerFired(node.leases.states[KEY].check_ms))
+    lease = node.leases.states[KEY]
+    assert lease.attempt == Probing(lease.queue.next, is_prepared=True)
+    mover.kill("1")
+    _assert_kept_at_node_2(mover)
+
+
+def test_holder_keeps_its_lease_when_its_own_node_lacks_the_value_and_runs_a_ballot_for_a_rival() -> None:
+    cluster = Cluster()
+    mover = Mover(cluster, "2").hold(1, DURATION_MS)
+    del cluster[2].driver.acceptor.registers[KEY]
+    cluster.loses = lambda source, target, message: "1" in (source, target)
+    _run_a_ballot_for_a_candidate(cluster)
+    _assert_kept_at_node_2(mover)
