@@ -20,6 +20,8 @@ FLAGS = (
     *("--disable-gpu", "--disable-quic", "--no-first-run", "--disable-lcd-text"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
 )
+ICON = "/static/icon.svg"
+SERVER_GONE = ("ERR_CONNECTION_REFUSED", "ERR_CONNECTION_RESET", "ERR_EMPTY_RESPONSE")
 WIDE = {"width": 1280, "height": 800}
 NARROW = {"width": 360, "height": 720}
 
@@ -41,13 +43,15 @@ def record_problems(context: BrowserContext) -> list[str]:
     """Return a list that collects exceptions, errors on the console, and requests to another origin.
 
     A violation of the Content-Security-Policy is an error on the console. A request that fails is not a problem,
-    because tests stop the server and send invalid names.
+    because tests stop the server and send invalid names. Chromium may ask for the tab's icon after such a stop, too.
     """
     problems: list[str] = []
 
     def on_console(message: ConsoleMessage) -> None:
         is_failed_call = message.text.startswith("Failed to load resource") and "/api/" in message.location["url"]
-        if message.type in ("error", "warning") and not (is_failed_call and "status of 500" not in message.text):
+        is_late_icon = urlsplit(message.location["url"]).path == ICON and any(map(message.text.endswith, SERVER_GONE))
+        is_expected = is_late_icon or (is_failed_call and "status of 500" not in message.text)
+        if message.type in ("error", "warning") and not is_expected:
             problems.append(f"console: {message.text} ({message.location['url']})")
 
     def on_request(request: Request) -> None:

@@ -37,6 +37,14 @@ def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
         yield made
 
 
+def test_icon_that_is_requested_after_the_server_has_stopped_fails_no_test(page: Page, ui: Ui) -> None:
+    """Chromium fetches the icon of a tab whenever it likes. The fixture ``page`` checks the console."""
+    page.goto(ui.url)
+    ui.kill()
+    with page.expect_console_message(lambda message: "icon.svg" in message.location["url"]):
+        page.evaluate("new Image().src = '/static/icon.svg?again'")
+
+
 def expect_leader(page: Page, holder: str) -> None:
     expect(row_of(page, NAME)).to_contain_text(f"Held{holder}")
     expect(page.locator(".verdict")).to_contain_text(f"Held{holder}")
