@@ -29,6 +29,7 @@ from support.levels import require
 from support.losses import Losses
 
 SCENARIO_TIMEOUT_S = 300
+ERROR_LINES_MAX = 20
 
 
 _turn = Turn()
@@ -83,6 +84,13 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
             found = f"cannot be asked: {error}"
         report.sections.append(("the cluster", found))
     return report
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Print a failure at once, because a run that is stopped at a time limit prints no summary."""
+    if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
+        errors = [line for line in report.longreprtext.splitlines() if line.startswith("E ")]
+        print(f"\nFAILED {report.nodeid} ({report.when})", *errors[-ERROR_LINES_MAX:], sep="\n", flush=True)
 
 
 @pytest.fixture(scope="session")
