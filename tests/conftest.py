@@ -41,6 +41,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.add_cleanup(hears.close)
     config.addinivalue_line("markers", f"{levels.FAST}: every test that is of no other level")
     config.addinivalue_line("markers", "longer: make nightly runs it, too, and for longer")
+    config.addinivalue_line("markers", "variant: a further case of a feature, which make nightly runs instead of CI")
     for level, how in levels.HOW_TO_ENABLE.items():
         config.addinivalue_line("markers", f"{level}: {how}")
     if config.option.markexpr == levels.FAST and config.pluginmanager.hasplugin("xdist"):

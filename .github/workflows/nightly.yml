@@ -35,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, model, machine, processes, pythons, dependencies, publish, api, certmanager, electors, oldest-api]
+        part: [sim, model, mutants, machine, processes, pythons, dependencies, publish, api, certmanager, electors, oldest-api]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -63,7 +63,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [faults, cluster, endpoint, hosts, resize, reinstall, upgrade, oldest-cluster]
+        part: [faults, variants, cluster, endpoint, hosts, resize, reinstall, upgrade, oldest-cluster]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

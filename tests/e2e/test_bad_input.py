@@ -193,6 +193,7 @@ async def test_every_node_rejects_invalid_tokens_with_specific_reason(deploy: De
 
 
 @pytest.mark.usefixtures("installed")
+@pytest.mark.variant
 def test_node_exits_when_its_volume_belongs_to_another_cluster() -> None:
     """The node uses a dedicated exit code, and `kubectl describe pod` shows both cluster UIDs."""
     with kube.namespace(f"e2e-moved-{int(time.time()) % 100_000}") as space:

@@ -102,6 +102,7 @@ def test_manifests_install_and_uninstall_cleanly_without_helm(blank: None) -> No
     assert kube.all_objects(kube.MINE) == set()
 
 
+@pytest.mark.variant
 def test_the_manifest_of_a_release_installs_elects_and_uninstalls(blank: None, download: Path) -> None:
     apply_manifests("kubectl apply -f install.yaml", download)
     elect_with_release(download)
@@ -110,6 +111,7 @@ def test_the_manifest_of_a_release_installs_elects_and_uninstalls(blank: None, d
     assert kube.all_objects(kube.MINE) == set()
 
 
+@pytest.mark.variant
 def test_the_chart_of_a_release_elects_with_exactly_the_locked_packages(blank: None, download: Path) -> None:
     type_in(shown("install.md", "SHA256SUMS"), download)
     elect_with_release(download)

@@ -37,6 +37,7 @@ def test_another_pod_leads_with_next_term_after_leader_is_force_deleted(deploy: 
         report.add_trials(f"2 force deletion, d = {duration_s:g} s", "s", seconds, bound_p50=bound)
 
 
+@pytest.mark.variant
 def test_another_pod_leads_after_leader_crashes(deploy: Deploy, report: Report) -> None:
     """All processes of the leader's pod are killed at once, so the lease has to expire.
 

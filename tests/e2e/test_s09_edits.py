@@ -69,6 +69,7 @@ def test_edits_to_the_leaderlease_spec_take_effect(deploy: Deploy, report: Repor
     report.add("9 edits", **figures)
 
 
+@pytest.mark.variant
 def test_elections_resume_with_a_higher_term_when_a_deleted_lease_is_recreated(deploy: Deploy, report: Report) -> None:
     app = deploy(1.0)
     leader, body, began = app.leader(), app.leaderlease(), boottime_ms()

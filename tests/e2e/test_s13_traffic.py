@@ -19,6 +19,7 @@ LEASES = 200
 PORTS = [{"name": "http", "port": 8080}]
 
 
+@pytest.mark.variant
 def test_service_routes_to_new_leader_after_rollout_of_slow_starting_application(work: Work, report: Report) -> None:
     """The application never releases the lease itself. The report counts its 503 responses as failed requests."""
     work.declare(leaderService=SERVICE)
@@ -36,6 +37,7 @@ def test_service_routes_to_new_leader_after_rollout_of_slow_starting_application
 
 
 @pytest.mark.alone
+@pytest.mark.variant
 def test_every_service_routes_to_its_new_leader_after_a_host_is_lost(space: str, report: Report) -> None:
     """The operator must update every EndpointSlice, regardless of its other pending writes."""
     kube.apply(*_leases(space))

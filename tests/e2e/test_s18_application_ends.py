@@ -36,7 +36,7 @@ def at_work(work: Work, trial: int) -> Job:
     [
         pytest.param("30s", JOB_S + 2, {}, id="30s"),
         pytest.param("30s", JOB_S + 2, {"drain": "tcp:8080"}, id="30s-drain", marks=pytest.mark.nightly),
-        pytest.param("3s", 1, FAILING, id="3s-drain-unhealthy"),
+        pytest.param("3s", 1, FAILING, id="3s-drain-unhealthy", marks=pytest.mark.variant),
     ],
 )
 def test_successor_starts_only_after_deleted_leader_finishes_its_job(
@@ -86,6 +86,7 @@ def test_lease_and_traffic_move_to_another_pod_when_the_application_is_killed(
 @pytest.mark.alone
 @repeated(5)
 @pytest.mark.usefixtures("stops_api_server")
+@pytest.mark.variant
 def test_lease_fails_over_when_application_is_killed_while_api_server_is_down(
     work: Work, report: Report, trials: int
 ) -> None:

@@ -79,7 +79,7 @@ def drain(space: str) -> None:
 @pytest.mark.parametrize(
     ("event", "trials"),
     [
-        (rollout, 1),
+        pytest.param(rollout, 1, marks=pytest.mark.variant),
         (transfer, 1),
         pytest.param(rollout, 5, marks=NIGHTLY),
         pytest.param(transfer, 5, marks=NIGHTLY),

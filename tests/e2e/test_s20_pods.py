@@ -27,6 +27,7 @@ def test_slow_starting_leader_hands_over_to_ready_pod(work: Work) -> None:
     assert (job.pod, job.term) == ("quick", 2)
 
 
+@pytest.mark.variant
 def test_leader_loses_the_lease_when_its_pod_labels_no_longer_match(work: Work) -> None:
     """If the injection label is removed, the pod also loses its role label."""
     work.declare(leaderService=SERVICE)
@@ -46,6 +47,7 @@ def test_leader_loses_the_lease_when_its_pod_labels_no_longer_match(work: Work) 
     assert after.pod not in roles(work)
 
 
+@pytest.mark.variant
 def test_pod_copies_created_by_kubectl_debug_start_but_never_become_leader(work: Work) -> None:
     """The copied pods are not elected even though any pod may hold the lease and it is vacant for a while."""
     work.declare(candidates={})

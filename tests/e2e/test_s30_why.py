@@ -130,6 +130,7 @@ def why(space: str, name: str, user: plugin.User | None = None) -> dict[str, Any
 
 
 @pytest.mark.alone
+@pytest.mark.variant
 def test_why_explains_each_mistake(space: str, tmp_path: Path) -> None:
     """It runs alone, because its pods and commands would take the processors from scenarios with short leases."""
     with plugin.user("tenant", space, tmp_path, views_namespace=True) as tenant:

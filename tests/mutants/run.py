@@ -2,16 +2,18 @@
 
 Each mutant in ``patches.py`` is applied to a copy of ``operator/``, and its tests run in a separate process that
 imports that copy. If WORD arguments are given, only the mutants whose ``name``, ``rule`` or ``place`` contains one of
-the words are run. The exit code is 1 if a mutant survives, cannot be applied or is broken (see ``stale.py``), or if the
-tests fail on the original code.
+the words are run. ``--sample COUNT`` runs only that many of them, which ``--seed`` selects. The exit code is 1 if a
+mutant survives, cannot be applied or is broken (see ``stale.py``), or if the tests fail on the original code.
 
 The test processes are forked from the main process, which imports the common dependencies but not ``leaderlease``.
 Forking saves 80% of the cost of starting a new interpreter.
 """
 
+import argparse
 import asyncio  # noqa: F401  (the unused imports are preloaded for the forked processes)
 import compileall
 import os
+import random
 import shutil
 import signal
 import sqlite3  # noqa: F401
@@ -171,13 +173,27 @@ def verdicts(wanted: list[Mutant | None], scratch: Path) -> tuple[dict[Mutant | 
     return found, unchanged
 
 
-def main(words: list[str]) -> int:
-    """Run the selected mutants, and print each result and a total."""
-    wanted = [
+def select(arguments: list[str]) -> list[Mutant]:
+    """Return the mutants that the command line selects, in the order of ``MUTANTS``."""
+    parser = argparse.ArgumentParser(description="Apply one mutant at a time and check that its tests fail.")
+    parser.add_argument("words", nargs="*", metavar="WORD")
+    parser.add_argument("--sample", type=int, default=len(MUTANTS), metavar="COUNT")
+    parser.add_argument("--seed", type=int, default=0)
+    options = parser.parse_args(arguments)
+    if options.sample < 1:
+        parser.error(f"--sample: invalid value {options.sample}: must be at least 1")
+    matching = [
         mutant
         for mutant in MUTANTS
-        if not words or any(word in f"{mutant.name} {mutant.rule} {mutant.place}" for word in words)
+        if not options.words or any(word in f"{mutant.name} {mutant.rule} {mutant.place}" for word in options.words)
     ]
+    sample = set(random.Random(options.seed).sample(matching, min(options.sample, len(matching))))
+    return [mutant for mutant in matching if mutant in sample]
+
+
+def main(arguments: list[str]) -> int:
+    """Run the selected mutants, and print each result and a total."""
+    wanted = select(arguments)
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="mutants-") as scratch:
         found, unchanged = verdicts([None, *wanted], Path(scratch).resolve())
