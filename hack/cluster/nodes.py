@@ -63,6 +63,9 @@ def start(cluster: Cluster, node: Node) -> None:
         f"--kubeconfig={cluster.kubeconfig(node.name)}",
         f"--hostname-override={node.name}",
         f"--node-ip={node.address}",
+        # The garbage collector counts a container that has not started yet. With a limit of 1, it may then remove the
+        # container before it, whose log the scenarios read.
+        "--maximum-dead-containers-per-container=2",
     )
     proxy = daemons.restarting(
         folder / "kube-proxy",

@@ -92,7 +92,8 @@ def test_every_log_line_is_json(system: str, space: str, tmp_path: Path) -> None
     )
     kube.kubectl("wait", "job/renewal", "-n", system, "--for=condition=Complete", "--timeout=120s")
     first, active = app.leader(), active_operator(system)
-    sidecars = logs(space)
+    # Kubernetes does not promise to keep the log of a killed container.
+    sidecars, chart = logs(space), logs(system)
     second, _ = app.crash(first)
     crash(system, KILLED, active["holder"])
     successor = kube.until("the failover", lambda: (one := active_operator(system))["term"] > active["term"] and one)
@@ -100,14 +101,14 @@ def test_every_log_line_is_json(system: str, space: str, tmp_path: Path) -> None
     app.journal.check()
 
     sidecars += logs(space)
-    chart = logs(system)
+    chart += logs(system)
     for leader in (first, second):
         term = {"lease": app.lease, "term": leader.term, "holder": leader.pod}
         assert having(sidecars, level="info", **term)
         assert having(chart, node=SURVIVOR, **term)[0]["ballot"]
     assert having(chart, node=SURVIVOR, **successor)
     assert having(chart, node=SURVIVOR, level="warning", peer=KILLED)
-    assert having(chart, logger="leaderlease.operator.leadership", **active), "the killed container's log is missing"
+    assert having(chart, logger="leaderlease.operator.leadership", **active)
     assert having(chart, logger="leaderlease.operator.webhook", lease=app.lease)
     assert having(chart, logger="leaderlease.certificates")
     tested = records(kube.kubectl("logs", f"{RELEASE}-test", "-n", system))
