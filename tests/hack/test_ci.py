@@ -57,8 +57,8 @@ def test_the_two_halves_of_ci_together_run_every_test_suite(tmp_path_factory: py
         _run_ci(tmp_path_factory.mktemp("ci"), *arguments)[1] for arguments in ((), ("machine",), ("cluster",))
     )
     assert machine | cluster == whole
-    levels = {"test", *HOW_TO_ENABLE}
-    assert levels & (whole - machine) == levels & cluster == {"e2e"}
+    assert whole - machine == {"e2e", "ALSO=and not nightly and not variant"}
+    assert cluster & {"test", *HOW_TO_ENABLE} == {"e2e"}
 
 
 @pytest.mark.parametrize("level", ["test", "chart", "apiserver", "e2e"])
