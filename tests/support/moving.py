@@ -134,6 +134,11 @@ class Mover:
                 self.links.lost(cable.link, "reset", self.now)
         self.cluster.crash(node)
 
+    def hang(self, node: str) -> None:
+        """Hang a node without the other nodes detecting it."""
+        self.hung.add(node)
+        self.cluster.loses = lambda source, target, message: node in (source, target)
+
     def through(self, node: str, call: Any) -> None:
         """Run ``call`` after the network latency, or later if the node hangs."""
         self.cluster.at(LATENCY_MS, lambda: self._waiting.append((node, call)))

@@ -17,24 +17,23 @@ from leaderlease.node.engine.lease.state import (
     ReleaseKind,
     Vacating,
 )
-from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Prepare
+from support.core import BOB
 from support.moving import Mover
-from support.nodes import Cluster, of_kind
+from support.nodes import Cluster, between, of_kind
 
 NAME = "shop/l0"
 KEY = "l/shop/l0"
-RIVAL = Holder("bob", "", "b" * 32)
 DURATION_MS = 500
 
 
 def _run_a_ballot_for_a_candidate(cluster: Cluster) -> type:
-    cluster[2].client().acquire(RIVAL, name=NAME)
+    cluster[2].client().acquire(BOB, name=NAME)
     return Acquiring
 
 
 def _run_a_ballot_for_a_former_holder(cluster: Cluster) -> type:
-    cluster[2].client().acquire(RIVAL, name=NAME, held_term=7)
+    cluster[2].client().acquire(BOB, name=NAME, held_term=7)
     return Acquiring
 
 
@@ -44,7 +43,7 @@ def _run_phase_1_in_advance(cluster: Cluster) -> type:
 
 
 def _write_the_release_of_another_nonce(cluster: Cluster) -> type:
-    cluster[2].leases.take(KEY, ReleaseQueued(PendingRelease(RIVAL.nonce, ReleaseKind.RELEASED)))
+    cluster[2].leases.take(KEY, ReleaseQueued(PendingRelease(BOB.nonce, ReleaseKind.RELEASED)))
     return Vacating
 
 
@@ -63,7 +62,7 @@ def _hold_unknown_to_node_2(cluster: Cluster) -> Mover:
     """Return a holder at node 1 that knows only nodes 1 and 2. Node 2 has heard nothing about the lease."""
     cluster.loses = lambda source, target, message: target == "2"
     mover = Mover(cluster, "12").hold(1, DURATION_MS)
-    cluster.loses = lambda source, target, message: {source, target} == {"1", "2"}
+    cluster.loses = between("12")
     # Node 3 then answers with the holder's timer, and not with a higher promise.
     cluster[2].driver.proposer.counter = cluster[1].driver.proposer.counter
     return mover
@@ -111,8 +110,7 @@ def test_holder_keeps_its_lease_when_a_rival_waits_in_phase_2_for_a_hung_member(
     _run_a_ballot_for_a_candidate(cluster)
     cluster.run()
     assert cluster[2].holder(KEY) == "bob"
-    mover.hung.add("1")
-    cluster.loses = lambda source, target, message: "1" in (source, target)
+    mover.hang("1")
     _assert_kept_at_node_2(mover)
 
 
@@ -124,7 +122,7 @@ def test_holder_keeps_its_lease_when_its_new_node_waits_for_a_silent_candidate()
     rival = node.client()
     rival.session.can_be_asked = True
     node.driver.is_disk_stalled = lambda: True  # the candidate waits, and falls silent
-    rival.acquire(RIVAL, name=NAME)
+    rival.acquire(BOB, name=NAME)
     cluster.run()
     del node.driver.is_disk_stalled
     rival.session.heard_ms -= SILENT_MS
@@ -139,6 +137,6 @@ def test_holder_keeps_its_lease_when_its_own_node_lacks_the_value_and_runs_a_bal
     cluster = Cluster()
     mover = Mover(cluster, "2").hold(1, DURATION_MS)
     del cluster[2].driver.acceptor.registers[KEY]
-    cluster.loses = lambda source, target, message: "1" in (source, target)
+    mover.hang("1")
     _run_a_ballot_for_a_candidate(cluster)
     _assert_kept_at_node_2(mover)

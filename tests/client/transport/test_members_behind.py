@@ -12,12 +12,6 @@ from support.nodes import Cluster, of_kind
 DURATIONS = pytest.mark.parametrize("duration_ms", [500, 1_000, 3_000])
 
 
-def _hang(mover: Mover, node: str) -> None:
-    """Hang a node without the other nodes detecting it."""
-    mover.hung.add(node)
-    mover.cluster.loses = lambda source, target, message: node in (source, target)
-
-
 def _one_of_three_has_restarted(duration_ms: int) -> Mover:
     """Return a holder connected to node 1, just before the restarted node 3 first rejects a renewal."""
     mover = Mover(Cluster()).hold(3, duration_ms)
@@ -34,7 +28,7 @@ def _is_renewed_within(mover: Mover, elapsed_ms: float) -> bool:
 @DURATIONS
 def test_hung_member_does_not_block_a_renewal_that_needs_a_new_ballot(duration_ms: int) -> None:
     mover = _one_of_three_has_restarted(duration_ms)
-    _hang(mover, "2")
+    mover.hang("2")
     assert _is_renewed_within(mover, duration_ms / 15)
     mover.run(2 * duration_ms)
     assert not mover.lost
@@ -43,7 +37,7 @@ def test_hung_member_does_not_block_a_renewal_that_needs_a_new_ballot(duration_m
 @DURATIONS
 def test_holder_leaves_a_hung_node_in_time_when_another_node_has_just_restarted(duration_ms: int) -> None:
     mover = _one_of_three_has_restarted(duration_ms)
-    _hang(mover, "1")
+    mover.hang("1")
     assert _is_renewed_within(mover, duration_ms * (1 / 6 + 1 / 10) + 25)
     mover.run(2 * duration_ms)
     assert not mover.lost
@@ -120,6 +114,6 @@ def test_failover_retries_a_node_that_refused_an_earlier_connection() -> None:
     mover.kill("1")
     mover.run(990)
     mover.refusing, mover.dark = {"1"}, {"4", "5"}
-    _hang(mover, "3")
+    mover.hang("3")
     mover.run(600)
     assert mover.sent(wire.ResumeRequest, "2")
