@@ -25,16 +25,18 @@ from support.waiting import PATIENCE_S, until
 from support.wrappers import SHELL, WORKER, Runs, children, end, next_line, worked
 
 TELLS_SIGNALS = """
-import signal, sys
-def tell(number, frame):
-    print("got", signal.Signals(number).name.removeprefix("SIG"), flush=True)
-for number in map(int, sys.argv[1:]):
-    signal.signal(number, tell)
-signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(5))
+import os, signal, sys
+received, wakeup = os.pipe()
+os.set_blocking(wakeup, False)
+signal.set_wakeup_fd(wakeup)
+for number in (signal.SIGTERM, *map(int, sys.argv[1:])):
+    signal.signal(number, lambda number, frame: None)
 print("ready", flush=True)
-while True:
-    signal.pause()
+while (number := os.read(received, 1)[0]) != signal.SIGTERM:
+    print("got", signal.Signals(number).name.removeprefix("SIG"), flush=True)
+sys.exit(5)
 """
+"""Reads its signals from a pipe, because ``signal.pause()`` misses one that arrives just before the call."""
 HAS_A_WORKER = """
 import signal, subprocess, sys
 worker = subprocess.Popen(["sleep", "600"])
