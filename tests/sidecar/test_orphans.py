@@ -17,20 +17,24 @@ os.environ["OTHER"] = str(subprocess.Popen(["sleep", "0.1"]).pid)
 os.execv(sys.executable, [sys.executable, "-m", "leaderlease", *sys.argv[1:]])
 """
 REAPS = """
-import asyncio, os
-from leaderlease.sidecar import orphans
+import asyncio, os, subprocess, sys
+from leaderlease.sidecar.orphans import reap_orphans
 
-async def main():
-    orphans.PERIOD_S = 0.01
-    reaping = asyncio.create_task(orphans.reap_orphans())
-    orphan = os.spawnvp(os.P_NOWAIT, "true", ["true"])
-    while os.path.exists(f"/proc/{orphan}"):
-        await asyncio.sleep(0.01)
-    own = [await asyncio.create_subprocess_exec("sh", "-c", "exit 3") for _ in range(10)]
-    print({await process.wait() for process in own})
+own = subprocess.Popen(["sh", "-c", "exit 3"])
+orphan = os.spawnvp(os.P_NOWAIT, "true", ["true"])
+for pid in (own.pid, orphan):
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
 
-asyncio.run(main())
+async def between_checks(seconds):
+    is_zombie = os.path.exists(f"/proc/{orphan}")
+    print(own.wait(), "zombie" if is_zombie else "reaped")
+    if not is_zombie:
+        sys.exit()
+
+asyncio.sleep = between_checks
+asyncio.run(reap_orphans())
 """
+"""Prints the exit code of its own child and the state of an orphan after each check. Both exit before the first."""
 
 
 @pytest.mark.parametrize("is_in_time", [False, True])
@@ -55,4 +59,4 @@ def test_wrapper_reaps_children_it_did_not_start(runs: Runs) -> None:
 
 def test_reaping_orphans_preserves_exit_codes_of_own_subprocesses() -> None:
     done = subprocess.run([sys.executable, "-c", REAPS], capture_output=True, text=True, timeout=60)
-    assert (done.stdout, done.stderr) == ("{3}\n", "")
+    assert (done.stdout, done.stderr) == ("3 zombie\n3 reaped\n", "")
