@@ -8,6 +8,7 @@ import pytest
 
 from leaderlease.sidecar.config import parse_gate
 from leaderlease.sidecar.health import check
+from leaderlease.sidecar.orphans import PERIOD_S
 from support.waiting import until, until_async
 from support.wrappers import Runs, end, is_alive, next_line
 
@@ -27,14 +28,17 @@ for pid in (own.pid, orphan):
 
 async def between_checks(seconds):
     is_zombie = os.path.exists(f"/proc/{orphan}")
-    print(own.wait(), "zombie" if is_zombie else "reaped")
+    print(own.wait(), "zombie" if is_zombie else "reaped", seconds)
     if not is_zombie:
         sys.exit()
 
 asyncio.sleep = between_checks
 asyncio.run(reap_orphans())
 """
-"""Prints the exit code of its own child and the state of an orphan after each check. Both exit before the first."""
+"""After each check, prints the exit code of its own child, the state of an orphan, and the pause until the next check.
+
+Both processes exit before the first check.
+"""
 
 
 @pytest.mark.parametrize("is_in_time", [False, True])
@@ -59,4 +63,4 @@ def test_wrapper_reaps_children_it_did_not_start(runs: Runs) -> None:
 
 def test_reaping_orphans_preserves_exit_codes_of_own_subprocesses() -> None:
     done = subprocess.run([sys.executable, "-c", REAPS], capture_output=True, text=True, timeout=60)
-    assert (done.stdout, done.stderr) == ("3 zombie\n3 reaped\n", "")
+    assert (done.stdout, done.stderr) == (f"3 zombie {PERIOD_S}\n3 reaped {PERIOD_S}\n", "")
