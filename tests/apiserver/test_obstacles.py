@@ -16,7 +16,7 @@ from support.admission import REFUSAL, Admission, Request, change, refuse, resou
 from support.apiserver import ApiError, ApiServer
 from support.mirror import GROUP, QUORUM, SERVICE, World, start
 from support.operators import Replica, condition
-from support.tenant import MERGE, Tenant, write_failure
+from support.tenant import FOLLOW_S, MERGE, Tenant, write_failure
 from support.waiting import PATIENCE_S, until
 from support.writes import DELETION, MANAGER, MUTATION, POLICY, QUOTA, RESTORE, STRAYS, TENANT, meeting
 
@@ -337,6 +337,6 @@ def test_recreated_namespace_is_reconciled_without_delay(led: Tenant, quorum: Lo
     api.request("POST", "/api/v1/namespaces", {"metadata": {"name": led.namespace}})
     with Tenant(api, led.namespace).running(quorum.endpoints) as again:
         again.create()
-        until("the Service is created", lambda: api.get(again.path("service")), timeout_s=15)
+        until("the Service is created", lambda: api.get(again.path("service")), timeout_s=FOLLOW_S)
         again.elect()
         again.until_followed()

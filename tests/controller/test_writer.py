@@ -10,7 +10,7 @@ from leaderlease.controller.attempts import target_of
 from leaderlease.controller.kube.apiserver import ApiError
 from leaderlease.controller.kube.resource import LEASE, SERVICE
 from leaderlease.controller.writer import EVENTS_MAX, SLOW_MAX, WriteFailed, Writer
-from support.waiting import until_async
+from support.waiting import PATIENCE_S, until_async
 
 SUBJECT = ("lease", "shop", "billing")
 
@@ -89,6 +89,23 @@ async def test_concurrent_slow_writes_are_limited_per_kind_and_namespace(monkeyp
     await until_async(lambda: len(ended) == SLOW_MAX)
     assert server.writer.is_due(SUBJECT, delete(names[-1]))
     assert server.failed() == []
+
+
+async def test_wait_for_a_write_is_shorter_only_in_a_namespace_with_slow_writes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The normal wait is made endless, so a write that gets it ends only when the server answers."""
+    server = Server()
+    monkeypatch.setattr(module, "PATIENCE_S", 0.0)
+    await server.writer.write(SUBJECT, delete("held-first"))
+    monkeypatch.setattr(module, "PATIENCE_S", None)
+    elsewhere = asyncio.create_task(server.writer.write(("lease", "other", "billing"), delete("held-other", "other")))
+    await until_async(lambda: "held-other" in server.asked)
+    async with asyncio.timeout(PATIENCE_S):
+        await server.writer.write(SUBJECT, delete("held-second"))
+    assert not elsewhere.done()
+    server.released.set()
+    await elsewhere
 
 
 async def test_remaining_writes_are_skipped_when_a_required_write_fails() -> None:

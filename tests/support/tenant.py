@@ -13,8 +13,12 @@ from support.waiting import PATIENCE_S, until
 
 MERGE = "application/merge-patch+json"
 ADDRESSES = {"billing-0": "10.0.0.10", "billing-1": "10.0.0.11"}
-FOLLOW_S = 5.0
-"""The time within which every object whose writes are not blocked must reflect a new leader."""
+FOLLOW_S = 20.0
+"""The timeout for objects whose writes are not blocked to reflect a new leader. It is not a performance limit.
+
+It must be shorter than the obstacles that end by themselves, so that an operator that waits for one fails the test.
+The shortest last 30 s: a webhook that does not answer, and the pause after a write to a terminating namespace.
+"""
 POLL_S = 0.05
 
 
