@@ -1,14 +1,22 @@
-"""When many leases change holder at once, as after a host failure, EndpointSlices are written first."""
+"""When many leases change holder at once, as after a host failure, EndpointSlices are written first.
 
+The other writes wait for a limited time.
+"""
+
+import itertools
 import os
+import threading
 import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
 from leaderlease.client.blocking.client import connect
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
-from support.mirror import SERVICE, World, declared, holders
+from support.mirror import SERVICE, World, declared, holder, holders, series
 from support.operators import Replica
 from support.waiting import until
 
@@ -16,6 +24,11 @@ MOVED = int(os.environ.get("LEADERLEASE_MOVED", "40"))
 """The number of leases that change holder. Use 200 for measurements."""
 REPORTS = 4
 """The writes that report one change: the mirror, two Events and the status."""
+CHANGING = 60
+PODS = 7
+"""With few pods, a lease would often be back at the pod in its EndpointSlice, and need no write."""
+OVERLOADED_S = 180.0
+"""The timeout for a status while the operator cannot keep up. It is not a performance limit."""
 POLL_S = 0.2
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
@@ -55,6 +68,56 @@ def test_endpoint_updates_take_priority_when_many_leases_change_holder(
         assert len(early) < REPORTS * MOVED / 3, "most other writes must follow the last EndpointSlice write"
         for lease in taken:
             lease.release()
+
+
+@pytest.mark.nightly
+def test_status_is_written_while_other_leases_of_the_namespace_keep_changing_holder(
+    world: World, own_operator: Replica, quorum: LocalQuorum
+) -> None:
+    names = [f"lease-{i}" for i in range(CHANGING)]
+    uids = [world.pod(f"billing-{i}", f"10.0.0.{10 + i}") for i in range(PODS)]
+    for name in names:
+        world.apply(name, leaderService={**SERVICE, "name": f"{name}-leader"})
+    world.apply("quiet")
+    until("declared", lambda: declared(world, "quiet") and all(declared(world, name) for name in names))
+    with changing_holders(quorum, [f"{world.namespace}/{name}" for name in names], uids):
+        until("the operator is behind", lambda: queue_depth(own_operator) > CHANGING / 2, poll_s=POLL_S)
+        with connect(quorum.endpoints) as client:
+            lease = client.acquire(f"{world.namespace}/quiet", "quiet-0")
+            began = time.monotonic()
+            until("the status names the holder", lambda: holder(world, "quiet") == "quiet-0", OVERLOADED_S, POLL_S)
+            print(f"beside {CHANGING} changing leases, the status followed after {time.monotonic() - began:.1f} s")
+            lease.release()
+
+
+@contextmanager
+def changing_holders(quorum: LocalQuorum, names: list[str], uids: list[str]) -> Iterator[None]:
+    """Pass each lease from pod to pod as fast as the quorum allows."""
+    stop = threading.Event()
+
+    def change() -> None:
+        with ExitStack() as stack:
+            clients = [stack.enter_context(connect(quorum.endpoints, pod_uid=uid)) for uid in uids]
+            held = {}
+            for number, client in itertools.cycle(enumerate(clients)):
+                for name in names:
+                    if stop.is_set():
+                        return
+                    if name in held:
+                        held[name].release()
+                    held[name] = client.acquire(name, f"billing-{number}")
+
+    with ThreadPoolExecutor(1) as pool:
+        changes = pool.submit(change)
+        try:
+            yield
+        finally:
+            stop.set()
+            changes.result()
+
+
+def queue_depth(replica: Replica) -> float:
+    return series(replica.http("/metrics"), "leaderlease_reconcile_queue_depth")
 
 
 def addresses(world: World) -> list[str]:

@@ -2,6 +2,7 @@
 
 Rule 1: across all changed leases, writes that traffic routing and candidates depend on have priority. Writes that only
         report a change are deferred until no urgent work remains, because one host failure can move 200 leases at once.
+        The queue limits how long they are deferred.
 Rule 2: a holder is asked to step down before anything is written to the API server.
 Rule 3: the status is written once no other write is due, regardless of whether the other writes succeeded.
 Rule 4: failed writes for a LeaderLease or its pods are reported in that LeaderLease's status. Other failures, such as a
@@ -342,7 +343,7 @@ class Reconciler:
         for action in actions:
             # Never stop between an Event and the status write that marks it as reported.
             if self._queue.must_give_way(subject) and not is_between:
-                self._queue.add(subject)
+                self._queue.give_way(subject)
                 return False
             await self._writer.write(subject, action)
             is_between = isinstance(action, Post)

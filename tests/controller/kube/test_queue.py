@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from leaderlease.controller.kube.queue import BACKOFF_FIRST_S, BACKOFF_MAX_S, Queue
+from leaderlease.controller.kube.queue import BACKOFF_FIRST_S, BACKOFF_MAX_S, OVERDUE_MAX, Queue
 
 
 async def settle() -> None:
@@ -162,3 +162,47 @@ async def test_urgent_keys_of_one_tenant_cannot_starve_other_tenants(
         queue.add(key, is_urgent=key < "b")
     assert queue.must_give_way("b1") == bool(bound_s)
     assert await order_of(queue) == order
+
+
+async def test_key_that_gives_way_keeps_its_place_but_a_key_that_changed_does_not() -> None:
+    queue: Queue[str] = Queue()
+    keys: list[str] = []
+
+    async def look(key: str) -> None:
+        keys.append(key)
+        if keys == ["changes"]:
+            queue.add(key)
+        elif keys == ["changes", "gives way"]:
+            queue.add("urgent", is_urgent=True)
+            queue.give_way(key)
+
+    for key in ("changes", "gives way", "last"):
+        queue.add(key)
+    worker = asyncio.create_task(queue.work(look))
+    await settle()
+    worker.cancel()
+    assert (keys, len(queue)) == (["changes", "gives way", "urgent", "gives way", "last", "changes"], 0)
+
+
+@pytest.mark.parametrize(("bound_s", "overdue"), [(3_600, 0), (0, OVERDUE_MAX)])
+async def test_a_few_workers_process_overdue_keys_while_urgent_keys_wait(
+    monkeypatch: pytest.MonkeyPatch, bound_s: float, overdue: int
+) -> None:
+    """Otherwise, leases that keep changing leader would stop all status updates in their namespace."""
+    monkeypatch.setattr("leaderlease.controller.kube.queue.OVERDUE_S", bound_s)
+    queue: Queue[str] = Queue()
+    taken: list[tuple[str, bool]] = []
+
+    async def look(key: str) -> None:
+        taken.append((key.split()[0], queue.must_give_way(key)))
+        await asyncio.Event().wait()
+
+    count = OVERDUE_MAX + 2
+    for kind in ("quiet", "urgent"):
+        for number in range(2 * count):
+            queue.add(f"{kind} {number}", is_urgent=kind == "urgent")
+    workers = [asyncio.create_task(queue.work(look)) for _ in range(count)]
+    await settle()
+    for worker in workers:
+        worker.cancel()
+    assert taken == [("quiet", False)] * overdue + [("urgent", True)] * (count - overdue)

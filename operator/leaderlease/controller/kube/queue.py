@@ -5,6 +5,8 @@ only one worker at a time.
 
 Rule 1: tenants are served in round-robin order, so that a tenant with many keys does not delay a tenant with few.
 Rule 2: other tenants' urgent keys can delay a tenant's keys only for a limited time.
+Rule 3: a key that gives way to urgent keys keeps its place in the queue.
+Rule 4: a few workers process overdue keys without giving way, because urgent keys may never stop arriving.
 """
 
 import asyncio
@@ -20,6 +22,10 @@ BACKOFF_MAX_S: Final = 30.0
 """Bounds of a failed key's backoff, which doubles with each consecutive failure and has jitter."""
 GIVE_WAY_MAX_S: Final = 2.0
 """How long other tenants' urgent keys may take precedence over a tenant's keys (rule 2)."""
+OVERDUE_S: Final = 10.0
+"""How long a key may wait before it is overdue (rule 4)."""
+OVERDUE_MAX: Final = 2
+"""Maximum number of workers that process overdue keys. The others remain free for urgent keys."""
 
 Key = TypeVar("Key", bound=Hashable)
 QueueKey = tuple[str, str, str]
@@ -31,13 +37,16 @@ class _Tenant(Generic[Key]):
 
     Attributes:
         since_s: When the tenant last went from idle to having work.
-        dirty: The pending keys, in insertion order.
+        dirty: The pending keys, each with the time since which it has waited, oldest first. A key that is in progress
+            stays here until its worker has finished, so that it can keep its place (rule 3).
+        again: The keys that were added while they were in progress.
         urgent: The pending keys that are urgent, in the order in which they became urgent.
     """
 
     def __init__(self) -> None:
         self.since_s = time.monotonic()
-        self.dirty: dict[Key, None] = {}
+        self.dirty: dict[Key, float] = {}
+        self.again: set[Key] = set()
         self.urgent: dict[Key, None] = {}
         self.busy: set[Key] = set()
 
@@ -49,6 +58,10 @@ class _Tenant(Generic[Key]):
     def first(self, *, is_urgent: bool) -> Key | None:
         """Return the first pending key that no worker is processing, or None if there is no such key."""
         return next((key for key in (self.urgent if is_urgent else self.dirty) if key not in self.busy), None)
+
+    def is_pending(self, key: Key) -> bool:
+        """Return whether the key will be processed once more."""
+        return key in (self.again if key in self.busy else self.dirty)
 
 
 class Queue(Generic[Key]):
@@ -66,16 +79,28 @@ class Queue(Generic[Key]):
         self._delayed: dict[Key, asyncio.TimerHandle] = {}
         self._routine: set[Key] = set()
         """Keys scheduled for a periodic check rather than a retry. They do not count towards the queue length."""
+        self._overdue: set[Key] = set()
+        """The keys in progress that do not give way (rule 4)."""
+        self._given_way: set[Key] = set()
+        """The keys in progress that keep their place (rule 3)."""
         self._wake = asyncio.Event()
 
     def __len__(self) -> int:
-        return sum(len(tenant.dirty) for tenant in self._tenants.values()) + len(self._delayed) - len(self._routine)
+        pending = sum(len(tenant.dirty) - len(tenant.busy) + len(tenant.again) for tenant in self._tenants.values())
+        return pending + len(self._delayed) - len(self._routine)
 
     def must_give_way(self, key: Key) -> bool:
         """Return whether the worker for this key should defer non-urgent work, because an urgent key is waiting."""
+        if key in self._overdue:
+            return False
         own = self._tenants.get(self._tenant_of(key))
         tenants = [own] if own is not None and own.has_waited else self._tenants.values()
         return any(tenant.first(is_urgent=True) is not None for tenant in tenants)
+
+    def give_way(self, key: Key) -> None:
+        """Process a key that is in progress again later, from its present place in the queue (rule 3)."""
+        self._given_way.add(key)
+        self.add(key)
 
     def add(self, key: Key, *, is_urgent: bool = False) -> None:
         """Add a key for immediate processing, cancelling any backoff delay.
@@ -90,7 +115,9 @@ class Queue(Generic[Key]):
             handle.cancel()
         name = self._tenant_of(key)
         tenant = self._tenants.get(name) or self._tenants.setdefault(name, _Tenant())
-        tenant.dirty[key] = None
+        tenant.dirty.setdefault(key, time.monotonic())
+        if key in tenant.busy:
+            tenant.again.add(key)
         if is_urgent:
             tenant.urgent[key] = None
         self._wake.set()
@@ -107,7 +134,7 @@ class Queue(Generic[Key]):
         scheduled = self._delayed.get(key)
         at_s = loop.time() + delay_s
         tenant = self._tenants.get(self._tenant_of(key))
-        if (tenant is not None and key in tenant.dirty) or (scheduled is not None and scheduled.when() <= at_s):
+        if (tenant is not None and tenant.is_pending(key)) or (scheduled is not None and scheduled.when() <= at_s):
             return
         if scheduled is not None:
             scheduled.cancel()
@@ -133,21 +160,40 @@ class Queue(Generic[Key]):
                 await self._wake.wait()
             name = self._tenant_of(key)
             tenant = self._tenants[name] = self._tenants.pop(name)  # its next turn comes last (rule 1)
-            del tenant.dirty[key]
             tenant.urgent.pop(key, None)
             tenant.busy.add(key)
             try:
                 pause_s = await look(key)
             finally:
-                tenant.busy.discard(key)
-            if not tenant.dirty and not tenant.busy:
+                self._finish(tenant, key)
+            if not tenant.dirty:
                 del self._tenants[name]
             if pause_s is None:
                 self._failures.pop(key, None)
             else:
                 self.add_later(key, max(pause_s, self._backoff_s(key)))
 
+    def _finish(self, tenant: _Tenant[Key], key: Key) -> None:
+        if key not in self._given_way:
+            del tenant.dirty[key]
+            if key in tenant.again:
+                tenant.dirty[key] = time.monotonic()
+        for keys in (tenant.busy, tenant.again, self._overdue, self._given_way):
+            keys.discard(key)
+
+    def _take_overdue(self) -> Key | None:
+        if len(self._overdue) >= OVERDUE_MAX:
+            return None
+        for tenant in self._tenants.values():
+            key = tenant.first(is_urgent=False)
+            if key is not None and time.monotonic() >= tenant.dirty[key] + OVERDUE_S:
+                self._overdue.add(key)
+                return key
+        return None
+
     def _next(self) -> Key | None:
+        if (key := self._take_overdue()) is not None:
+            return key
         other = None
         for tenant in self._tenants.values():
             if (key := tenant.first(is_urgent=True)) is not None:
@@ -169,6 +215,8 @@ class Queue(Generic[Key]):
             handle.cancel()
         self._delayed.clear()
         self._routine.clear()
+        self._given_way.clear()
         for tenant in self._tenants.values():
-            tenant.dirty.clear()
+            tenant.dirty = {key: tenant.dirty[key] for key in tenant.busy}
+            tenant.again.clear()
             tenant.urgent.clear()
