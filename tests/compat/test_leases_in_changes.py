@@ -10,6 +10,7 @@ from compat.mixed import until_connected
 from compat.quorums import MixedQuorum
 from leaderlease import blocking
 from support.releases import CURRENT, V0_1_1, unpack
+from support.stored import until_stored
 from support.waiting import PATIENCE_S, until
 
 pytestmark = pytest.mark.compat
@@ -22,11 +23,12 @@ ROUNDING_S = 0.1
 def _abandon(quorum: MixedQuorum, name: str) -> tuple[int, float, float]:
     """Acquire a declared lease and disconnect without releasing it.
 
-    Return the term, and the monotonic times before connecting and after disconnecting.
+    Return the term, and the monotonic times before connecting and after all nodes have started their timers.
     """
     before_s = time.monotonic()
     with blocking.connect(quorum.endpoints[:3]) as client:
         term = client.acquire(name, "alice", timeout=PATIENCE_S).term
+    until_stored(quorum.nodes[:3], name, term)
     return term, before_s, time.monotonic()
 
 

@@ -13,6 +13,7 @@ from leaderlease.cli.dev import REPLACES
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.wire.session.members import Members
+from support.stored import until_stored
 from support.waiting import until
 
 LEASE = "shop/billing"
@@ -95,8 +96,10 @@ def test_removed_member_rejoins_as_a_learner_if_the_replace_damaged_flag_is_set(
 def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: LocalQuorum) -> None:
     """A lease that was removed by compaction still gets a higher term when it is acquired again."""
     with blocking.connect(quorum.endpoints) as client, client.acquire(LEASE, "alice", duration="10s") as held:
+        until_stored(quorum.nodes, LEASE, held.term)
         for number in range(5):
-            client.acquire(f"jobs/job-{number}", "bob", duration="10s").release()
+            with client.acquire(f"jobs/job-{number}", "bob", duration="10s") as job:
+                until_stored(quorum.nodes, job.name, job.term)
         assert client.quorum.compact(dry_run=True).epoch == 1
         looks: list[Members] = []
         done = client.quorum.compact(on_progress=looks.append)

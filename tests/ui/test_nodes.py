@@ -188,7 +188,7 @@ def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> Non
         with blocking.connect(third.endpoint, timeout=PATIENCE_S) as client:
             locks = [client.acquire(name, "alice", duration="never") for name in ("shop/passed", "shop/released")]
             with blocking.connect(first.endpoint, timeout=PATIENCE_S) as other:
-                until("the first node has both locks", lambda: len(other.list()) == 2)
+                until("the first node has stored both locks", lambda: other.status().leases_held == 2)
             quorum.kill(first)
             for lock in locks:
                 lock.release()

@@ -14,6 +14,7 @@ import pytest
 from leaderlease.client.blocking.client import connect
 from leaderlease.errors import LeaseRefused
 from leaderlease.local.quorum import LocalQuorum
+from support.stored import until_stored
 from support.waiting import PATIENCE_S, until
 
 LOCK, DECLARED_LOCK, BILLING = "shop/migration", "shop/schema", "shop/billing"
@@ -45,7 +46,7 @@ def test_permanent_locks_stay_blocked_after_recovery_until_an_admin_unblocks_the
         former.declare(BILLING, duration="1s", identities=["alice"])
         former.declare(DECLARED_LOCK, duration="never")
         alice = former.acquire(LOCK, "alice", duration="never")
-        until("the surviving node has all registers", lambda: len(former.declared()) == 2 and former.list(LOCK))
+        until_stored(old.nodes[2:], LOCK, 1)
         with (
             recovered(old) as quorum,
             ThreadPoolExecutor() as threads,
@@ -97,10 +98,10 @@ def test_recovery_blocks_permanent_locks_even_if_all_disks_were_lost(tmp_path: P
 def test_flag_that_unblocks_permanent_locks_applies_to_only_one_recovery(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as client:
         client.acquire(LOCK, "alice", duration="never")
-        until("the surviving node has the lock", client.list)
+        until_stored(old.nodes[2:], LOCK, 1)
         with recovered(old, "--locks-ended") as first:
             assert client.acquire(LOCK, "bob", duration="never", timeout=PATIENCE_S).term == FLOOR + 1
-            until("the surviving node has the lock", lambda: client.list()[0].term == FLOOR + 1)
+            until_stored(first.nodes[2:], LOCK, FLOOR + 1)
             with recovered(first, "--locks-ended", era=2) as second, recovered(second, era=3):
                 assert client.get(LOCK).holder.name == "bob (era 1)"
                 assert client.status().locks_wait
