@@ -1,6 +1,7 @@
 """Caches the chosen lease values known to this node, and notifies watchers of changes.
 
-The cache may be stale. It is used to wake candidates and update watchers, never to decide who holds a lease.
+The cache may be stale. It is used to wake candidates and to update watchers and lists, never to decide who holds a
+lease.
 """
 
 import logging
@@ -16,6 +17,7 @@ from leaderlease.node.engine.core.watches import Watch as Watch
 from leaderlease.node.engine.core.watches import Watches
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.register import RELEASED, Register, expiry
 from leaderlease.paxos.sorted_names import SortedNames
 from leaderlease.wire.session import Transition
 
@@ -46,6 +48,9 @@ class View(msgspec.Struct, eq=False, gc=False):
     ended: str = ""
     ended_at_ms: int = 0
     history: tuple[Transition, ...] | None = None
+    value: Value | None = None
+    """The value of ``ballot``, or None if the view was made from this member's register."""
+    learned_at_ms: int = 0
 
 
 class ChosenValues:
@@ -65,6 +70,7 @@ class ChosenValues:
         """Restore a lease's stored value at startup, without notifying watchers."""
         view = self._view(name)
         view.ballot = ballot
+        view.value = None
         view.term = value.term
         view.holder = value.holder
         view.ended = "released" if value.holder is None or is_released else ""
@@ -85,6 +91,8 @@ class ChosenValues:
         before = view.term
         was_held = view.holder is not None and not view.ended
         view.ballot = ballot
+        view.value = value
+        view.learned_at_ms = self._now_ms()
         if value.holder is None:
             if was_held or value.term > before:
                 # A term has ended whose start this node missed.
@@ -135,6 +143,7 @@ class ChosenValues:
         view = self._view(name)
         term, holder = (value.term, value.holder) if value is not None else (0, None)
         view.ballot = ballot
+        view.value = None
         if (view.term, view.holder) != (term, holder):
             view.term = term
             view.holder = holder
@@ -144,6 +153,19 @@ class ChosenValues:
             self._emit(name, view, kind="resync", holder=holder)
         if value is None:
             self._remove(name)
+
+    def latest(self, name: str, stored: Register | None) -> Register | None:
+        """Return ``stored``, or what it would be if this member had stored a later value that is known to be chosen.
+
+        The other members can choose a value before it is on this member's disk, even if this node has proposed it.
+        """
+        view = self.views.get(name)
+        if view is None or view.value is None:
+            return stored
+        if stored is not None and (view.ballot <= stored.accepted or view.value == stored.value):
+            return stored
+        expires_ms = RELEASED if view.ended else expiry(view.value, view.learned_at_ms)
+        return Register(accepted=view.ballot, value=view.value, expires_ms=expires_ms)
 
     def history(self, name: str) -> tuple[Transition, ...]:
         """Return the recent transitions of a lease, oldest first."""

@@ -1,9 +1,9 @@
 """Handlers for the read-only requests that get, list, watch and verify leases, and that read declarations."""
 
+import heapq
 from collections.abc import Callable, Mapping
 from functools import partial
-from itertools import islice
-from operator import attrgetter
+from itertools import groupby, islice, takewhile
 from typing import Final, TypeVar
 
 import msgspec
@@ -24,6 +24,7 @@ from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.node.engine.requests.replay import Replay
 from leaderlease.parsing.names import parse_name
 from leaderlease.paxos.lease import Value
+from leaderlease.paxos.register import Register
 from leaderlease.wire.session import (
     CANDIDATES_SHOWN,
     Applicant,
@@ -136,27 +137,30 @@ class Queries:
         )
 
     def local_view(self, prefix: str = "", after: str = "", limit: int = 0) -> list[LeaseInfo]:
-        """Return the leases in the local acceptor's memory that match ``prefix``, sorted by name.
+        """Return the leases in this node's memory that match ``prefix``, sorted by name.
 
         Only names that sort after ``after`` are included. A ``limit`` of 0 means no limit.
         """
-        first = LEASE + prefix
+        driver = self._driver
+        keys = driver.acceptor.keys_after(LEASE + after, LEASE + prefix)
+        stored = (key[len(LEASE) :] for key in takewhile(lambda key: key.startswith(LEASE), keys))
         found: list[LeaseInfo] = []
-        for key in self._driver.acceptor.keys_after(LEASE + after, first):
-            # Keys with the same prefix are adjacent.
-            if not key.startswith(first) or (limit and len(found) == limit):
+        for name, _ in groupby(heapq.merge(stored, driver.chosen.names.following(after, prefix))):
+            # Names with the same prefix are adjacent.
+            if not name.startswith(prefix) or (limit and len(found) == limit):
                 break
-            if (info := self._describe_register(key)) is not None:
+            if (info := self._describe_latest(name)) is not None:
                 found.append(info)
         return found
 
-    def _describe_register(self, key: str) -> LeaseInfo | None:
-        register = self._driver.acceptor.registers[key]
-        if register.value is None:
+    def _describe_latest(self, name: str, unloaded: Register | None = None) -> LeaseInfo | None:
+        driver = self._driver
+        register = driver.chosen.latest(name, driver.acceptor.registers.get(LEASE + name, unloaded))
+        if register is None or register.value is None:
             return None
-        now_ms = self._driver.ports.now_ms()
+        now_ms = driver.ports.now_ms()
         state = "held" if register.is_live(now_ms) else "vacant"
-        return self._describe_lease(key[len(LEASE) :], state, register.value, register.remaining_ms(now_ms))
+        return self._describe_lease(name, state, register.value, register.remaining_ms(now_ms))
 
     def list_slowly(self, prefix: str, after: str, limit: int, on_found: Callable[[list[LeaseInfo]], None]) -> None:
         """Find what ``local_view`` returns, but including the leases that are only on disk, as a slow job."""
@@ -170,15 +174,15 @@ class Queries:
         first, end = keys_of(prefix, after)
         while first != end and len(found) < limit:
             page = yield from self._driver.vacant.page(first, end)
-            found += filter(None, map(self._describe_register, page.loaded))
-            found += [
-                self._describe_lease(record.key[len(LEASE) :], "vacant", record.value, 0)
-                for record in page.unloaded
-                if record.value is not None
-            ]
+            unloaded = {
+                one.key[len(LEASE) :]: Register(accepted=one.accepted, value=one.value) for one in page.unloaded
+            }
+            announced = self._driver.chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
+            names = {*unloaded, *announced, *(key[len(LEASE) :] for key in page.loaded)}
+            found += filter(None, (self._describe_latest(name, unloaded.get(name)) for name in sorted(names)))
             first = page.end
             yield 0
-        on_found(sorted(found, key=attrgetter("name"))[:limit])
+        on_found(found[:limit])
 
     def on_list(self, session: Session, message: ListRequest) -> None:
         """Respond with one page of the leases known to this node."""
