@@ -44,6 +44,9 @@ RULED_OUT: dict[str, list[Trouble]] = {
     "a node is killed, and all disks stall": [Down("a", 59_000), *everywhere(Stall, 45_000, 65_000)],
     "one node restarts after the other": [Down("a", 55_000, 58_000), Down("b", 59_000)],
     "a restarted node has caught up": [Down("a", 40_000, 45_000), Down("b", 59_000), Stall("a", 50_000)],
+    "a link returns, and its node is killed": [Cut("a", "b", 55_000, 58_000), Down("a", 59_000)],
+    "the holder reconnects during a stall": [Stall("c", 55_000), Down("a", 59_000), Cut("app", "a", 59_000, 59_000)],
+    "a link returns after the loss": [Stall("c", 55_000), Cut("a", "b", 55_000, 60_001), Down("a", 59_000)],
     "messages of one node are late": [Late("a", "b", 50_000, 60_000)],
     "another lease is revoked": [Revoked("shop/y", 59_000, 59_000)],
     "another holder pauses": [Pause("other", 50_000)],
@@ -64,6 +67,7 @@ EXCUSED: dict[str, list[Trouble]] = {
     "the remaining nodes are cut one way": [Down("a", 0), Cut("b", "c", 59_000)],
     "a link was just repaired": [Down("a", 0), Cut("b", "c", 50_000, 57_000)],
     "a restarted node cannot write": [Down("a", 40_000, 45_000), Down("b", 59_000), Stall("a", 45_500)],
+    "a link returns during a stall": [Stall("c", 55_000), Cut("a", "b", 55_000, 58_000), Down("a", 59_000)],
     "a node never got the value": [Stall("a", -1_000), Down("b", 59_000)],
     "the lease is revoked": [Revoked("shop/x", 59_000, 59_000)],
 }

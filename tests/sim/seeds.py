@@ -70,4 +70,5 @@ FOUND = {
     740557953096: "false alarm: with 50 sessions, a simulated node tried to read the real machine's memory",
     890: "a holder waited for a hung node instead of dialing its restarted one again "
     "(client/transport/test_dialing.py)",
+    117283240795: "false alarm: a repaired link caused a new ballot during a disk stall, while it still counted as cut",
 }

@@ -254,13 +254,18 @@ def _has_caught_up(
 ) -> bool:
     """Return whether every node of a group is guaranteed to have the lease's current ballot on disk.
 
-    A grant, a membership change or a returning node can each cause a new ballot. After the last of these, the group
-    needs several renewals during which its disks and its links to the other members work.
+    A grant, a membership change or a returning node or link can each cause a new ballot. After the last of these, the
+    group needs several renewals during which its disks and its links to the other members work.
     """
     needed_ms = timing.interval_ms * (CATCH_UP_RENEWALS + around.leases // LEASES_PER_RENEWAL)
     ends = [each.until_ms + _lingers_ms(each) for each in around.troubles if isinstance(each, Down | Cut)]
     ends += [each.until_ms for each in around.members]
     window_end_ms = at_ms + timing.margin_ms
+    # A repaired link between nodes can return at any time while it still counts as cut.
+    nodes = {name for each in around.members for name in each.names}
+    links = [each for each in around.troubles if isinstance(each, Cut) and {each.source, each.target} <= nodes]
+    if any(link.until_ms <= window_end_ms < link.until_ms + RECONNECT_MS for link in links):
+        return False
     since_ms = max([granted_ms, *(end_ms for end_ms in ends if end_ms <= window_end_ms)])
     hindrances = [
         each
