@@ -70,7 +70,7 @@ def test_daemon_started_by_hanging_health_check_is_killed(sidecars: Sidecars, tm
 
 async def test_result_of_cancelled_check_is_not_returned_for_next_check(watchdogs: Watchdogs, tmp_path: Path) -> None:
     begun, go = tmp_path / "begun", tmp_path / "go"
-    watchdog = watchdogs("sh", "-c", f"mkdir {begun} || exit 7; until [ -e {go} ]; do sleep 0.01; done")
+    watchdog = watchdogs("sh", "-c", f"mkdir {begun} || exit 7; until rm {go}; do sleep 0.01; done")
     first = asyncio.create_task(watchdog.run(PATIENCE_S))
     await until_async(begun.exists)
     first.cancel()
@@ -78,6 +78,7 @@ async def test_result_of_cancelled_check_is_not_returned_for_next_check(watchdog
         await watchdog.run(0.05)
     go.touch()
     assert await watchdog.run(PATIENCE_S) == 7
+    assert not go.exists(), "the first check was killed at the timeout of the second"
 
 
 async def test_health_check_fails_once_and_then_recovers_when_the_watchdog_is_killed(watchdogs: Watchdogs) -> None:
