@@ -47,6 +47,7 @@ def test_permanent_locks_stay_blocked_after_recovery_until_an_admin_unblocks_the
         former.declare(DECLARED_LOCK, duration="never")
         alice = former.acquire(LOCK, "alice", duration="never")
         until_stored(old.nodes[2:], LOCK, 1)
+        assert len(former.declared()) == 2
         with (
             recovered(old) as quorum,
             ThreadPoolExecutor() as threads,
