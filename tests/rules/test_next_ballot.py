@@ -26,6 +26,7 @@ from support.nodes import (
     Cluster,
     between,
     declare,
+    hang_disk,
     holding,
     lease_at,
     nowhere,
@@ -78,10 +79,6 @@ def _released(cluster: Cluster) -> Client:
     client.release(ALICE)
     cluster.run()
     return client
-
-
-def _stall_disk(cluster: Cluster) -> None:
-    cluster[1].storage._schedule = None
 
 
 def _as_level_6(cluster: Cluster, member: int) -> None:
@@ -276,7 +273,7 @@ def test_s15_release_of_another_ballot_does_not_free_the_next_ballot() -> None:
     declare(cluster, Spec(1_000))
     releases = Traffic(cluster, of_kind(Release))
     _released(cluster)
-    _stall_disk(cluster)
+    hang_disk(cluster)
     bob = holding(cluster, who=BOB)
     cluster[1].driver.on_message("2", releases.messages[0])
     charlie = cluster[1].client("charlie")
@@ -293,7 +290,7 @@ def test_s15_next_ballot_proposes_only_once() -> None:
     cluster = Cluster()
     declare(cluster, Spec(1_000))
     _released(cluster)
-    _stall_disk(cluster)
+    hang_disk(cluster)
     accepts = Traffic(cluster, of_kind(Accept), lost=of_kind(Accept))
     bob = cluster[1].client("bob")
     bob.acquire(BOB)

@@ -5,14 +5,10 @@ import pytest
 from leaderlease.paxos.messages import Accept, Accepted, Prepare
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import NAME, Cluster, holding, of_kind, reacquire, renew_for
+from support.nodes import NAME, Cluster, hang_disk, holding, of_kind, reacquire, renew_for
 from support.vacant import PAGE, filled, keep_in_memory, names, release
 
 at_either_node = pytest.mark.parametrize("member", [1, 3], ids=["granting node", "other node"])
-
-
-def hang_disk(cluster: Cluster, member: int) -> None:
-    cluster[member].storage._schedule = None
 
 
 def page(cluster: Cluster, member: int, **fields) -> wire.Leases:
