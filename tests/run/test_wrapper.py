@@ -22,7 +22,7 @@ from support.processes import boot_ms
 from support.refusals import names, raises
 from support.vanishing import open_files
 from support.waiting import PATIENCE_S, until
-from support.wrappers import SHELL, WORKER, Runs, children, end, next_line, worked
+from support.wrappers import SHELL, WORKER, Runs, children, end, next_line, prioritize, worked
 
 TELLS_SIGNALS = """
 import os, signal, sys
@@ -170,6 +170,7 @@ def test_command_stops_before_the_next_holder_starts_if_the_wrapper_is_killed(ru
     until("work under term 1", lambda: worked(path))
     second = runs.worker(path, options=("--duration", "500ms"))
     until("more work under term 1", lambda: len(worked(path, 1)) > 200)
+    prioritize(first.pid)
     first.kill()
     until("work under term 2", lambda: worked(path, 2))
     second.terminate()

@@ -12,7 +12,7 @@ from leaderlease.run.wrapper import kill_margin_ms
 from support.processes import boot_ms
 from support.refusals import names
 from support.waiting import until
-from support.wrappers import SHELL, Runs, children, end, is_alive, next_line, signal_nodes, worked
+from support.wrappers import SHELL, Runs, children, end, is_alive, next_line, prioritize, signal_nodes, worked
 
 
 @pytest.mark.parametrize("pauses", ["nodes", "wrapper", "watchdog", "everything"])
@@ -29,6 +29,7 @@ def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[],
     (watchdog,) = until("a watchdog", lambda: children(process.pid))
     until("work", lambda: worked(path))
     (command,) = children(watchdog)
+    prioritize(process.pid)
     if pauses == "watchdog":
         os.kill(watchdog, signal.SIGSTOP)
     if pauses in ("nodes", "watchdog"):

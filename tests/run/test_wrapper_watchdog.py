@@ -15,7 +15,7 @@ import pytest
 from leaderlease.cli import main
 from leaderlease.run import processes as tree
 from support.waiting import until
-from support.wrappers import Runs, children, descendants, end, is_alive, next_line, signal_nodes, worked
+from support.wrappers import Runs, children, descendants, end, is_alive, next_line, prioritize, signal_nodes, worked
 
 PR_SET_CHILD_SUBREAPER, PR_GET_CHILD_SUBREAPER = 36, 37
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
@@ -50,6 +50,7 @@ def test_wrapper_kills_command_in_time_when_debugger_stops_watchdog(runs: Runs, 
     (watchdog,) = until("a watchdog", lambda: children(process.pid))
     until("work", lambda: worked(path))
     below = descendants(watchdog)
+    prioritize(process.pid)
     with traced(watchdog):
         paused()
         status = file.read_text()
