@@ -46,8 +46,11 @@ signal.sigwait({int(sys.argv[1])})
 print("reloaded", flush=True)
 print("the worker ended with", worker.wait(), flush=True)
 """
-RSS_MAX_KIB = (36 if sys.version_info >= (3, 14) else 32) * 1024
-"""The same imports take 3 to 4 MiB more under Python 3.14 than under 3.11."""
+RSS_MAX_KIB = {11: 32, 12: 34, 13: 34}.get(sys.version_info.minor, 38) * 1024
+"""The wrapper takes 29.5 MiB under Python 3.11, 31.3 under 3.13, and 35.2 under 3.14.
+
+The margin is for mapped files, and for modules without cached bytecode: compiling its own adds 1 MiB.
+"""
 
 
 # --- normal operation ---
