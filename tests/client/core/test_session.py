@@ -279,6 +279,32 @@ def test_watch_reports_a_resync_when_its_buffer_overflows(world: World) -> None:
     assert [t.kind for t in watch.buffer] == ["resync"]
 
 
+@pytest.mark.parametrize("prefix", [NAME, "shop/"])
+@pytest.mark.parametrize("holder", [ALICE, None], ids=["held", "vacant"])
+def test_watch_does_not_repeat_a_resync_as_the_state_of_the_next_node(world: World, prefix: str, holder) -> None:
+    watch = world.core.watch(prefix, prefix == NAME, 0)
+    for kind in ("resync", "state", "state"):
+        world.hear(wire.Transition(watch.id, NAME, kind, 3, holder, 0))
+    assert [t.kind for t in watch.buffer] == ["resync"]
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [("resync", 3, ALICE), ("state", 3, None)],
+        [("resync", 3, ALICE), ("state", 3, BOB)],
+        [("resync", 3, ALICE), ("state", 4, ALICE)],
+        [("resync", 3, None), ("state", 3, ALICE), ("state", 3, None)],
+    ],
+    ids=["ended", "other holder", "next term", "changed back"],
+)
+def test_watch_reports_a_state_that_has_changed_since_a_resync(world: World, changes) -> None:
+    watch = world.core.watch(NAME, True, 0)
+    for change in changes:
+        world.hear(wire.Transition(watch.id, NAME, *change, 0))
+    assert [(t.kind, t.term, t.holder) for t in watch.buffer] == changes
+
+
 @pytest.mark.parametrize(
     ("declared", "pace"),
     [

@@ -103,6 +103,7 @@ class Watch:
     __slots__ = (
         "_condensed",
         "_kinds",
+        "_resyncs",
         "_terms",
         "buffer",
         "error",
@@ -131,6 +132,8 @@ class Watch:
         """The length of the buffer when it was last condensed."""
         self._terms: dict[str, int] = {}
         self._kinds: dict[str, set[str]] = {}
+        self._resyncs: dict[str, Transition] = {}
+        """The latest transition of each lease, if it was a ``resync``."""
 
     def message(self, after: str = "") -> WatchRequest:
         """Build the request that starts this watch, resumes it from the last known term, or asks for the next page."""
@@ -161,13 +164,13 @@ class Watch:
         if kind == "state":
             kind = "state+" if transition.holder is not None else "state-"
             same = ending if transition.holder is None else holding | ending
-            if kinds & same:
+            if kinds & same or self._repeats_resync(transition):
                 return False
         elif kind != "resync" and kind in kinds:
             return False
         if self.is_resumed and known is not None and term > known + 1 and kind != "resync":
             transition = _as_resync(transition)
-        self._remember(name, term, kinds | {kind})
+        self._remember(transition, kinds | {kind})
         self.buffer.append(transition)
         if len(self.buffer) > self._condensed + WATCH_BUFFER_MAX:
             self._condense()
@@ -182,12 +185,22 @@ class Watch:
         self.buffer = list(latest.values()) if len(latest) <= WATCH_NAMES_MAX else [_as_resync(self.buffer[-1])]
         self._condensed = len(self.buffer)
 
-    def _remember(self, name: str, term: int, kinds: set[str]) -> None:
+    def _repeats_resync(self, state: Transition) -> bool:
+        resync = self._resyncs.get(state.name)
+        return resync is not None and (resync.term, resync.holder) == (state.term, state.holder)
+
+    def _remember(self, transition: Transition, kinds: set[str]) -> None:
+        name = transition.name
         if name not in self._terms and len(self._terms) >= WATCH_NAMES_MAX:
             oldest = next(iter(self._terms))
             del self._terms[oldest], self._kinds[oldest]
-        self._terms[name] = term
+            self._resyncs.pop(oldest, None)
+        self._terms[name] = transition.term
         self._kinds[name] = kinds
+        if transition.kind == "resync":
+            self._resyncs[name] = transition
+        else:
+            self._resyncs.pop(name, None)
 
 
 def _as_resync(transition: Transition) -> Transition:
