@@ -44,15 +44,20 @@ class Three:
         await self.started(*numbers)
 
     async def started(self, *numbers: int) -> None:
-        """Wait until each node is a member or a learner. If one fails first, raise its error."""
+        """Wait until each node is a member or a learner, with its client port open. If one fails, raise its error."""
         for number in numbers:
-            await until_async(lambda number=number: self.nodes[number].peers or self.tasks[number].done())
+            await until_async(lambda number=number: self._has_started(number) or self.tasks[number].done())
             if self.tasks[number].done():
                 await self.ended(number)
 
+    def _has_started(self, number: int) -> bool:
+        node = self.nodes[number]
+        return node.peers is not None and node.listeners.clients is not None
+
     async def waits(self, number: int, words: str) -> None:
-        """Wait until the reason that the node reports for not serving clients contains ``words``."""
-        await until_async(lambda: words in self.nodes[number].standing().reason)
+        """Wait until the node's client port is open, and its reason for not serving clients contains ``words``."""
+        node = self.nodes[number]
+        await until_async(lambda: node.listeners.clients is not None and words in node.standing().reason)
 
     async def joined(self) -> None:
         """Wait until every node has connected to the current incarnations of the others."""

@@ -218,7 +218,6 @@ async def test_nodes_connect_using_addresses_supplied_by_administrator_when_dns_
     three.launch(0, 1, 2, peers=named)
     for number in range(3):
         await three.waits(number, "unknown host")
-        await until_async(lambda number=number: three.nodes[number].listeners.clients)
     await ask_standing(three.endpoints[0], timeout_s=WAIT_S, hosts=hosts)
     await three.waits(1, "has founded the cluster with this node")
     for number in (1, 2):
