@@ -6,7 +6,6 @@ webhook certificate (tests/apiserver/test_inject.py), LeaderLeases that the sche
 (tests/node/engine/requests/test_auth.py).
 """
 
-import base64
 import json
 import sys
 import time
@@ -21,14 +20,14 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 import leaderlease
 from e2e.harness import kube
-from e2e.harness.kube import App, Deploy
+from e2e.harness.access import authority, issued, nodes
+from e2e.harness.kube import Deploy
 from leaderlease.errors import LeaderLeaseError
 from support import messages as said
 from support.refusals import names
 
 pytestmark = pytest.mark.e2e
 
-AUDIENCE = "leaderlease"
 CLIENTS = f"leaderlease.{kube.NAMESPACE}.svc:7400"
 WRONG_DIRECTORY = 78
 OTHER = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -51,14 +50,6 @@ def pod(space: str, name: str, lease: str) -> dict[str, Any]:
         "metadata": {"name": name, "namespace": space, "labels": {"leaderlease.dev/inject": lease}},
         "spec": {"terminationGracePeriodSeconds": 1, "containers": [app]},
     }
-
-
-def authority(tmp_path: Path) -> Path:
-    """Write the nodes' CA certificate to a file and return its path."""
-    file = tmp_path / "ca.crt"
-    secret = kube.get("secret", "leaderlease-node-ca", "-n", kube.NAMESPACE)
-    file.write_bytes(base64.b64decode(secret["data"]["tls.crt"]))
-    return file
 
 
 def answer(space: str, name: str) -> dict[str, Any]:
@@ -130,29 +121,10 @@ def test_sidecar_reports_denied_access_to_lease_in_another_namespace(
 # --- tokens --------------------------------------------------------------------------------------------------
 
 
-def issued(app: App, audience: str = AUDIENCE, *, is_bound: bool = True) -> str:
-    """Request a token for the application's ServiceAccount from the cluster."""
-    metadata = app.pods()[0]["metadata"]
-    bound = (
-        "--bound-object-kind=Pod",
-        f"--bound-object-name={metadata['name']}",
-        f"--bound-object-uid={metadata['uid']}",
-    )
-    return kube.kubectl(
-        *("create", "token", app.name, "-n", app.namespace, f"--audience={audience}"), *(bound if is_bound else ())
-    ).strip()
-
-
 def forged(genuine: str, kid: str) -> str:
     """Return a token with the same claims as ``genuine``, but signed with another cluster's key."""
     claims = jwt.decode(genuine, options={"verify_signature": False})
     return jwt.encode(claims, OTHER, "RS256", headers={"kid": kid})
-
-
-def nodes() -> list[str]:
-    """Return the addresses of the quorum's pods, which are reachable from the test host."""
-    pods = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)
-    return [f"{one['status']['podIP']}:7400" for one in pods]
 
 
 async def refusal(ca: Path, token: str, lease: str) -> dict[str, str]:
