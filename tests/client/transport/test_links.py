@@ -283,3 +283,15 @@ def test_resume_requests_are_split_to_fit_the_frame_limit(name_chars: int, count
     found = resumes.Resumes().requests([campaign] * count, 1, Mover(Cluster()).now, iter(range(1, 9)).__next__)
     assert (len(found), sum(len(request.leases) for request in found)) == (requests, count)
     assert all(CLIENT.encode([request]) and len(request.leases) <= wire.RESUMED_MAX for request in found)
+
+
+@pytest.mark.parametrize("duration_ms", [60_000, None])
+def test_release_reaches_another_node_within_15_seconds_when_the_holders_node_hangs(duration_ms: int | None) -> None:
+    mover = Mover(Cluster()).hold(duration_ms=duration_ms)
+    mover.run(10)  # Just after a keepalive, the client takes longest to notice.
+    mover.hang("1")
+    request = mover.core.release(mover.held[0], "", mover.now)
+    mover.run(2_000)
+    mover.core.drop(request)
+    mover.run(13_000)
+    assert mover.sent(wire.ReleaseRequest, "2") == [request.message]
