@@ -48,17 +48,27 @@ def test_pending_replies_are_read_before_overdue_timeout_fires(is_task: bool) ->
             ended = loop.create_future()
             loop.add_reader(ours, lambda: (heard.append(ours.recv(9).decode()), loop.remove_reader(ours)))
             due_s = loop.time() + 0.01
-            if not is_task:
+
+            def block() -> None:
+                """Block the event loop, as a scan of many leases would, while an answer arrives."""
+                time.sleep(0.01 + 2 * LATE_S)
+                theirs.send(b"answer")
+
+            def set_timer_and_block() -> None:
+                """Do both in one callback, so that no pause of this process lets the timer precede the answer."""
+                loop.remove_writer(theirs)
                 AsyncioPorts(lambda reason: None).call_later(
                     10, lambda: (heard.append("time is up"), ended.set_result(None))
                 )
-            # Block the event loop, as a scan of many leases would.
-            loop.call_soon(lambda: (time.sleep(0.01 + 2 * LATE_S), theirs.send(b"answer")))
+                block()
+
             if is_task:
-                await asyncio.sleep(0.01)
+                block()
                 await read_first(due_s)
                 heard.append("time is up")
             else:
+                # After the callback of a socket, the loop runs its timers before it reads again.
+                loop.add_writer(theirs, set_timer_and_block)
                 await ended
         return heard
 
