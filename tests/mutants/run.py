@@ -197,12 +197,12 @@ def main(arguments: list[str]) -> int:
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="mutants-") as scratch:
         found, unchanged = verdicts([None, *wanted], Path(scratch).resolve())
-    for mutant in wanted:
+    # Failures come last, because the log of a CI run may be shortened to its end.
+    for mutant in sorted(wanted, key=lambda mutant: found[mutant] != "killed"):
         print(f"{found[mutant]:9} {mutant.rule:16} {mutant.name}")
     killed = sum(found[mutant] == "killed" for mutant in wanted)
     print(f"{killed} of {len(wanted)} killed in {time.monotonic() - began:.0f} s")
     if found[None] != "SURVIVED":
-        # Last, because the log of a CI run may be shortened to its end.
         print("the tests of these mutants also fail on the unchanged code:", *unchanged.splitlines()[-40:], sep="\n")
         return 1
     return 0 if killed == len(wanted) else 1
