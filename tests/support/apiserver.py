@@ -60,8 +60,11 @@ class ApiServer:
         self.processes: dict[str, Program] = {}
         self._authority = trustme.CA()
         self._write_files()
-        self._tls = ssl.create_default_context(cafile=str(home / "ca.crt"))
-        self._tls.load_cert_chain(home / "admin.pem")
+        tls = ssl.create_default_context(cafile=str(home / "ca.crt"))
+        tls.load_cert_chain(home / "admin.pem")
+        # urlopen() would search the environment for proxies, which fails if another thread removes a variable.
+        handlers = (urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+        self._opener = urllib.request.build_opener(*handlers)
 
     @property
     def url(self) -> str:
@@ -150,7 +153,7 @@ class ApiServer:
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, headers, method=method)
         try:
-            with urllib.request.urlopen(request, context=self._tls, timeout=30) as answer:
+            with self._opener.open(request, timeout=30) as answer:
                 raw = answer.read()
                 return json.loads(raw) if answer.headers.get_content_type() == "application/json" else raw.decode()
         except urllib.error.HTTPError as error:
