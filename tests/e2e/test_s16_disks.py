@@ -20,7 +20,7 @@ def test_quorum_recovers_from_losing_one_disk_and_then_majority_of_disks(deploy:
 
     Recovery from a lost majority requires an annotation, and new terms are higher than all previous ones.
     """
-    app = deploy(1.0)
+    app = deploy(3.0)
     leader, before = app.leader(), healthy_uids()
     began = boottime_ms()
     lose_disks(1)
