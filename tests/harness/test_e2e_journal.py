@@ -6,8 +6,11 @@ from pathlib import Path
 import pytest
 
 from e2e.harness.journal import Journal
+from e2e.harness.kube import App
 from leaderlease.client.core.campaign import LATE
 from support.checkers.history import Violation
+from support.losses import weigh
+from support.promise import Members, Pause, Surroundings
 
 LEASE = "shop/billing"
 
@@ -116,3 +119,19 @@ def test_journal_distinguishes_losing_a_lease_from_stepping_down_or_being_killed
     write(tmp_path, "a", answer(10, 1, 2_900), answer(100, 1, 2_900), *later)
     first, last, lost = next(Journal(tmp_path).tenures())
     assert (first.at, last.at, lost is not None) == (10, 100, is_lost)
+
+
+@pytest.mark.parametrize(
+    ("pauses", "is_excused"),
+    [([Pause("uid-a", 10_000, 10_480)], True), ([Pause("uid-a", 10_520, 12_000)], False), ([], False)],
+    ids=["paused before the loss", "paused after the loss", "slow without a pause"],
+)
+def test_slow_last_response_does_not_hide_the_pause_that_cost_a_sidecar_its_lease(
+    tmp_path: Path, pauses: list[Pause], is_excused: bool
+) -> None:
+    """The lease is valid until 10,810, but the application subtracts the 480 ms that the response took."""
+    slow = {**answer(10_480, 1, 10_330), "asked": 10_000}
+    write(tmp_path, "a", answer(10, 1, 900), slow, {**answer(10_510), "reason": LATE})
+    holdings = App("shop", "billing", tmp_path, 1.0).holdings()
+    losses = weigh(holdings, Surroundings([Members(("n0", "n1", "n2"))], pauses))
+    assert (len(losses.excused), len(losses.broken)) == (is_excused, not is_excused)

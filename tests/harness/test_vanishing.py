@@ -1,4 +1,4 @@
-"""Tests that the harness skips a thread, descriptor or file that vanishes right after it was listed."""
+"""Tests that the harness handles a thread, descriptor, file or variable that vanishes right after it was listed."""
 
 import os
 import threading
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from support import witness
+from support.apiserver import ApiError, ApiServer
 from support.breaking import disk_threads
 from support.disks import Owner
 from support.vanishing import copy_in_use, of_threads, open_files
@@ -69,6 +70,31 @@ def test_witness_still_sees_the_threads_after_one_that_has_ended(after_listing: 
     found = [thread.id for thread in witness._threads(ME)]
     second.end()
     assert second.folder.name in found
+
+
+def test_witness_counts_the_last_wait_of_a_thread_that_ends_before_the_next_sample(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A process that starts a thread sleeps until that thread has run, and a name lookup ends right afterwards."""
+    asleep = witness._Thread("1", ran_ms=5, waited_ms=0, is_runnable=False, is_blocked=False)
+    starved = asleep._replace(id="2", is_runnable=True)
+    watcher = witness.Witness(lambda: {1: witness.Watched("app")})
+    samples = {0: [asleep, starved._replace(ran_ms=4)], 100: [asleep, starved], 200: [starved], 300: [], 400: []}
+    for now_ms, threads in samples.items():
+        monkeypatch.setattr(witness, "boot_ms", lambda now_ms=now_ms: now_ms)
+        monkeypatch.setattr(witness, "_threads", lambda _, threads=threads: threads)
+        watcher.look()
+    assert [(one.since_ms, one.until_ms) for one in watcher.troubles if one.who == "app"] == [(100, 300)]
+
+
+def test_api_request_is_not_affected_by_an_environment_variable_that_vanishes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Between two tests, pytest removes a variable while the threads of fixtures still send requests."""
+    stopped = ApiServer(tmp_path)
+    monkeypatch.setattr(type(os.environ), "__iter__", lambda _: iter(["VANISHED_PROXY"]))
+    with pytest.raises(ApiError, match="refused"):
+        stopped.get("/version")
 
 
 def test_disk_thread_is_found_among_threads_that_come_and_go(after_listing: After, tmp_path: Path) -> None:

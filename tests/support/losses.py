@@ -4,6 +4,7 @@ Such runs record many thousands of short pauses.
 """
 
 import bisect
+import math
 import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -15,6 +16,8 @@ from support.witness import MACHINE
 
 SAMPLES = 100
 """The number of instants sampled from the held time to estimate the covered share."""
+STEP_MS = 20.0
+"""If the time of a loss is uncertain, the guarantee is checked at instants that are at most this far apart."""
 ROUND_TRIP_MS = 1.0
 """The round trip between network namespaces on one machine. CPU waits are measured separately."""
 WRITE_MS = 25.0
@@ -53,7 +56,7 @@ class Losses:
 def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
     """Classify every lease loss, and estimate the fraction of holding time that the availability guarantee covered."""
     cover = Cover(around)
-    verdicts = [(one, cover.includes(one, one.until_ms)) for one in holdings if one.is_lost]
+    verdicts = [(one, cover.rules_out(one)) for one in holdings if one.is_lost]
     lasting = [one for one in holdings if one.until_ms > one.since_ms]
     chance = random.Random(0)
     drawn = chance.choices(lasting, [one.until_ms - one.since_ms for one in lasting], k=SAMPLES) if lasting else []
@@ -78,6 +81,11 @@ class Cover:
         for one in sorted(around.troubles, key=lambda one: one.until_ms):
             if isinstance(one, Pause | Stall):
                 self._delays.setdefault(one.who, []).append(one)
+
+    def rules_out(self, lost: Holding) -> bool:
+        """Return whether the guarantee applied at every time at which the holder may have lost its lease."""
+        steps = range(math.ceil(lost.uncertain_ms / STEP_MS) + 1)
+        return all(self.includes(lost, lost.until_ms + min(step * STEP_MS, lost.uncertain_ms)) for step in steps)
 
     def includes(self, holding: Holding, at_ms: float) -> bool:
         """Return whether the holder is guaranteed to still have its lease at ``at_ms``."""

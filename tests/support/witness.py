@@ -90,6 +90,16 @@ class _Counters:
         return length_ms
 
 
+class _Thread(NamedTuple):
+    """A thread's total CPU time and CPU wait time, and whether it is runnable, or blocked on a disk or by strace."""
+
+    id: str
+    ran_ms: float
+    waited_ms: float
+    is_runnable: bool
+    is_blocked: bool
+
+
 class Witness(Repeating):
     """Records pauses and disk stalls of processes, including those that are killed later.
 
@@ -108,6 +118,8 @@ class Witness(Repeating):
         self._ran_ms: dict[str, float] = {}
         self._busy_ms = _machine_ms()[0]
         self._waits: dict[int, _Counters] = {}
+        self._runnable: dict[int, dict[str, float]] = {}
+        """For each PID, the threads that were runnable at the last sample, and since when each has not run."""
         self._stolen = _Counters()
         self._looked_ms = boot_ms()
 
@@ -122,6 +134,7 @@ class Witness(Repeating):
             # Every thread counts, because it may hold the GIL while it waits.
             waits_ms = {thread.id: thread.waited_ms for thread in threads}
             self._note(watched.name, self._waits.setdefault(pid, _Counters()).take(waits_ms))
+            self._follow_runnable(pid, watched.name, threads)
             blocked = {thread.id for thread in threads if thread.is_blocked}
             if blocked - {str(pid)}:
                 self.troubles.append(Stall(watched.name, before_ms, self._looked_ms))
@@ -141,19 +154,21 @@ class Witness(Repeating):
 
         return [shortened(one) if isinstance(one, Pause) and one.who != MACHINE else one for one in self.troubles]
 
+    def _follow_runnable(self, pid: int, name: str, threads: list[_Thread]) -> None:
+        """Remember the runnable threads, and record the last wait of those that ended, whose counters are gone."""
+        before = self._runnable.get(pid, {})
+        for ended in before.keys() - {thread.id for thread in threads}:
+            self.troubles.append(Pause(name, before[ended], self._looked_ms))
+        self._runnable[pid] = {}
+        for thread in threads:
+            if thread.is_runnable:
+                still_waits = thread.id in before and thread.ran_ms == self._ran_ms[thread.id]
+                self._runnable[pid][thread.id] = before[thread.id] if still_waits else self._looked_ms
+
     def _note(self, name: str, length_ms: float) -> None:
         if length_ms:
             now_ms = boot_ms()
             self.troubles.append(Pause(name, now_ms - length_ms, now_ms))
-
-
-class _Thread(NamedTuple):
-    """A thread's total CPU time and CPU wait time, and whether it is blocked on a disk or by strace."""
-
-    id: str
-    ran_ms: float
-    waited_ms: float
-    is_blocked: bool
 
 
 def _threads(pid: int) -> Iterator[_Thread]:
@@ -164,7 +179,7 @@ def _threads(pid: int) -> Iterator[_Thread]:
         with contextlib.suppress(*GONE):
             ran_ns, waited_ns, _ = _read(f"/proc/{pid}/task/{thread}/schedstat").split()
             state = _read(f"/proc/{pid}/task/{thread}/stat").rpartition(b")")[2][1:2]
-            yield _Thread(thread, int(ran_ns) / 1e6, int(waited_ns) / 1e6, state in (b"D", b"t"))
+            yield _Thread(thread, int(ran_ns) / 1e6, int(waited_ns) / 1e6, state == b"R", state in (b"D", b"t"))
 
 
 def _read(path: str) -> bytes:

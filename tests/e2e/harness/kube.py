@@ -369,12 +369,17 @@ class App:
         """Pairs of start time and timing. Each timing applies to the grants from its start time on."""
 
     def holdings(self) -> list[Holding]:
-        """Return the periods in which the app's sidecars held the lease, for the ``support.promise`` checker."""
+        """Return the periods in which the app's sidecars held the lease, for the ``support.promise`` checker.
+
+        The application's last deadline is only a lower bound: it counts from before a request that may have been slow,
+        and a paused application misses renewals.
+        """
         found = []
         for first, last, lost in self.journal.tenures():
             timing = next(timing for since_ms, timing in reversed(self.timings) if since_ms <= first.at)
             until_ms = lost_at_ms(timing, last.until, lost.at) if lost else last.at
-            found.append(Holding(first.uid, self.lease, timing, first.at, until_ms, is_lost=lost is not None))
+            uncertain_ms = lost.at - until_ms if lost else 0.0
+            found.append(Holding(first.uid, self.lease, timing, first.at, until_ms, lost is not None, uncertain_ms))
         return found
 
     def leaderlease(self) -> Any:

@@ -27,8 +27,8 @@ ASK_PERIOD_S, SEARCH_PERIOD_MS = 0.5, 500.0
 """The polling is slow because three scenarios measure at the same time on two cores."""
 CHANGE_MS = 5_000.0
 """The assumed length of a membership change. Nodes report a new epoch only after the change is complete."""
-RECORDERS = frozenset(("/app/crowd.py", "/app/app.py"))
-"""The programs that record losses. Their pauses count too, because a paused program cannot time a loss."""
+CROWD = "/app/crowd.py"
+"""The program that holds leases through the SDK. The other holders are sidecars."""
 POD = re.compile(r"pod([0-9a-f-]{36})")
 
 
@@ -93,7 +93,7 @@ class Watch:
             process = Path(f"/proc/{pid}")
             words = (process / "cmdline").read_text(errors="replace").split("\0")
             if pod := POD.search((process / "cgroup").read_text()):
-                if "sidecar" in words or not RECORDERS.isdisjoint(words):
+                if "sidecar" in words or CROWD in words:
                     return Found(Watched(pod[1], writes_journal="sidecar" not in words), pod[1])
                 if "node" in words:
                     address, *names = (process / "root/etc/hosts").read_text().splitlines()[-1].split()
