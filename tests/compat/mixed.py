@@ -7,11 +7,15 @@ from typing import Any
 from compat.quorums import get
 from compat.shell import Shell
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from support.releases import RELEASES, V0_1_0, V0_1_1, Code, Release
+from support.releases import RELEASES, V0_1_0, V0_1_1, V0_10_0, Code, Release
 from support.waiting import until
 
 CLIENTS = Path(__file__).with_name("clients")
-PROGRAMS = {V0_1_0: CLIENTS / "since_0_1_0.py", V0_1_1: CLIENTS / "since_0_1_1.py"}
+PROGRAMS = {
+    V0_1_0: CLIENTS / "since_0_1_0.py",
+    V0_1_1: CLIENTS / "since_0_1_1.py",
+    V0_10_0: CLIENTS / "since_0_10_0.py",
+}
 """Maps each release to a client program that requires at least that version of both the SDK and the node."""
 
 

@@ -20,9 +20,13 @@ from compat.sdk import KEYS, fields
 from compat.shell import Shell
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalNode
+from leaderlease.wire.spec import Spec
+from support.endpoints import declare
 from support.waiting import PATIENCE_S
 
 DECLARATIONS = 40
+DISK_TIMEOUT = ("--disk-timeout", "5s")
+"""A node that opens the disk of a killed node waits twice this time, and so does each test."""
 SETTLE_S = 3.0
 """The time to wait for nodes to persist lease releases and for short leases to expire. Neither can be polled."""
 
@@ -80,12 +84,16 @@ class History:
         """Populate the quorum with declared, held, released, revoked and withdrawn leases."""
         with blocking.connect(self.quorum.endpoints) as client:
             for number in range(DECLARATIONS):
+                # A declaration that pauses the lease, or excludes alice, may have survived a recovery.
+                client.withdraw(f"fleet/item-{number:03}")
                 self.use(f"fleet/item-{number:03}", times=number % 4)
                 client.declare(f"fleet/item-{number:03}", **declaration(number))
             self.use("loose/busy", times=25)
             client.declare("fleet/removed", duration="5s")
             client.withdraw("fleet/removed")
             client.declare("locks/migration", duration="never", identities=["alice", "bob"])
+            client.declare("fleet/sealed")
+            declare(self.quorum.endpoints, "fleet/sealed", Spec(16_000, replaces="kube-system/my.controller"))
             client.set_keys("https://issuer", "leaderlease", KEYS)
             for name, identity in (("migration", "alice"), ("backup", "Zoë 東京"), ("revoked", "eve")):
                 self.hold(f"locks/{name}", identity, duration="never")
@@ -99,12 +107,13 @@ class History:
             client.quorum.replace(node.name)
             self.quorum.wait_ready()
             time.sleep(SETTLE_S)
-            client.quorum.compact()
+            client.quorum.compact(above=client.quorum.members().floor + 1_000)
             assert client.get("loose/busy") is None
 
     def begin_era(self) -> None:
         """Delete the disks of two nodes, and recover the quorum with ``--era 1``."""
         with blocking.connect(self.quorum.endpoints) as client:
+            client.declare("fleet/carried", duration="1s")
             for name, (identity, nonce, _) in self.holders.items():
                 if name.startswith("leases/"):
                     client.acquire(name, identity, nonce=nonce).release()
@@ -126,7 +135,7 @@ class History:
         self.use(f"released/{moment}", times=2, duration="1h")
         with blocking.connect(self.quorum.endpoints) as client:
             declared = {name: fields(client.declaration(name)) for name in (*client.declared(), "fleet/removed")}
-            members = membership(client)
+            members, carried = membership(client), client.carried()
         time.sleep(SETTLE_S)
         end = self.quorum.kill if is_killed else self.quorum.stop_node
         for node in self.quorum.nodes:
@@ -145,6 +154,7 @@ class History:
             "registers": [_granted(disk) for disk in inspected],
             "membership": members,
             "declared": declared,
+            "carried": carried,
             "terms": dict(self.terms),
             "holders": dict(self.holders),
         }
@@ -166,7 +176,10 @@ def record_disks(folder: Path) -> None:
     """Write ``disk.tar.xz`` and ``disk.json`` into a folder."""
     with tempfile.TemporaryDirectory() as scratch, reserved(PORTS):
         home = Path(scratch)
-        with MixedQuorum(home / "live", ports=PORTS) as quorum, Shell(home, quorum.endpoints) as shell:
+        with (
+            MixedQuorum(home / "live", ports=PORTS, options=DISK_TIMEOUT) as quorum,
+            Shell(home, quorum.endpoints) as shell,
+        ):
             history = History(quorum, shell, home / "copies")
             history.fill()
             stored = {"plain": history.copy("plain", is_killed=True)}

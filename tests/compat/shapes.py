@@ -14,9 +14,11 @@ DOCUMENTED = {
     "is_met": ["bool", "null"],
     **{key: ["int", "null"] for key in ("duration_ms", "remaining_ms", "age_ms", "token")},
     **{key: ["int", "null"] for key in ("valid_until_boottime_ms", "deadline_ms")},
+    **{key: ["int", "null"] for key in ("acquired_at_ms", "ended_at_ms", "leaderless_ms", "last_request_ms")},
     **{key: ["float", "null"] for key in ("round_trip_ms", "retry_after", "memory_gib")},
     **{key: ["float", "null"] for key in ("aim", "median", "min", "max")},
     **{key: {"items": "str"} for key in ("candidates", "identities", "service_accounts", "problems")},
+    **{key: {"items": "str"} for key in ("notes", "warnings", "other_leases")},
 }
 """The types that the manual allows for these keys. A single run does not produce all of them."""
 

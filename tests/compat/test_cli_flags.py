@@ -1,4 +1,4 @@
-"""Every released command keeps its flags, defaults, environment variables, choices and arguments."""
+"""Every released command, also of the kubectl plugin, keeps its flags, defaults, variables, choices and arguments."""
 
 import subprocess
 import sysconfig
@@ -11,10 +11,13 @@ import pytest
 from compat import flags
 from compat.promises import PROMISES
 from leaderlease.cli import main, root
+from leaderlease.plugin import commands as plugin
+from leaderlease.plugin.settings import Settings
 
 pytestmark = pytest.mark.compat
 
-FROZEN = PROMISES.known("cli")
+PROGRAMS = {"cli": ("leaderlease", root), "plugin": ("kubectl leaderlease", plugin.root)}
+"""The name and the root command of the program that each area records."""
 
 
 def sample(option: dict[str, Any], file: Path) -> list[str]:
@@ -26,39 +29,47 @@ def sample(option: dict[str, Any], file: Path) -> list[str]:
     return [next(choice for choice in option.get("choices", ["1"]) if choice)]
 
 
-def title(command: str) -> str:
-    return f"leaderlease {command}".strip()
+def title(area: str, command: str) -> str:
+    return f"{PROGRAMS[area][0]} {command}".strip()
 
 
-def command_names() -> list[str]:
-    """Return the commands of all releases, plus the current commands while recording."""
-    new = dict(flags.walk(root)) if PROMISES.is_recording else {}
-    return sorted({*FROZEN, *new})
+def commands(*, with_new: bool) -> list[Any]:
+    """Return the area and the name of the commands of all releases, and optionally of the current commands."""
+    return [
+        pytest.param(area, command, id=title(area, command))
+        for area, (_, group) in PROGRAMS.items()
+        for command in sorted({*PROMISES.known(area), *(dict(flags.walk(group)) if with_new else ())})
+    ]
 
 
-@pytest.mark.parametrize("command", command_names(), ids=title)
-def test_flags_and_arguments_of_each_command_are_backward_compatible(command: str) -> None:
-    commands = dict(flags.walk(root))
-    assert command in commands, f"{title(command)} is gone"
-    PROMISES.check("cli", command, flags.describe(commands[command]), partial(flags.lost, where=title(command)))
+@pytest.mark.parametrize(("area", "command"), commands(with_new=PROMISES.is_recording))
+def test_flags_and_arguments_of_each_command_are_backward_compatible(area: str, command: str) -> None:
+    current, where = dict(flags.walk(PROGRAMS[area][1])), title(area, command)
+    assert command in current, f"{where} is gone"
+    PROMISES.check(area, command, flags.describe(current[command]), partial(flags.lost, where=where))
 
 
-@pytest.mark.parametrize("command", sorted(FROZEN), ids=title)
+@pytest.mark.parametrize(("area", "command"), commands(with_new=False))
 def test_command_accepts_all_flags_of_earlier_releases(
-    command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    area: str, command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "empty.toml"
     file.touch()
     words = command.split()
-    for flag, option in FROZEN[command]["options"].items():
+    for flag, option in PROMISES.known(area)[command]["options"].items():
         if (command, flag) != ("", "--version"):
             words += [flag, *sample(option, file)]
-    code = main([*words, "--help"])
+    code = main([*words, "--help"], group=PROGRAMS[area][1])
     printed = capsys.readouterr()
     assert code == 0, printed.err
     assert "usage:" in printed.out.lower()
 
 
-def test_installed_program_prints_its_version() -> None:
-    program = Path(sysconfig.get_path("scripts")) / "leaderlease"
-    assert subprocess.check_output([program, "--version"], text=True).startswith("leaderlease, version ")
+def test_plugin_keeps_the_defaults_that_its_flags_do_not_state() -> None:
+    assert (Settings().output, Settings().timeout_s) == ("table", 5)
+
+
+@pytest.mark.parametrize("name", ["leaderlease", "kubectl-leaderlease"])
+def test_installed_program_prints_its_version(name: str) -> None:
+    program = Path(sysconfig.get_path("scripts")) / name
+    assert subprocess.check_output([program, "--version"], text=True).startswith(f"{name}, version ")

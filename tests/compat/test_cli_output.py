@@ -4,14 +4,17 @@ import json
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
-from compat.promises import PROMISES
+from compat.promises import PROMISES, Problems
 from compat.shell import Shell, json_lines, until_printed
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.wire.spec import Spec
+from support.endpoints import declare
 from support.program import Program
 from support.sidecars import ask
 from support.waiting import PATIENCE_S, until
@@ -45,6 +48,21 @@ def test_json_output_of_declare_and_withdraw_is_backward_compatible(shell: Shell
     PROMISES.check_shape("cli.withdraw", shell.json("withdraw", "cli/declared"))
 
 
+def test_backup_of_declarations_from_each_release_can_be_applied(tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path, 1) as quorum:
+        shell = Shell(tmp_path, quorum.endpoints)
+        shell.json("declare", "backup/lock", "--duration", "never", "--identity", "a")
+        declare(quorum.endpoints, "backup/sealed", Spec(16_000, replaces="shop/lock"))
+        backup = shell.json("declarations")
+        PROMISES.check_shape("cli.declarations", backup)
+
+        def refusals(old: Any, new: Any) -> Problems:
+            if (ran := shell.run("declarations", "--apply", "-", stdin=json.dumps(old))).code:
+                yield "declarations --apply", ran.err
+
+        PROMISES.check("backups", "declarations", backup, refusals)
+
+
 def test_json_output_of_get_verify_and_transfer_is_backward_compatible(shell: Shell) -> None:
     shell.hold("cli/main", "--identity", "alice", "--duration", "30s")
     bob = shell.campaign("cli/main", "--identity", "bob", "--duration", "30s")
@@ -74,6 +92,7 @@ def test_json_output_for_a_revocation_is_backward_compatible(shell: Shell) -> No
 def test_release_command_frees_the_lease_early_when_given_the_ended_flag(shell: Shell) -> None:
     shell.hold("cli/ended", "--duration", "1h", "--once").kill()
     nonce = shell.json("get", "cli/ended")["holder"]["nonce"]
+    PROMISES.check_shape("cli.release --nonce of a timed lease", shell.json("release", "cli/ended", "--nonce", nonce))
     PROMISES.check_shape("cli.release --nonce", shell.json("release", "cli/ended", "--nonce", nonce, "--ended"))
     ran = shell.run("run", "--lease", "cli/ended", "--wait", "30s", "--", "true")
     assert ran.code == 0, ran.err
@@ -124,6 +143,12 @@ def test_ports_and_json_output_of_the_dev_command_are_backward_compatible(tmp_pa
         assert dev.stop() == 0
     for line in json_lines(dev):
         PROMISES.check_shape("cli.dev", line)
+
+
+def test_fields_of_json_logs_are_backward_compatible(shell: Shell) -> None:
+    holder = shell.hold("cli/logged", "--log-format", "json")
+    (elected,) = until("the record is complete", lambda: [one for one in json_lines(holder) if "term" in one])
+    PROMISES.check_shape("log of an election", elected)
 
 
 @pytest.mark.parametrize("topic", [(), ("disks",), ("LeaderLeaseQuorumLost",)], ids=["topics", "page", "alert"])

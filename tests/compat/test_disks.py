@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from compat.disks import MOMENTS, PORTS, membership, reserved, stored, terms_of, unpack_disks
+from compat.promises import PROMISES
 from compat.quorums import MixedQuorum
 from compat.sdk import fields
 from compat.shell import Shell
@@ -54,6 +55,7 @@ def test_node_inspect_lists_all_registers_and_reports_no_problems(opened: Opened
     for inspected, registers in zip(opened.inspected, opened.stored["registers"], strict=True):
         assert (inspected["format"], inspected["problems"]) == (opened.stored["format"], [])
         assert_includes(terms_of(inspected), registers)
+        PROMISES.check_shape(f"cli.node inspect of format {inspected['format']}", inspected)
 
 
 def test_cluster_identity_membership_and_minimum_term_survive_upgrade(opened: Opened) -> None:
@@ -65,6 +67,7 @@ def test_cluster_identity_membership_and_minimum_term_survive_upgrade(opened: Op
 def test_lease_declarations_and_their_generations_survive_upgrade(opened: Opened) -> None:
     declared = opened.stored["declared"]
     assert set(opened.client.declared()) == {name for name, (spec, _) in declared.items() if spec}
+    assert opened.client.carried() == opened.stored.get("carried", [])
     for name, (spec, generation) in declared.items():
         found = opened.client.declaration(name)
         assert found.generation == generation, name

@@ -1,4 +1,4 @@
-"""Disk format 3: earlier releases reject a disk that may still be in use, but open it after a clean shutdown.
+"""Disk format 3: releases before 0.6.0 reject a disk that may still be in use, but open it after a clean shutdown.
 
 ``samples/format-3.tar.xz`` contains the ``plain`` and ``compacted`` disks of ``node-0`` from release 0.1.1. The first
 version with format 3 crashed on them under a different boot ID, with a disk timeout of 7 s. Never regenerate this file.
@@ -18,7 +18,7 @@ from leaderlease import blocking
 from leaderlease.errors import WrongDirectory
 from leaderlease.storage.inspect import inspect
 from support.disks import Owner
-from support.releases import RELEASES, V0_1_0, V0_1_1, Release, extract, unpack
+from support.releases import CURRENT, V0_1_0, V0_1_1, V0_10_0, Release, extract, unpack
 from support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.compat
@@ -54,7 +54,7 @@ def test_opening_a_disk_in_an_older_format_does_not_change_its_format(tmp_path: 
     assert after.registers == before.registers
 
 
-@pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.nightly), *RELEASES[1:]], ids=str)
+@pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.nightly), V0_1_1], ids=str)
 def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: Path, release: Release) -> None:
     code = unpack(release)
     with MixedQuorum(tmp_path, settings_of=release) as quorum:
@@ -77,3 +77,11 @@ def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: P
         quorum.upgrade(node, code)
         with blocking.connect(node.endpoint) as client, client.acquire("shop/a", "bob", timeout=PATIENCE_S) as lease:
             assert lease.term > term
+
+
+def test_release_with_format_3_opens_the_disk_of_a_killed_node(tmp_path: Path) -> None:
+    with MixedQuorum(tmp_path, [CURRENT]) as quorum, blocking.connect(quorum.endpoints) as client:
+        term = client.acquire("shop/a", "alice", duration="never").term
+        quorum.kill(quorum.nodes[0])
+    with MixedQuorum(tmp_path, [unpack(V0_10_0)]) as quorum, blocking.connect(quorum.endpoints) as client:
+        assert client.verify("shop/a", term)

@@ -219,6 +219,18 @@ def test_transfer_events_are_streamed_and_replayed_after_reconnect(quorum: Local
         check_post(leader, "/v1/leases/web/release", 200)
 
 
+def test_release_that_no_majority_confirms_gets_202_or_504_for_a_permanent_lock(tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path, 1) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
+        shell.json("declare", "alone/lock", "--duration", "never")
+        sidecar = shell.sidecar(
+            "web-0", "--namespace", "alone", "--lease", "web", "--lease", "lock", "--duration", "1h"
+        )
+        until("web-0 leads both", lambda: all(sidecar.document(lease)["is_leader"] for lease in ("web", "lock")))
+        quorum.kill(quorum.nodes[0])
+        check_post(sidecar, "/v1/leases/web/release", 202)
+        check_post(sidecar, "/v1/leases/lock/release", 504)
+
+
 def test_sidecar_exits_with_0_on_sigterm_and_removes_leader_file(shell: Shell) -> None:
     sidecar = shell.sidecar("web-0", "--namespace", "stop", "--lease", "web", "--step-down-grace", "0.1")
     sidecar.until_leader()

@@ -37,6 +37,13 @@ ANNOTATIONS = (
     "run-as-user=1000",
     "run-as-user=pod",
     "token-seconds=600",
+    "app-port=web",
+    "app-port=none",
+    "max-remaining-seconds=500ms",
+    "log-format=json",
+    "lease-endpoint=kube-system/my.controller",
+    "lease-endpoint=shop/lock pass-through=false",
+    "lease-endpoint=shop/lock port=5050 step-down-grace-seconds=1",
 )
 """One entry per pod. Together, the entries cover every parameter in docs/inject.md."""
 
@@ -59,12 +66,14 @@ def settings(pod: Any) -> dict[str, Any]:
     """Return the pod settings that annotations can change."""
     sidecar = next(container for container in pod["spec"]["initContainers"] if container["name"] == "leaderlease")
     found = flat({key: sidecar.get(key) for key in ("image", "imagePullPolicy", "resources")})
-    for flag, value in itertools.pairwise(sidecar["args"]):
+    for flag, value in itertools.pairwise([*sidecar["args"], "--"]):
         if flag.startswith("--"):
-            found.setdefault(flag, []).append(value)
+            found.setdefault(flag, []).append(True if value.startswith("--") else value)
+    app = pod["spec"]["containers"][0]
     return {
         **found,
-        **{variable["name"]: variable.get("value") for variable in pod["spec"]["containers"][0]["env"]},
+        **{variable["name"]: variable.get("value") for variable in app["env"]},
+        **{mount["mountPath"]: "mounted" for mount in app["volumeMounts"]},
         "runAsUser": sidecar["securityContext"].get("runAsUser"),
         "expirationSeconds": re.findall(r'"expirationSeconds": (\d+)', json.dumps(pod)),
     }
@@ -103,6 +112,10 @@ def test_injected_variables_and_mounts_match_earlier_releases(tmp_path: Path) ->
             yield from changed(f"inject {part} ")(old[part], new[part])
 
     PROMISES.check("inject", "pod", found, compare)
+
+
+def test_defaults_of_the_annotations_are_unchanged(pods: dict[str, Any]) -> None:
+    PROMISES.check("inject", "defaults", settings(pods[""]), changed("inject default "))
 
 
 @pytest.mark.parametrize("annotations", ANNOTATIONS)

@@ -63,7 +63,7 @@ def test_names_of_alerts_and_recording_rules_are_backward_compatible() -> None:
     PROMISES.check("words", "rules", sorted(names), missing)
 
 
-@pytest.mark.parametrize("part", ["Node", "Sidecar", "Operator"])
+@pytest.mark.parametrize("part", ["Node", "Sidecar", "Endpoint", "Operator"])
 def test_documented_metrics_are_backward_compatible(part: str) -> None:
     """The test covers metrics that no other compatibility test scrapes, by reading them from the documentation.
 

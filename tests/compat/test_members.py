@@ -169,3 +169,6 @@ def test_recover_command_prints_settings_that_restore_a_quorum_with_two_lost_dis
     quorum.start()
     with blocking.connect(quorum.endpoints) as client, client.lead("members/lock", "bob", timeout=PATIENCE_S) as lease:
         assert (client.status().era, lease.term // ERA) == (1, 1)
+    PROMISES.check_shape(
+        "cli.quorum confirm-locks", Shell(quorum.data, quorum.endpoints).json("quorum", "confirm-locks", "1")
+    )

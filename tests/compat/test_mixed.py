@@ -13,7 +13,7 @@ from compat.shell import Shell
 from leaderlease import LeaseRefused, NotHolder, __version__, blocking
 from leaderlease.local.quorum import LocalQuorum, remembered_quorum
 from leaderlease.wire.session import GetRequest
-from support.releases import CURRENT, RELEASES, V0_1_0, Release, unpack
+from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Release, unpack
 from support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.compat
@@ -89,10 +89,11 @@ def test_releasing_by_nonce_does_not_undo_a_concurrent_grant_on_version_0_1_0(
             assert not client.try_acquire(name, "bob")
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", [V0_1_0, V0_1_1], ids=str)
 def test_older_nodes_apply_the_lock_delay_when_the_holder_lets_its_lease_expire(
     release: Release, tmp_path: Path
 ) -> None:
+    """These nodes do not state the lock delay in a grant."""
     with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
         until_connected(quorum)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as other:
@@ -121,9 +122,9 @@ def test_older_node_and_current_node_form_a_majority_that_can_renew_a_lease(rele
         assert (info["state"], info["term"]) == ("held", 1)
 
 
-@pytest.mark.parametrize("release", RELEASES[-1:], ids=str)
+@pytest.mark.parametrize("release", RELEASES[1:], ids=str)
 def test_lease_is_acquired_again_at_every_node_of_a_mixed_quorum(release: Release, tmp_path: Path) -> None:
-    """The older node ignores the request for the next promise, and its own ballots may start below it (S15)."""
+    """A node of 0.1.1 ignores the request for the next promise, and its own ballots may start below it (S15)."""
     terms = []
     with MixedQuorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release) as quorum:
         until_connected(quorum)

@@ -11,7 +11,7 @@ from leaderlease.client.queries import declare_spec
 from leaderlease.client.sdk import require_level
 from leaderlease.errors import LeaseRefused
 from leaderlease.wire.session import REPLACES_LEVEL, Spec
-from support.releases import CURRENT, RELEASES, unpack
+from support.releases import CURRENT, V0_1_1, unpack
 
 pytestmark = pytest.mark.compat
 
@@ -33,7 +33,7 @@ async def read(endpoints: list[str], level: int = 0) -> Spec | None:
 
 
 def test_p3_replaces_waits_for_the_last_member_and_survives_its_rollback(tmp_path: Path) -> None:
-    earlier = unpack(RELEASES[-1])
+    earlier = unpack(V0_1_1)
     with MixedQuorum(tmp_path, (earlier, CURRENT, CURRENT)) as quorum:
         old, new, third = quorum.nodes
         asyncio.run(declare(old.endpoint, CLOSED))

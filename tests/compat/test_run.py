@@ -30,6 +30,7 @@ def test_command_receives_lease_name_term_deadline_and_status_file(shell: Shell)
     before_ms = boottime_ms()
     variables, status = seen_by_the_command(shell, "run/timed", "10s")
     assert (variables["LEASE_NAME"], variables["LEASE_TERM"]) == ("run/timed", "1")
+    assert variables["LEASE_MARKS"]
     assert variables["LEASE_STATUS_FILE"] == str(shell.home / "status.json")
     # This checks the clock and the unit, and holds however slow the machine is.
     assert before_ms < int(variables["LEASE_DEADLINE"]) < boottime_ms() + 10_000

@@ -10,7 +10,7 @@ from compat.quorums import MixedQuorum
 from compat.shell import Shell
 from leaderlease import __version__
 from leaderlease.local.quorum import LocalNode
-from support.releases import CURRENT, RELEASES, Code, Release, unpack
+from support.releases import CURRENT, RELEASES, V0_1_1, Code, Release, unpack
 
 pytestmark = pytest.mark.compat
 
@@ -54,10 +54,10 @@ class Upgrade:
     def try_change(self, line: str, *, by: Code, at: LocalNode) -> bool:
         """Run a ``leaderlease quorum`` command, and return whether it succeeded.
 
-        The only tolerated failure is that a member's version is too old for the change (see docs/cli.md).
+        The only tolerated failure is that a member of 0.1.1 is too old for the change (see docs/cli.md).
         """
         ran = self.shell.run("quorum", *line.split(), "--endpoints", at.endpoint, code=by)
-        is_too_old = ran.code == 77 and "version" in ran.err
+        is_too_old = self.release == V0_1_1 and ran.code == 77 and "version" in ran.err
         assert ran.code == 0 or is_too_old, ran.err
         return not is_too_old
 
