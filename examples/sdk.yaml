@@ -85,7 +85,7 @@ spec:
       containers:
         - name: app
           # Your image, with the package leaderlease in it.
-          image: leaderlease/agent:0.10.0
+          image: leaderlease/agent:0.11.0
           imagePullPolicy: IfNotPresent
           command: [python3, -u, /app/app.py]
           env:
