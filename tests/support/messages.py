@@ -27,6 +27,7 @@ SPARES_NONE: Final = "tolerates no failures"
 # Why a connection could not be made.
 REFUSED: Final = "connection refused"
 CLOSED: Final = "closed by the other side"
+UPSTREAM_CLOSED: Final = "it closed the connection"
 NO_HELLO: Final = "did not start with a hello message"
 RELEASE_UNCONFIRMED: Final = "no node confirmed it in time"
 TIMED_OUT: Final = "timed out after"

@@ -16,6 +16,7 @@ from leaderlease.endpoint.http.channel import Channel
 from leaderlease.endpoint.http.pass_through import PassThrough
 from leaderlease.endpoint.http.turns import Turns
 from leaderlease.endpoint.http.upstream import CONNECT_MAX_S
+from support import messages as said
 from support.pass_through import (
     CHUNKED,
     CLAIM,
@@ -101,6 +102,19 @@ def test_upstream_that_fails_and_works_in_turns_does_not_flood_the_log(
         assert client.message().status == 502
         pass_one(client, api)
     assert len(logged(caplog.records)) == 1
+
+
+@pytest.mark.parametrize("has_handshake", [False, True])
+def test_upstream_that_closes_without_a_notice_is_not_reported_as_a_tls_failure(
+    served: Served, api: ScriptedApiServer, has_handshake: bool
+) -> None:
+    client = served.connect()
+    client.send(PODS)
+    with contextlib.closing(api.accept() if has_handshake else Wire(api.listener.accept()[0])) as server:
+        server.end_output()
+        answer = client.message()
+    assert answer.status == 502
+    assert said.UPSTREAM_CLOSED in answer.json["message"]
 
 
 def test_l18_hung_handshake_gives_502(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:

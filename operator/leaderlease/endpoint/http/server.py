@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl, unquote
 
 import h11
 
-from leaderlease.endpoint.http.channel import Channel
+from leaderlease.endpoint.http.channel import Channel, is_end_of_input
 from leaderlease.endpoint.http.limits import CLIENTS_MAX, raise_descriptor_limit
 from leaderlease.endpoint.http.local import BODY_BYTES_MAX, Local
 from leaderlease.endpoint.http.peer import Peer
@@ -183,8 +183,7 @@ class Server:
                 await client.channel.start_tls(context, self._turns)
         except ssl.SSLError as error:
             # A probe of the port closes without a handshake.
-            is_probe = isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError | ssl.SSLSyscallError)
-            if not is_probe and error.reason != self._handshake_failure:
+            if not is_end_of_input(error) and error.reason != self._handshake_failure:
                 self._handshake_failure = error.reason
                 log.warning(
                     "a client's TLS handshake failed (%s); clients must use HTTPS, "

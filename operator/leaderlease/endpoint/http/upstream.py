@@ -19,7 +19,7 @@ from typing import Final
 import h11
 
 from leaderlease.endpoint.http import liveness
-from leaderlease.endpoint.http.channel import Channel
+from leaderlease.endpoint.http.channel import Channel, is_end_of_input
 from leaderlease.endpoint.http.limits import UPSTREAM_MAX
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.turns import Turns
@@ -197,7 +197,7 @@ def describe(error: OSError) -> str:
     """Return why a connection to the API server failed."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate was not accepted ({error.verify_message})"
-    if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
+    if is_end_of_input(error):
         return "it closed the connection"
     if isinstance(error, ssl.SSLError):
         return f"TLS failed ({error.reason})"
