@@ -81,7 +81,7 @@ def test_example_server_finishes_in_flight_requests_before_it_releases_the_lease
     slow = SERVER.replace('return b"done\\n"', f"return {path}.read_bytes() if {path}.exists() else b'early'")
     port, next_port = free_ports(2)
     sidecar, program = start("first", slow.replace("= 3.0", "= 60.0"), str(port), f"127.0.0.1:{next_port}")
-    sidecar.until_leader()
+    sidecar.until_file(is_leader=True)
     other, _ = start("second", SERVER, str(next_port))
     assert [ask(next_port, "GET", path).status for path in ("/", "/healthz")] == [503, 200]
     with ThreadPoolExecutor() as pool:

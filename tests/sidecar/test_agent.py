@@ -31,7 +31,7 @@ def _file(sidecar: Sidecar) -> dict[str, Any]:
 
 
 def _nonce(sidecar: Sidecar) -> str:
-    (record,) = sidecar.state.glob("*.nonce")
+    (record,) = until("the nonce is recorded", lambda: list(sidecar.state.glob("*.nonce")))
     return str(json.loads(record.read_text())["nonce"])
 
 
@@ -52,6 +52,7 @@ def test_restarted_sidecar_keeps_lease_and_term(sidecars: Sidecars) -> None:
     term = sidecar.until_leader()["term"]
     nonce = _nonce(sidecar)
     sidecars.start("pod-b", "restart", "--duration", "10s")
+    sidecar.until_file(is_leader=True)
     sidecar.kill()
     assert _file(sidecar)["is_leader"]
     sidecar.start()
@@ -64,11 +65,12 @@ def test_sidecar_restarted_after_lease_expiry_gets_new_term(sidecars: Sidecars) 
     sidecar = sidecars.start("pod-a", "late", *QUICK)
     term = sidecar.until_leader()["term"]
     nonce = _nonce(sidecar)
+    sidecar.until_file(is_leader=True)
     sidecar.kill()
     until("what the file promised has passed", lambda: boot_ms() > _file(sidecar)["valid_until_boottime_ms"])
     sidecar.start()
     assert sidecar.until_leader()["term"] == term + 1
-    assert _nonce(sidecar) != nonce
+    until("a new nonce is recorded", lambda: _nonce(sidecar) != nonce)
 
 
 def test_nonce_of_a_released_lease_is_not_reused(sidecars: Sidecars) -> None:
@@ -79,7 +81,7 @@ def test_nonce_of_a_released_lease_is_not_reused(sidecars: Sidecars) -> None:
         "released": True,
         "term": term,
     }
-    assert not list(sidecar.state.glob("*.nonce"))
+    until("the nonce is erased", lambda: not list(sidecar.state.glob("*.nonce")))
     sidecar.kill()
     sidecar.start()
     assert sidecar.until_leader()["term"] == term + 1
@@ -136,7 +138,7 @@ def test_sidecar_exits_without_releasing_lease_when_drain_times_out(sidecars: Si
     first.until_leader()
     second = sidecars.start("pod-b", "stuck", "--duration", "2s")
     until("the standby knows who leads", lambda: second.document()["leader"] == "pod-a")
-    promised_until_ms = _file(first)["valid_until_boottime_ms"]
+    promised_until_ms = first.until_file(is_leader=True)["valid_until_boottime_ms"]
     assert first.stop() == 0
     assert said.LEFT_TO_EXPIRE in first.log.read_text()
     second.until_leader()
@@ -170,7 +172,7 @@ def test_successor_is_not_elected_until_the_application_releases_the_lease(sidec
     assert first.ask("POST", "/v1/leases/grace/step-down").status == 202
     after = first.document()
     assert (after["is_leader"], after["token"], after["state"]) == (False, None, "stepping_down")
-    assert not _file(first)["is_leader"]
+    first.until_file(is_leader=False)
     assert second.ask("GET", f"/v1/leases/grace/verify?term={term}").status == 200
     assert not second.is_leader()
     assert first.ask("POST", "/v1/leases/grace/release").status == 200
@@ -208,6 +210,7 @@ def test_sidecar_holds_and_reports_multiple_leases(sidecars: Sidecars) -> None:
         until(lease, lambda: sidecar.document(lease)["is_leader"])  # noqa: B023
     listed = sidecar.ask("GET", "/v1/leases").json["leases"]
     assert [(one["lease"], one["is_leader"]) for one in listed] == [("test/one", True), ("test/two", True)]
+    sidecar.until_file(is_leader=True)
     until("the file says so too", lambda: all(one["is_leader"] for one in _file(sidecar)["leases"].values()))
     assert _file(sidecar)["lease"] == "test/one"
 
@@ -232,7 +235,7 @@ def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None
             stale = until("stale", lambda: (r := sidecar.ask("GET", "/")).status == 503 and r.json)  # noqa: B023
             assert (stale["is_stale"], stale["name"], stale["leader"]) == (True, "", "")
             assert sidecar.ask("GET", "/readyz").status == 200
-        assert not _file(leader)["is_leader"]
+        leader.until_file(is_leader=False)
         for node in quorum.nodes:
             quorum.start_node(node)
         quorum.wait_ready()

@@ -77,7 +77,7 @@ def test_next_holder_starts_only_after_the_deadline_of_the_previous_holder(
 def test_capped_deadline_in_the_leader_file_keeps_advancing_between_renewals(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "moving", *LONG, "--max-remaining", "1s")
     assert sidecar.until_leader()["remaining_ms"] == 1_000
-    first_ms = json.loads(sidecar.file.read_text())["valid_until_boottime_ms"]
+    first_ms = sidecar.until_file(is_leader=True)["valid_until_boottime_ms"]
     assert first_ms <= time.clock_gettime(time.CLOCK_BOOTTIME) * 1000 + 1_000
     until("it has moved", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > first_ms + 1_000)
 

@@ -52,7 +52,7 @@ def _record(sidecar: Sidecar, lease: str) -> Path:
 def _lead(sidecars: Sidecars, lease: str, *options: str) -> Sidecar:
     """Start a sidecar and return it once it is the leader and has written its leader file and nonce file."""
     sidecar = sidecars.start("pod-a", lease, *options)
-    until("the file reports it", lambda: sidecar.file.exists() and json.loads(sidecar.file.read_text())["is_leader"])
+    sidecar.until_file(is_leader=True)
     until("the record is written", lambda: list(sidecar.state.glob("*.nonce")))
     return sidecar
 

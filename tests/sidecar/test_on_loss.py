@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from support.levels import require
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
 
@@ -51,17 +52,19 @@ def test_documented_python_example_acts_only_while_the_sidecar_is_the_leader(lea
         command = [sys.executable, "-S", "-c", _block("python", "may_act")]
         return subprocess.run(command, env=environment, check=True, capture_output=True, text=True).stdout.strip()
 
+    leader.until_file(is_leader=True)
     assert says() == "act"
     _step_down(leader)
+    leader.until_file(is_leader=False)
     assert says() == "stand by"
     leader.stop()
     assert says() == "stand by"
 
 
+@pytest.mark.process
 @pytest.mark.parametrize("loss", ["step-down", "kill"])
 def test_documented_shell_script_stops_application_on_lease_loss(leader: Sidecar, tmp_path: Path, loss: str) -> None:
-    if shutil.which("curl") is None:
-        pytest.skip("no curl")
+    require("process", shutil.which("curl"), "no curl")
     application = tmp_path / "billing"
     application.write_text(APPLICATION)
     application.chmod(0o755)

@@ -1,7 +1,6 @@
 """Tests of declared preferences, renew deadlines and release responses, with real nodes and sidecars."""
 
 import asyncio
-import json
 import subprocess
 import sys
 import time
@@ -134,7 +133,7 @@ def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, 
             killed_s = time.monotonic()
             left = until("the sidecar stops leading", lambda: (d := leader.document())["state"] != "leading" and d)
             assert not left["is_leader"]
-            assert not json.loads(leader.file.read_text())["is_leader"]
+            leader.until_file(is_leader=False)
             assert command.stdout.readline() == "term\n"
             assert command.wait(PATIENCE_S) == 76
             assert time.monotonic() < killed_s + GIVES_UP_S

@@ -97,6 +97,13 @@ class Sidecar(Program):
         """Wait until the sidecar is in ``state``, and return its status document."""
         return until(f"{self.identity} is {state}", lambda: (d := self.document())["state"] == state and d)
 
+    def until_file(self, *, is_leader: bool) -> dict[str, Any]:
+        """Wait until the leader file says so, and return its content. A thread writes it, so it can trail the API."""
+        return until(
+            f"the file of {self.identity} has is_leader={is_leader}",
+            lambda: self.file.exists() and (d := json.loads(self.file.read_text()))["is_leader"] == is_leader and d,
+        )
+
 
 class Sidecars:
     """Creates and cleans up the sidecar processes used by a test."""
