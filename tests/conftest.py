@@ -71,9 +71,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     report.level = level = levels.level_of(item)
     if report.skipped and not hasattr(report, "wasxfail") and level in levels.required_levels():
         report.outcome = "failed"
-        report.longrepr = (
-            f"skipped, but {levels.REQUIRE_VARIABLE} names {level}: {_reason(report)} ({levels.HOW_TO_ENABLE[level]})"
-        )
+        how = levels.HOW_TO_ENABLE.get(level, "mark the test with the level that has what it needs")
+        report.longrepr = f"skipped, but {levels.REQUIRE_VARIABLE} names {level}: {_reason(report)} ({how})"
     return report
 
 

@@ -17,6 +17,8 @@ from support.levels import require
 
 def test_basic(): pass
 
+def test_unmarked(): require("process", False, "no curl")
+
 @pytest.mark.process
 def test_real(): pass
 
@@ -56,6 +58,8 @@ def _run(folder: Path, *arguments: str, required: str = "") -> tuple[int, str]:
         ("e2e", "fast", "1", 1),
         ("model", "model", "0", 1),
         ("chart", "chart", "0", 1),
+        ("", "fast", "0", 0),
+        ("fast", "fast", "1", 1),
     ],
 )
 def test_run_fails_if_required_test_level_did_not_run(

@@ -5,7 +5,8 @@ marker such as ``pytestmark = pytest.mark.process`` and calls ``require`` for ea
 test is skipped, and the summary has a line about it.
 
 ``LEADERLEASE_REQUIRE=process,e2e`` turns skips in those levels into failures. It also fails a full run that executed no
-test of such a level, so CI cannot pass without testing.
+test of such a level, so CI cannot pass without testing. CI also names ``fast``, because no other level would run a test
+that ``make test`` skips.
 """
 
 import os
@@ -46,7 +47,7 @@ def required_levels(environ: Mapping[str, str] = os.environ) -> frozenset[str]:
         ValueError: The variable names an unknown level. Ignoring a typo could silently skip tests in CI.
     """
     names = frozenset(name.strip() for name in environ.get(REQUIRE_VARIABLE, "").split(",") if name.strip())
-    if unknown := names - HOW_TO_ENABLE.keys():
+    if unknown := names - {FAST, *HOW_TO_ENABLE}:
         raise ValueError(f"{REQUIRE_VARIABLE}: no such level: {', '.join(sorted(unknown))}")
     return names
 
