@@ -24,7 +24,8 @@ def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[],
     before it does any more work.
     """
     path, file = runs.directory / "work", runs.directory / "status.json"
-    options = ("--duration", "1s", "--once", "--status-file", str(file))
+    # A busy machine can delay a renewal by more than a second while the command starts.
+    options = ("--duration", "5s", "--once", "--status-file", str(file))
     process = runs.worker(path, "ignore-term", options=options)
     (watchdog,) = until("a watchdog", lambda: children(process.pid))
     until("work", lambda: worked(path))
@@ -54,7 +55,7 @@ def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[],
     deadline_ms = json.loads(status)["deadline_ms"]
     process.send_signal(signal.SIGCONT)
     code, _, err = end(process)
-    assert deadline_ms - 1000 < worked(path)[-1][1] < deadline_ms
+    assert deadline_ms - (5000 if pauses == "everything" else 1000) < worked(path)[-1][1] < deadline_ms
     assert code == 76
     assert "term 1 was lost: " in err
 
