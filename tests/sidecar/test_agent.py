@@ -98,7 +98,7 @@ def test_second_sidecar_with_same_state_directory_exits_with_error(sidecars: Sid
 
 
 def test_sidecar_releases_lease_removes_leader_file_and_exits_0_on_sigterm(sidecars: Sidecars) -> None:
-    first = sidecars.start("pod-a", "term", "--duration", "30s")
+    first = sidecars.start("pod-a", "term", "--duration", "10m", "--max-remaining", "1")
     term = first.until_leader()["term"]
     second = sidecars.start("pod-b", "term", "--duration", "30s")
     second.until_state("waiting")
@@ -194,7 +194,7 @@ def test_lease_can_be_transferred_to_a_named_successor_through_a_standby(sidecar
 
 def test_pod_of_newest_replicaset_is_preferred_as_successor(sidecars: Sidecars) -> None:
     """A pod of the new ReplicaSet wins even though a pod of the old one has waited longer."""
-    options = ("--duration", "30s", "--successor-preference", "newest-replicaset")
+    options = ("--duration", "30s", "--max-remaining", "1", "--successor-preference", "newest-replicaset")
     first = sidecars.start("app-old11-aaaaa", "rollout", *options)
     first.until_leader()
     for pod in ("app-old11-bbbbb", "app-new22-ccccc"):

@@ -1,5 +1,6 @@
 """Tests of how a sidecar tracks its application's lifecycle, with real sidecars, nodes and applications."""
 
+import fcntl
 import json
 import resource
 import signal
@@ -14,6 +15,7 @@ import leaderlease.blocking
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.parsing.sidecar import FILE_TERMINATING
 from leaderlease.sidecar.signs import is_listening
+from support import messages as said
 from support.application import Application
 from support.sidecars import Sidecar, Sidecars
 from support.vanishing import contents, open_files
@@ -116,6 +118,74 @@ def test_terminating_pod_keeps_lease_until_application_exits_if_draining_is_enab
     assert _holder(nodes, "terminating") == "pod-a"
     first.process.send_signal(signal.SIGTERM)
     application.kill()
+    second.until_leader()
+
+
+# --- shutdown ----------------------------------------------------------------------------------------------------
+
+
+def _stop_as_kubelet(sidecar: Sidecar) -> None:
+    (sidecar.state / FILE_TERMINATING).touch()
+    sidecar.signal(signal.SIGTERM)
+
+
+def test_h23_sigterm_ends_leadership_but_keeps_the_lease_until_the_published_deadline(sidecars: Sidecars) -> None:
+    """Without the ``preStop`` hook, outliving the signal by some seconds shows nothing."""
+    first, second = _pair(sidecars, "sigterm", "--max-remaining", "4", "--pod-uid", "uid")
+    deadline_s = _deadline_s(first)
+    first.signal(signal.SIGTERM)
+    assert not first.until_state("stepping_down")["is_leader"]
+    second.until_leader()
+    assert time.monotonic() >= deadline_s
+    assert first.exit_code() == 0
+
+
+@pytest.mark.parametrize("duration", ["10m", "never"])
+def test_h23_native_sidecar_releases_when_it_has_outlived_the_last_seconds_of_the_kubelet(
+    sidecars: Sidecars, duration: str
+) -> None:
+    first, second = _pair(sidecars, f"last-{duration}", shared=("--duration", duration))
+    killed_s = time.monotonic() + 2
+    _stop_as_kubelet(first)
+    second.until_leader()
+    assert time.monotonic() > killed_s
+    assert first.exit_code() == 0
+
+
+def test_h23_port_that_is_open_at_sigterm_shows_that_the_application_still_works(
+    sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
+) -> None:
+    """The application then closes its port, which is no proof. The deadline is too far away to wait for."""
+    application = applications().start()
+    first, _ = _pair(sidecars, "alone", "--app-port", str(application.port))
+    _stop_as_kubelet(first)
+    until("the signal has arrived", lambda: said.CAMPAIGNS_END in first.output)
+    application.kill()
+    assert (first.exit_code(), _holder(nodes, "alone")) == (0, "pod-a")
+    assert said.LEFT_TO_EXPIRE in first.output
+
+
+@pytest.mark.parametrize("duration", ["10m", "never"])
+def test_release_after_sigterm_is_answered_before_the_sidecar_exits(sidecars: Sidecars, duration: str) -> None:
+    lease = f"answered-{duration}"
+    first, second = _pair(sidecars, lease, "--step-down-grace", "60", shared=("--duration", duration))
+    first.signal(signal.SIGTERM)
+    first.until_state("stepping_down")
+    assert first.ask("POST", f"/v1/leases/{lease}/release").status == 200
+    second.until_leader()
+    assert first.exit_code() == 0
+
+
+def test_permanent_lock_is_released_at_sigterm_if_the_lock_file_was_freed_before(
+    sidecars: Sidecars, tmp_path: Path
+) -> None:
+    path = tmp_path / "app.lock"
+    first, second = _pair(sidecars, "freed", "--lock-file", str(path), shared=("--duration", "never"))
+    with path.open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        _has_recorded(first, "is_locked")
+    _has_recorded(first, "is_locked", False)
+    assert first.stop() == 0
     second.until_leader()
 
 

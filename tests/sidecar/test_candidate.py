@@ -189,7 +189,7 @@ async def test_h23_pending_acquire_is_cancelled_on_shutdown_or_failed_health_che
     async with living(quorum, tmp_path) as life:
         await quorum.received(wire.AcquireRequest)
         if why == "it ends":
-            life.candidate.handle(TerminationStarted())
+            life.candidate.handle(TerminationStarted(has_drain=True))
         else:
             life.check_health("connection refused")
         await quorum.received(wire.CancelRequest)

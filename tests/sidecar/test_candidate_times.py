@@ -130,7 +130,7 @@ async def test_h23_terminating_sidecar_renews_lease_until_application_exits(quor
     async with living(quorum, tmp_path, duration="3s") as life:
         await settle()
         life.candidate.step_down("", "asked")
-        life.candidate.handle(TerminationStarted())
+        life.candidate.handle(TerminationStarted(has_drain=True))
         await asyncio.sleep(20)
         assert (life.view.state, life.view.lost, releases) == ("stepping_down", 0, [])
         await life.candidate.retire(True)
@@ -175,7 +175,7 @@ async def test_h18_release_request_is_delayed_until_it_is_recorded_on_a_slow_dis
         await settle()
         lease = life.view.lease
         life.state.worker = disk = SlowDisk()
-        life.candidate.handle(TerminationStarted())
+        life.candidate.handle(TerminationStarted(has_drain=True))
         with disk.stalled():
             assert ((await life.candidate.release("pod-b")).problem, elapsed_ms()) == (DISK_HANGS, 1_000)
             await asyncio.sleep(5)
@@ -517,7 +517,7 @@ async def test_sidecar_does_not_lead_if_it_becomes_ineligible_just_as_the_lease_
         quorum.nodes[0].answers.clear()
         connection.grant(message)
         if event == "shutdown":
-            life.candidate.handle(TerminationStarted())
+            life.candidate.handle(TerminationStarted(has_drain=True))
         elif event == "unhealthy":
             life.check_health("status 503")
         else:

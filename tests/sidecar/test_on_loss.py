@@ -57,6 +57,7 @@ def test_documented_python_example_acts_only_while_the_sidecar_is_the_leader(lea
     _step_down(leader)
     leader.until_file(is_leader=False)
     assert says() == "stand by"
+    leader.ask("POST", f"/v1/leases/{leader.document()['lease']}/release")
     leader.stop()
     assert says() == "stand by"
 

@@ -95,6 +95,11 @@ class Server:
         bound: int = server.sockets[0].getsockname()[1]
         return bound
 
+    async def finish_answers(self, timeout_s: float) -> None:
+        """Wait until the requests that are in progress have been answered."""
+        if tasks := [connection.task for connection in self.connections if connection.task is not None]:
+            await asyncio.wait(tasks, timeout=timeout_s)
+
     def close(self) -> None:
         """Stop listening and close all connections."""
         for server in self._servers:
@@ -136,7 +141,7 @@ class _Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._head: h11.Request | None = None
         self._body = bytearray()
-        self._task: asyncio.Task[None] | None = None
+        self.task: asyncio.Task[None] | None = None
         self._stream: Stream | None = None
         self._deadline = loop.time() + REQUEST_TIMEOUT_S
         self._is_idle = True
@@ -152,7 +157,7 @@ class _Connection(asyncio.BufferedProtocol):
     @property
     def _is_free(self) -> bool:
         """Whether the connection is ready to process its next request."""
-        return self._is_open and self._task is None and self._stream is None and not self._is_unread
+        return self._is_open and self.task is None and self._stream is None and not self._is_unread
 
     # --- asyncio ---------------------------------------------------------------------------------------------
 
@@ -204,12 +209,12 @@ class _Connection(asyncio.BufferedProtocol):
         self._transport = None
         self._server.connections.discard(self)
         self._end_stream()
-        if self._task is not None:
-            self._task.cancel()
+        if self.task is not None:
+            self.task.cancel()
 
     def sweep(self, now: float) -> None:
         """Close the connection if it has timed out, or send a keepalive comment if its event stream is idle."""
-        if self._transport is None or self._task is not None or self._is_in_turn or now < self._deadline:
+        if self._transport is None or self.task is not None or self._is_in_turn or now < self._deadline:
             return
         if self._stream is not None:
             self._write(b": still here\n\n")
@@ -319,7 +324,7 @@ class _Connection(asyncio.BufferedProtocol):
             self._respond(answer)
             return
         self._pause()
-        self._task = self._loop.create_task(self._finish(answer))
+        self.task = self._loop.create_task(self._finish(answer))
 
     async def _finish(self, answering: Awaitable[Answer]) -> None:
         try:
@@ -330,7 +335,7 @@ class _Connection(asyncio.BufferedProtocol):
             # A bug in a handler must not cause this process to lose its lease.
             log.exception("a request failed")
             answer = error_response(500, BUG)
-        self._task = None
+        self.task = None
         if self._is_open:
             self._respond(answer)
 

@@ -16,5 +16,12 @@ THRESHOLD_MAX: Final = 100
 """The upper limit for a health check threshold, in consecutive results."""
 FILE_TERMINATING: Final = "terminating"
 """The file in the state directory that the pod's ``preStop`` hook creates."""
+OUTLIVE_KUBELET_MS: Final = 2_800.0
+"""A native sidecar that still runs this long after the kubelet's SIGTERM has outlived the pod's other containers.
+
+The kubelet signals it when those have exited, or when the pod's grace period is over. In the second case, it kills
+all containers within 2 s (``minimumGracePeriodInSeconds`` in its ``killContainer``). The rest is a margin for a slow
+container runtime.
+"""
 VARIABLE_POD_LABEL: Final = "LEADERLEASE_POD_LABEL"
 """Injection sets this variable to the pod's label. It is empty in a copy that ``kubectl debug`` has made."""

@@ -61,6 +61,13 @@ def _has_listener(table: Path, suffix: bytes) -> bool:
     return False
 
 
+async def is_port_open(port: int, worker: Worker) -> bool:
+    """Return whether a process listens on the port, with the errors of :func:`is_listening`."""
+    look = partial(is_listening, port)
+    # Read twice: a listener is skipped if an earlier one closes during the read.
+    return await worker.call(look) or await worker.call(look)
+
+
 async def watch_port(port: int, report: Callable[[bool], None]) -> None:
     """Poll the port until cancelled, reporting whether it is open at startup and after each change."""
     was_open: bool | None = None
@@ -69,8 +76,7 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
     look = partial(is_listening, port)
     while True:
         try:
-            # Read twice: a listener is skipped if an earlier one closes during the read.
-            is_open = await worker.call(look) or (was_open is not False and await worker.call(look))
+            is_open = await (worker.call(look) if was_open is False else is_port_open(port, worker))
         except (OSError, ValueError) as error:
             if not is_failing:
                 log.warning(
@@ -104,6 +110,7 @@ class LockFile:
         self._path = path
         self.is_new = not os.access(path, os.F_OK)
         self.is_held = False
+        self._is_report_due = True
         try:
             self._handle = self._open()
         except OSError as error:
@@ -119,11 +126,12 @@ class LockFile:
     async def watch(self, report: Callable[[bool], Awaitable[None]]) -> None:
         """Report whether the application holds the file lock, at startup and after each change (rule 2)."""
         worker = Worker("lock-file")
-        is_free_reported = False
         while True:
+            is_free_reported = not self._is_report_due
             if not await worker.call(partial(self._try_lock, keeps=not is_free_reported)):
                 log.info("the application holds the lock file")
                 self.is_held = True
+                self._is_report_due = True
                 is_free_reported = False
                 await report(True)
                 await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_EX))
@@ -131,10 +139,14 @@ class LockFile:
             if not is_free_reported:
                 # If the file was replaced, the application may hold the new one, and this lock proves nothing.
                 if await worker.call(self._is_current):
-                    is_free_reported = True
+                    self._is_report_due = False
                     await report(False)
                 await worker.call(partial(fcntl.flock, self._handle, fcntl.LOCK_UN))
             await asyncio.sleep(POLL_S)
+
+    def report_again(self) -> None:
+        """Make the next check report a free lock even if that is no change."""
+        self._is_report_due = True
 
     def _try_lock(self, *, keeps: bool) -> bool:
         """Try to lock the file without blocking, and return whether the lock was free.
@@ -161,16 +173,27 @@ class LockFile:
             return False
 
 
-async def watch_termination(state_dir: Path, report: Callable[[], None]) -> None:
-    """Call ``report`` once the ``terminating`` file appears, which indicates that the pod is being deleted.
+class StopHook:
+    """The ``terminating`` file, which the sidecar's ``preStop`` hook creates before the kubelet sends SIGTERM.
 
-    The file is needed because a native sidecar receives SIGTERM only after the application has exited.
+    In a deleted pod, the hook runs at once, and the signal follows when the application has exited.
     """
-    path = state_dir / FILE_TERMINATING
-    worker = Worker("termination")
-    # The hook also runs before a restart of this container.
-    with contextlib.suppress(OSError):
-        await worker.call(path.unlink)
-    while not await worker.call(partial(os.access, path, os.F_OK)):  # noqa: ASYNC110
-        await asyncio.sleep(POLL_S)
-    report()
+
+    def __init__(self, state_dir: Path) -> None:
+        self._path = state_dir / FILE_TERMINATING
+        self._worker = Worker("termination")
+
+    async def reset(self) -> None:
+        """Remove the file of the previous process, because the hook also runs before a restart of this container."""
+        with contextlib.suppress(OSError):
+            await self._worker.call(self._path.unlink)
+
+    async def has_run(self) -> bool:
+        """Return whether the kubelet has begun to stop this container."""
+        return await self._worker.call(partial(os.access, self._path, os.F_OK))
+
+    async def watch(self, report: Callable[[], None]) -> None:
+        """Call ``report`` once the hook has run."""
+        while not await self.has_run():  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)
+        report()

@@ -125,11 +125,11 @@ def test_json_log_format_adds_only_a_variable_to_the_sidecar(pod: Pod, default: 
     assert inject(pod, INJECTION, asked)["spec"] == expected["spec"]
 
 
-def test_prestop_hook_is_added_only_when_drain_is_enabled() -> None:
-    pod = inject(make(drain="tcp:http"), INJECTION)
+@pytest.mark.parametrize("drain", ["none", "tcp:http"])
+def test_prestop_hook_tells_the_sidecar_that_the_kubelet_stops_it(drain: str) -> None:
+    pod = inject(make(drain=drain), INJECTION)
     [state] = flags(pod)["--state-dir"]
     assert sidecar(pod)["lifecycle"] == {"preStop": {"exec": {"command": ["touch", f"{state}/terminating"]}}}
-    assert "lifecycle" not in sidecar(inject(make(drain="none"), INJECTION))
 
 
 def test_sidecar_does_not_require_ca_annotation_when_tls_is_disabled() -> None:

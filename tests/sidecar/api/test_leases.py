@@ -305,7 +305,7 @@ def test_event_stream_sends_initial_state_then_leadership_changes(
     sidecars: Sidecars, listen: Callable[..., Events]
 ) -> None:
     """The ID of each event is its term."""
-    first = sidecars.start("pod-a", "events", "--duration", "30s")
+    first = sidecars.start("pod-a", "events", "--duration", "30s", "--max-remaining", "1")
     first.until_leader()
     second = sidecars.start("pod-b", "events", "--duration", "30s", "--step-down-grace", "60")
     until("it knows the leader", lambda: second.document()["leader"] == "pod-a")

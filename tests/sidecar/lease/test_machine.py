@@ -29,6 +29,8 @@ PORT_OPENS, PORT_CLOSES = events.PortChecked(True), events.PortChecked(False)
 LOCK_TAKEN, LOCK_FREED = events.LockChecked(True), events.LockChecked(False)
 HEALTHY, UNHEALTHY = events.HealthChanged(True, ""), events.HealthChanged(False, "status 503")
 WORK_ENDED, EXITS = events.WorkEnded(""), events.ExitStarted(True)
+DRAINS, SIGTERM = events.TerminationStarted(has_drain=True), events.TerminationStarted(has_drain=False)
+STOPS_LAST = events.TerminationStarted(has_drain=False, is_last=True)
 ROWS = {
     "step-down, unhealthy": (TIMED, [STEP_DOWN, UNHEALTHY], {}),
     "port closes": (TIMED, [PORT_CLOSES], {}),
@@ -109,7 +111,7 @@ def test_state_machine_matches_the_transition_table(row: str, phase: str, cell: 
         ("IDLE", TIMED, [WORK_ENDED], []),
         ("LEADING", TIMED, [events.ResumeFailed("")], []),
         ("STOPPING", TIMED, [events.TermRenewed()], []),
-        ("LEADING", TIMED, [events.TerminationStarted(), PORT_CLOSES], [SaveRecord()]),
+        ("LEADING", TIMED, [DRAINS, PORT_CLOSES], [SaveRecord()]),
         ("LEADING", PERMANENT, [PORT_CLOSES, LOCK_FREED], [SaveRecord(), SaveRecord()]),
         (
             "LEADING",
@@ -231,3 +233,74 @@ def test_new_leader_steps_down_if_its_application_does_not_recover() -> None:
         machine.STILL_DOWN,
     )
     assert _outcome(_in_phase("LEADING", PERMANENT, crashed), events.TimePassed(), now_ms=late_ms) == ""
+
+
+# --- shutdown ----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("term", "seen", "happened", "due_ms"),
+    [
+        (TIMED, (), [SIGTERM], 10_000),
+        (DELAYED, (), [SIGTERM], 10_000),
+        (PERMANENT, (), [SIGTERM], math.inf),
+        (TIMED, (), [STOPS_LAST], 3_800),
+        (PERMANENT, (), [STOPS_LAST], 3_800),
+        (TIMED, (PORT_OPENS,), [STOPS_LAST, PORT_CLOSES], 3_800),
+        (TIMED, (), [STOPS_LAST, PORT_OPENS, PORT_CLOSES], 10_000),
+        (TIMED, (), [STOPS_LAST, LOCK_TAKEN], math.inf),
+        (PERMANENT, (), [STOPS_LAST, LOCK_FREED], 3_800),
+    ],
+)
+def test_h23_without_proof_sigterm_is_a_step_down_that_only_the_kubelet_can_shorten(
+    term: Term, seen: tuple[events.Event, ...], happened: list[events.Event], due_ms: float
+) -> None:
+    state, effects = _after(_in_phase("LEADING", term, seen), *happened)
+    assert (state.phase.name, machine.due_ms(state)) == ("STOPPING", due_ms)
+    assert effects[1:] == [PublishState(Notice.STOPPING)]
+
+
+@pytest.mark.parametrize(("seen", "event"), [((), DRAINS), ((LOCK_TAKEN,), SIGTERM), ((LOCK_TAKEN,), STOPS_LAST)])
+def test_terminating_sidecar_that_will_get_proof_keeps_leading(
+    seen: tuple[events.Event, ...], event: events.Event
+) -> None:
+    state, effects = _after(_in_phase("LEADING", TIMED, seen), event)
+    assert (state.phase.name, machine.due_ms(state), effects) == ("LEADING", math.inf, [])
+
+
+def test_term_that_is_resumed_after_sigterm_is_not_reported() -> None:
+    state = _in_phase("RESUMING")
+    state = replace(state, application=replace(state.application, is_locked=False))
+    state, effects = _after(state, SIGTERM, events.TermGranted(TIMED))
+    assert (machine.due_ms(state), effects) == (10_000, [MarkRecord(9_000), PublishState(Notice.STOPPING)])
+
+
+@pytest.mark.parametrize("term", [DELAYED, PERMANENT])
+@pytest.mark.parametrize("happened", [[SIGTERM, LOCK_FREED], [LOCK_FREED, SIGTERM, LOCK_FREED]])
+def test_free_lock_file_ends_every_kind_of_lease_after_sigterm(term: Term, happened: list[events.Event]) -> None:
+    state, _ = _after(_in_phase("LEADING", term), *happened[:-1])
+    assert _outcome(state, happened[-1]) == "release"
+
+
+def test_terminating_sidecar_does_not_name_itself_as_successor() -> None:
+    assert _after(_in_phase("ABANDONED"), SIGTERM, WORK_ENDED)[1][-1] == ReleaseTerm(TIMED, "")
+
+
+@pytest.mark.parametrize(
+    ("term", "happened", "timeout_ms", "delay_ms"),
+    [
+        (TIMED, [SIGTERM], 9_000, 9_000),
+        (TIMED, [SIGTERM], 8_000, CONTEXT.grace_ms),
+        (TIMED, [SIGTERM], 500, 500),
+        (TIMED, [STOPS_LAST], 8_000, 8_000),
+        (TIMED, [DRAINS], 8_000, 8_000),
+        (DELAYED, [LOCK_TAKEN, LOCK_FREED, SIGTERM], 8_000, 8_000),
+        (PERMANENT, [SIGTERM], 8_000, 8_000),
+        (TIMED, [WORK_ENDED, SIGTERM], 8_000, 0),
+    ],
+)
+def test_terminating_sidecar_stays_only_while_it_can_expect_to_release(
+    term: Term, happened: list[events.Event], timeout_ms: float, delay_ms: float
+) -> None:
+    state, _ = _after(_in_phase("LEADING", term, ()), *happened)
+    assert machine.exit_delay_ms(state, CONTEXT, timeout_ms) == delay_ms

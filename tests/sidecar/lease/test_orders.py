@@ -24,7 +24,6 @@ ALWAYS_POSSIBLE = (
     events.ResumeFailed(""),
     events.TermLost(""),
     events.StepDownRequested("", ""),
-    events.TerminationStarted(),
     events.TimePassed(),
     events.ExitStarted(False),
 )
@@ -139,8 +138,8 @@ def _handle(world: World, rules: Rules, event: object) -> Iterator[World]:
                 raise Violated("a permanent lock was released without its application")
             if rules.has_lock_delay and before.reason in (machine.LOCK_FREED, machine.PORT_CLOSED):
                 raise Violated("a death skipped the lock delay")
-            if before.application.is_terminating and not before.has_proof:
-                raise Violated("a terminating holder was released on a timer")
+            if before.application.is_draining and not before.has_proof:
+                raise Violated("a draining holder was released on a timer")
         world = _carry_out(world, rules, effect)
     if state.has_proof:
         yield from _handle(world, rules, events.TimePassed())
@@ -186,10 +185,14 @@ def _happenings(world: World, rules: Rules) -> Iterator[tuple[World, object]]:
         yield replace(world, validity=full), events.TermRenewed()
     for event in ALWAYS_POSSIBLE:
         yield world, event
+    if not state.application.is_terminating:
+        yield world, events.TerminationStarted(has_drain=False)
+        yield world, events.TerminationStarted(has_drain=True)
     yield world, events.HealthChanged(not state.application.is_healthy, "")
     # A port can close while the application works.
     yield world, events.PortChecked(not state.application.is_listening)
-    yield world, events.LockChecked(world.has_lock)
+    has_ended = state.application.is_terminating and not world.is_alive
+    yield replace(world, has_consented=world.has_consented or has_ended), events.LockChecked(world.has_lock)
     yield replace(world, is_alive=False, promised=0, has_consented=True), events.ExitStarted(True)
     if world.is_alive:
         yield replace(world, promised=0, has_consented=True), events.WorkEnded("")

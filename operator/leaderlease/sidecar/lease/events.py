@@ -90,12 +90,20 @@ class ProofConfirmed(Struct, frozen=True):
     """A delayed ``leader.json`` write has finished, and the application is still known to have stopped its work."""
 
 
-class TerminationStarted(Struct, frozen=True):
-    """The pod is being deleted, or the sidecar has received SIGTERM."""
+class TerminationStarted(Struct, frozen=True, kw_only=True):
+    """The pod is being deleted, or the sidecar has received SIGTERM.
+
+    Attributes:
+        has_drain: A ``--drain`` check will report the end of the application.
+        is_last: The kubelet has sent SIGTERM to a native sidecar, and the application's port is not open.
+    """
+
+    has_drain: bool
+    is_last: bool = False
 
 
 class ExitStarted(Struct, frozen=True):
-    """The sidecar is about to exit. ``has_ended`` is true if the application has already exited."""
+    """The sidecar is about to exit. ``has_ended`` is true if the drain check has shown the application's end."""
 
     has_ended: bool
 

@@ -1,11 +1,11 @@
 """The sidecar's state machine for one lease. Each step takes a state and an event, and returns a new state and effects.
 
 Rule 1: no other holder starts before a deadline that the sidecar has published, unless the application has released the
-        lease or has provably stopped its work (H23). Proof comes from the file lock or the drain check. If neither is
-        in use, SIGTERM counts as proof.
+        lease or has provably stopped its work (H23). Proof comes from the file lock, the drain check or rule 9.
+        SIGTERM is no proof.
 Rule 2: a permanent lock has no deadline. It is not released on a timer or when the application dies.
 Rule 3: if the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
-Rule 4: a terminating sidecar keeps renewing the lease until its application has stopped its work.
+Rule 4: a terminating sidecar that will get proof keeps renewing the lease until then. Any other one steps down.
 Rule 5: the nonce is saved before leadership is announced, and is marked for release before the loss of leadership is
         announced (H18).
 Rule 6: a nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
@@ -16,6 +16,8 @@ Rule 7: proof that the application has stopped is valid only if ``leader.json`` 
 Rule 8: a candidate whose application appears to be down is elected if no other candidate is waiting. Because nodes
         never take a lease from a holder, the sidecar steps down unless the application recovers soon. Meanwhile it
         publishes only short deadlines, because it cannot release the lease until they have passed.
+Rule 9: a native sidecar that is still running ``OUTLIVE_KUBELET_MS`` after the kubelet's SIGTERM has outlived its
+        application. An open port or a held lock shows that the signal was for the sidecar alone.
 
 The table shows what happens to a lease that has a duration, in a pod that is not terminating. An empty cell leaves the
 phase and the time of release unchanged, "-" cannot occur, and "expire" is ABANDONED with no release scheduled. In
@@ -39,6 +41,7 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
+from leaderlease.parsing.sidecar import OUTLIVE_KUBELET_MS
 from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.lease.effects import (
     Effect,
@@ -68,7 +71,7 @@ PORT_CLOSED: Final = "the application has closed its port"
 LOCK_FREED: Final = "the application has ended: no process holds its lock file"
 RELEASED: Final = "the application released it"
 SHUTDOWN: Final = "the sidecar is shutting down"
-OUTLIVED: Final = "the application did not end in time, so the lease will expire instead of being released"
+OUTLIVED: Final = "the application may still be working"
 AWAITED: Final = "the application has not released the permanent lock of the previous process"
 
 
@@ -98,7 +101,7 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
         case events.ProofConfirmed():
             return _handle_proof(state, state.reason, context)
         case events.TerminationStarted():
-            return _update_application(state, is_terminating=True), ()
+            return _terminate(state, event, context)
         case events.ExitStarted(has_ended):
             return _exit(_update_application(state, is_terminating=True), has_ended)
         case events.TimePassed():
@@ -108,11 +111,28 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
 
 
 def due_ms(state: State) -> float:
-    """Return when to release the lease even without proof that the application has stopped its work.
+    """Return when to release the lease if nothing else happens.
 
-    Return infinity if no release is scheduled or the pod is terminating (rule 4).
+    Return infinity if no release is scheduled, or the sidecar waits for proof (rule 4).
     """
-    return math.inf if state.application.is_terminating else state.release_at_ms
+    application = state.application
+    if state.term is None or application.is_draining:
+        return math.inf
+    return min(state.release_at_ms, application.ended_by_ms)
+
+
+def exit_delay_ms(state: State, context: StepContext, timeout_ms: float) -> float:
+    """Return the longest time for which a terminating sidecar keeps running in order to release this lease.
+
+    If the lease will probably have to expire, further renewals only delay the next holder. The application then gets
+    just the grace period to call ``release``.
+    """
+    if state.term is None:
+        return 0.0
+    expects_proof = state.application.is_draining or state.application.is_lock_missing
+    if expects_proof or state.term.is_permanent or due_ms(state) <= context.now_ms + timeout_ms:
+        return timeout_ms
+    return min(context.grace_ms, timeout_ms)
 
 
 def limit_ms(state: State, context: StepContext) -> float:
@@ -176,6 +196,8 @@ def _resume(state: State, term: Term, context: StepContext) -> StepResult:
         return _idle(state, ""), (EraseRecord(), PublishState(), ReleaseTerm(term, ""))
     until_ms = min(state.inherited_until_ms, context.now_ms + context.remaining_ms)
     state = replace(state, phase=Phase.LEADING, term=term, inherited_until_ms=until_ms)
+    if state.application.is_terminating and not state.application.is_draining:
+        return _step_down(state, context, successor="", reason=SHUTDOWN)
     if state.application.is_healthy is False:
         return _check_health(state, "", context)
     return state, (SaveRecord(), PublishState(Notice.ELECTED))
@@ -216,7 +238,9 @@ def _check_port(state: State, is_open: bool, context: StepContext) -> StepResult
     if is_open:
         as_standby = before.listens_as_standby or state.phase is Phase.IDLE
         return _save_observations(
-            _update_application(state, is_listening=True, listens_as_standby=as_standby, is_port_missing=False)
+            _update_application(
+                state, is_listening=True, listens_as_standby=as_standby, is_port_missing=False, ended_by_ms=math.inf
+            )
         )
     # An application that listens only as leader closes its port after each term, and so does one that shuts down.
     is_missing = before.listens_as_standby or state.phase in (Phase.LEADING, Phase.RESUMING)
@@ -232,12 +256,15 @@ def _check_port(state: State, is_open: bool, context: StepContext) -> StepResult
 
 
 def _check_lock(state: State, is_held: bool, context: StepContext) -> StepResult:
-    if is_held == state.application.is_locked:
+    before = state.application
+    # Rules 2 and 3 keep a lease after a crash, but not beyond the end of the pod.
+    is_final = before.is_terminating and (before.is_locked or before.is_lock_missing)
+    if is_held == before.is_locked and not is_final:
         return state, ()
     state = _update_application(state, is_locked=is_held, is_lock_missing=not is_held)
-    if is_held or state.term is None or state.term.is_permanent:
+    if is_held or state.term is None or (state.term.is_permanent and not is_final):
         return _save_observations(state)
-    if state.term.has_lock_delay:
+    if state.term.has_lock_delay and not is_final:
         return _abandon(state, LOCK_FREED)
     return _handle_proof(state if state.is_renewing else replace(state, successor=""), LOCK_FREED, context)
 
@@ -326,6 +353,16 @@ def _release(state: State, successor: str | None) -> StepResult:
     return _idle(state, state.reason), (MarkRecord(0.0), publish, ReleaseTerm(_term(state), successor))
 
 
+def _terminate(state: State, event: events.TerminationStarted, context: StepContext) -> StepResult:
+    """Stop campaigning, and step down unless the end of the application will be reported (rules 4 and 9)."""
+    ended_by_ms = context.now_ms + OUTLIVE_KUBELET_MS if event.is_last else math.inf
+    state = _update_application(state, is_terminating=True, has_drain=event.has_drain, ended_by_ms=ended_by_ms)
+    if not state.is_renewing:
+        # An inherited term would otherwise name this sidecar as its successor.
+        return replace(state, successor=""), ()
+    return (state, ()) if state.application.is_draining else _step_down(state, context, successor="", reason=SHUTDOWN)
+
+
 def _exit(state: State, has_ended: bool) -> StepResult:
     if state.term is None:
         return state, ()
@@ -342,7 +379,7 @@ def _idle(state: State, reason: str) -> State:
     return State(application=state.application, reason=reason)
 
 
-def _update_application(state: State, **seen: bool) -> State:
+def _update_application(state: State, **seen: float) -> State:
     application: Application = replace(state.application, **seen)
     return replace(state, application=application)
 

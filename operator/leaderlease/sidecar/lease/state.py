@@ -40,6 +40,8 @@ class Application(Struct, frozen=True, kw_only=True):
         is_locked: The application holds the file lock.
         is_lock_missing: The application held the file lock earlier, but no longer does.
         is_terminating: The pod is being deleted, or the sidecar has received SIGTERM.
+        has_drain: The sidecar is terminating, and a ``--drain`` check will report the end of the application.
+        ended_by_ms: If the sidecar still runs at this time, the kubelet has ended the application. May be infinite.
     """
 
     is_healthy: bool | None = True
@@ -49,6 +51,13 @@ class Application(Struct, frozen=True, kw_only=True):
     is_locked: bool = False
     is_lock_missing: bool = False
     is_terminating: bool = False
+    has_drain: bool = False
+    ended_by_ms: float = math.inf
+
+    @property
+    def is_draining(self) -> bool:
+        """Whether the sidecar is terminating, and will get proof when the application ends."""
+        return self.is_terminating and (self.has_drain or self.is_locked)
 
     @property
     def wants_lease(self) -> bool:
