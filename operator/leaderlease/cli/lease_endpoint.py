@@ -54,7 +54,7 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
 @types.option(
     "--release-on-exit",
     is_flag=True,
-    help="Release the lease at SIGTERM or Ctrl-C. Only safe if the program always ends first.",
+    help="Release the lease about 3 s after SIGTERM or Ctrl-C. Only safe if the program always ends first.",
 )
 @types.option(
     "--step-down-grace",

@@ -241,10 +241,12 @@ def test_l4_lost_lease_is_not_released(is_closing: bool) -> None:
 # --- exit and restart --------------------------------------------------------------------------------------------
 
 
-def test_l8_exit_closes_the_lease_and_begins_no_further_claim() -> None:
+@pytest.mark.parametrize(("grace_ms", "wait_ms"), [(0, 2_800), (GRACE_MS, 2_800), (5_000, 5_000)])
+def test_l8_exit_releases_only_after_the_kubelet_would_have_killed_the_program(grace_ms: int, wait_ms: int) -> None:
     election = claimed()
+    election.settings = replace(election.settings, grace_ms=grace_ms)
     assert election.kinds(events.ProgramEnded()) == [effects.Erase]
-    assert election.wait(GRACE_MS - 1) == []
+    assert election.wait(wait_ms - 1) == []
     assert effects.Release in election.wait(1)
     assert election.code(election.write(RENEWAL)) is Code.BUSY
 
@@ -282,7 +284,7 @@ def test_l8_exit_keeps_a_resumed_claim_until_its_claimant_has_written() -> None:
     assert (election.step(events.ProgramEnded()), election.state.phase) == ((), Phase.CLAIMED)
     election.renew(RENEWAL)
     election.step(events.ProgramEnded())
-    assert effects.Release in election.wait(GRACE_MS)
+    assert effects.Release in election.wait(2_800)
 
 
 def test_l8_restarted_endpoint_resumes_the_claimant_and_restarts_its_timer() -> None:

@@ -40,6 +40,7 @@ from leaderlease.endpoint.election.effects import (
 from leaderlease.endpoint.election.state import Claim, Context, Pending, Phase, Stage, State
 from leaderlease.endpoint.messages import Refusal, Write
 from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
+from leaderlease.parsing.sidecar import OUTLIVE_KUBELET_MS
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
 from leaderlease.wire.endpoint_duration import least_duration_s
@@ -274,7 +275,8 @@ def _refuse_late_writes(state: State, context: Context) -> Step:
 def _close(state: State, context: Context, *, is_end_assumed: bool) -> Step:
     refusal = Refusal(Code.BUSY, f"{context.settings.serve_as} is being released")
     answers = (Answer(one.request, refusal) for one in state.pending)
-    release_ms = context.now_ms + context.settings.grace_ms
+    # The kubelet may have sent SIGTERM at the end of the grace period, while the program still runs (L8).
+    release_ms = context.now_ms + max(context.settings.grace_ms, OUTLIVE_KUBELET_MS if is_end_assumed else 0)
     closing = replace(state, phase=Phase.CLOSING, pending=(), release_ms=release_ms, is_end_assumed=is_end_assumed)
     return closing, (Erase(), *answers)
 
