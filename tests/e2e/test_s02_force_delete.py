@@ -1,7 +1,7 @@
 """Repeated force deletion and crashes of the leader's pod.
 
-The kubelet shuts down even a force-deleted pod gracefully, so a deletion usually results in a handover. To measure
-lease expiry, all processes of the pod are killed at once.
+The sidecar of a force-deleted pod runs for up to 3 s more, and the lease then expires. To measure expiry alone, all
+processes of the pod are killed at once.
 """
 
 import os
@@ -14,6 +14,7 @@ from e2e.harness.report import Report
 
 TRIALS = int(os.environ.get("E2E_TRIALS", "3"))
 SLACK_S = 0.3
+KUBELET_S = 3.0
 
 pytestmark = [pytest.mark.e2e, pytest.mark.longer, pytest.mark.timeout(300 + 30 * TRIALS)]
 
@@ -34,7 +35,7 @@ def test_another_pod_leads_with_next_term_after_leader_is_force_deleted(deploy: 
             assert after.term == leader.term + 1 or app.name == "fast"
             assert after.uid != leader.uid
     for duration_s, seconds in taken.items():
-        bound = duration_s + SLACK_S
+        bound = KUBELET_S + duration_s + SLACK_S
         report.add_trials(f"2 force deletion, d = {duration_s:g} s", "s", seconds, bound_p50=bound)
 
 

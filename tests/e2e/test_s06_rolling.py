@@ -11,7 +11,8 @@ from e2e.harness.report import Report
 
 pytestmark = pytest.mark.e2e
 
-LEADERLESS_MS = 300.0
+LEADERLESS_MS = 3_300.0
+"""The application gives its sidecar no proof that it has ended."""
 ROLL_OUTS = 3
 
 

@@ -44,7 +44,13 @@ class Job:
     term: int
     began_ms: float
     ended_ms: float = 0.0
+    worked_ms: float = 0.0
     led_to_the_end: bool = False
+
+    @property
+    def last_ms(self) -> float:
+        """When the job last showed that it was running."""
+        return max(self.began_ms, self.worked_ms, self.ended_ms)
 
 
 def overlap_ms(jobs: list[Job]) -> float:
@@ -52,7 +58,7 @@ def overlap_ms(jobs: list[Job]) -> float:
     longest, busy_until = 0.0, 0.0
     for job in jobs:
         longest = max(longest, min(busy_until, job.ended_ms or busy_until) - job.began_ms)
-        busy_until = max(busy_until, job.ended_ms)
+        busy_until = max(busy_until, job.last_ms)
     return longest
 
 

@@ -1,7 +1,8 @@
 """A standalone application for a pod that logs its work and serves requests only as the leader.
 
 It never releases the lease. It starts a job only if the sidecar's file guarantees ``NEED_S`` of validity, and finishes
-the current job after SIGTERM. ``/healthz`` fails after SIGTERM.
+the current job after SIGTERM. ``/healthz`` fails after SIGTERM. With ``PORT=0`` it has no server, and with
+``CLOSES_PORT`` it closes its port at SIGTERM.
 """
 
 import http.server
@@ -21,10 +22,14 @@ RESTART_S = 600.0
 """How long a restarted container stays idle, so that a failover cannot be confused with a restart."""
 POLL_S = float(os.environ.get("POLL_S", "0.02"))
 PORT = int(os.environ.get("PORT", "8080"))
+CLOSES_PORT = "CLOSES_PORT" in os.environ
+PROGRESS_S = 0.05
+"""How often a job logs that it is still running, in case its process is killed."""
 POD, UID = os.environ["POD_NAME"], os.environ["POD_UID"]
 LOG = Path(os.environ["JOURNAL"]) / f"{UID}.work"
 
 is_ending = False
+server = None
 
 
 def boottime_ms() -> float:
@@ -66,8 +71,10 @@ class Server(http.server.ThreadingHTTPServer):
 
 def serve() -> None:
     """Start the server in threads that block SIGTERM. Otherwise the handler might not run until the job finishes."""
+    global server
+    server = Server(("", PORT), Answer)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
-    threading.Thread(target=Server(("", PORT), Answer).serve_forever, daemon=True).start()
+    threading.Thread(target=server.serve_forever, args=(PROGRESS_S,), daemon=True).start()
     signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
@@ -75,6 +82,9 @@ def end(*_: object) -> None:
     """Stop starting new jobs."""
     global is_ending
     is_ending = True
+    if CLOSES_PORT and server is not None:
+        server.shutdown()
+        server.server_close()
 
 
 def main() -> None:
@@ -83,7 +93,8 @@ def main() -> None:
     time.sleep(RESTART_S if LOG.exists() else START_S)
     signal.signal(signal.SIGTERM, end)
     with LOG.open("a", buffering=1) as log:
-        serve()
+        if PORT:
+            serve()
         done = 0
         while not is_ending and done < JOBS:
             if not (mine := term(NEED_S)):
@@ -91,7 +102,10 @@ def main() -> None:
                 continue
             job = {"pod": POD, "uid": UID, "term": mine, "began_ms": boottime_ms()}
             log.write(json.dumps(job) + "\n")
-            time.sleep(JOB_S)
+            while (left_s := JOB_S - (boottime_ms() - job["began_ms"]) / 1000) > PROGRESS_S:
+                time.sleep(PROGRESS_S)
+                log.write(json.dumps({**job, "worked_ms": boottime_ms()}) + "\n")
+            time.sleep(max(0.0, left_s))
             log.write(json.dumps({**job, "ended_ms": boottime_ms(), "led_to_the_end": term() == mine}) + "\n")
             done += 1
 

@@ -1,0 +1,94 @@
+"""However the leader's pod ends, no other pod works beside a job that its published deadline covers.
+
+The applications have the default settings, and give the sidecar no proof that they have ended.
+"""
+
+import json
+
+import pytest
+
+from e2e.harness import kube
+from e2e.harness.report import Report
+from e2e.harness.work import Work, load, overlap_ms
+
+pytestmark = pytest.mark.e2e
+
+JOB_S = 8
+APPLICATIONS = {
+    "open-port": ({}, {}),
+    "closes-port": ({"CLOSES_PORT": 1}, {}),
+    "no-port": ({"PORT": 0}, {"readinessProbe": None}),
+}
+"""The variables and the container's fields."""
+LONG_HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["sleep", "60"]}}}}
+ENDINGS = {
+    "deletion": ((), 30, {}),
+    "eviction": (None, 30, {}),
+    "now": (("--now",), 30, {}),
+    "force": (("--force", "--grace-period=0"), 30, {}),
+    "expired-grace": ((), 2, {}),
+    "long-prestop": ((), 2, LONG_HOOK),
+}
+"""The options of ``kubectl delete`` (None for an eviction), the grace period, and the container's fields."""
+IN_CI = ("force", "no-port")
+
+
+def _evict(work: Work, pod: str) -> None:
+    body = work.folder.parent / "eviction.json"
+    body.write_text(json.dumps(work.body("policy/v1", "Eviction", pod)))
+    kube.kubectl("create", "--raw", f"/api/v1/namespaces/{work.space}/pods/{pod}/eviction", "-f", str(body))
+
+
+@pytest.mark.parametrize(
+    ("ending", "application"),
+    [
+        pytest.param(ending, application, marks=() if (ending, application) == IN_CI else pytest.mark.nightly)
+        for ending in ENDINGS
+        for application in APPLICATIONS
+    ],
+)
+def test_no_pod_works_beside_the_job_of_a_pod_that_ends(
+    work: Work, report: Report, ending: str, application: str
+) -> None:
+    options, grace_s, hook = ENDINGS[ending]
+    variables, fields = APPLICATIONS[application]
+    template = work.template({"JOB_S": JOB_S, **variables}, **fields, **hook)
+    template["spec"]["terminationGracePeriodSeconds"] = grace_s
+    work.declare("20s")
+    job = work.start(template)
+    if options is None:
+        _evict(work, job.pod)
+    else:
+        work.kubectl("delete", "pod", job.pod, "--wait=false", *options)
+    after = work.next_job(after=job)
+    kube.until("the old pod has no process", lambda: not kube.processes_of(job.uid))
+    last = [one for one in work.jobs() if one.uid == job.uid][-1]
+    report.add(
+        f"36 end of the leader's pod during a job, lease of 20s: {ending}, {application}",
+        two_work_s=round(overlap_ms(work.jobs()) / 1000, 3),
+        nobody_works_s=round((after.began_ms - last.last_ms) / 1000, 3),
+        load=load(),
+    )
+    assert last.last_ms < after.began_ms
+    assert bool(last.ended_ms) is (grace_s > JOB_S and not options), "the job is killed only without enough time"
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("duration", ["3s", "10m"])
+@pytest.mark.parametrize("application", ["open-port", "no-port"])
+def test_lease_is_released_after_a_clean_shutdown_without_proof(
+    work: Work, report: Report, duration: str, application: str
+) -> None:
+    """The lease of 10 minutes would outlast the test."""
+    variables, fields = APPLICATIONS[application]
+    work.declare(duration)
+    work.start(work.template(variables, **fields))
+    taken = []
+    for _ in range(5):
+        work.wait_ready(2)
+        job = work.next_job()
+        work.kubectl("delete", "pod", job.pod, "--wait=false")
+        after = work.next_job(after=job)
+        taken.append((after.began_ms - max(one.last_ms for one in work.jobs() if one.uid == job.uid)) / 1000)
+    name = f"36 clean shutdown without proof, lease of {duration}, {application}, until another works"
+    report.add_trials(name, "s", taken, bound_p50=3.5, load=load())
