@@ -9,11 +9,11 @@ import pytest
 
 from e2e.harness import kube
 from e2e.harness.report import Report
-from e2e.harness.work import Work, load, overlap_ms
+from e2e.harness.work import IMAGE, Work, load, overlap_ms
 
 pytestmark = pytest.mark.e2e
 
-JOB_S = 8
+JOB_S = 12
 APPLICATIONS = {
     "open-port": ({}, {}),
     "closes-port": ({"CLOSES_PORT": 1}, {}),
@@ -71,6 +71,20 @@ def test_no_pod_works_beside_the_job_of_a_pod_that_ends(
     )
     assert last.last_ms < after.began_ms
     assert bool(last.ended_ms) is (grace_s > JOB_S and not options), "the job is killed only without enough time"
+
+
+@pytest.mark.nightly
+def test_no_pod_works_beside_the_init_container_of_a_deleted_pod(work: Work) -> None:
+    """The kubelet signals the sidecar together with the init container, and gives both the whole grace period."""
+    template = work.template({"JOB_S": JOB_S, "PORT": 0}, readinessProbe=None)
+    idle = {"name": "idle", **IMAGE, "command": ["true"]}
+    template["spec"] |= {"initContainers": template["spec"]["containers"], "containers": [idle]}
+    work.declare("20s")
+    work.apply(template)
+    job = work.next_job()
+    work.kubectl("delete", "pod", job.pod, "--wait=false")
+    after = work.next_job(after=job)
+    assert 0 < [one for one in work.jobs() if one.uid == job.uid][-1].ended_ms < after.began_ms
 
 
 @pytest.mark.nightly

@@ -13,7 +13,7 @@ import pytest
 
 import leaderlease.blocking
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.sidecar import FILE_TERMINATING
+from leaderlease.parsing.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.sidecar.signs import is_listening
 from support import messages as said
 from support.application import Application
@@ -150,6 +150,22 @@ def test_h23_native_sidecar_releases_when_it_has_outlived_the_last_seconds_of_th
     second.until_leader()
     assert time.monotonic() > killed_s
     assert first.exit_code() == 0
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_h23_pod_with_init_containers_releases_early_only_if_its_application_had_started(
+    sidecars: Sidecars, applications: Callable[..., Application], has_started: bool
+) -> None:
+    application = applications()
+    first, _ = _pair(sidecars, f"init-{has_started:d}", "--app-port", str(application.port))
+    if has_started:
+        application.start()
+        _has_recorded(first, "is_listening")
+        application.kill()
+    (first.state / FILE_INIT_CONTAINERS).touch()
+    _stop_as_kubelet(first)
+    assert first.exit_code() == 0
+    assert (said.LEFT_TO_EXPIRE not in first.output) is has_started
 
 
 def test_h23_port_that_is_open_at_sigterm_shows_that_the_application_still_works(

@@ -16,6 +16,8 @@ THRESHOLD_MAX: Final = 100
 """The upper limit for a health check threshold, in consecutive results."""
 FILE_TERMINATING: Final = "terminating"
 """The file in the state directory that the pod's ``preStop`` hook creates."""
+FILE_INIT_CONTAINERS: Final = "has-init-containers"
+"""The hook also creates this file if the pod has ordinary init containers. The kubelet does not wait for those."""
 OUTLIVE_KUBELET_MS: Final = 2_800.0
 """A native sidecar that still runs this long after the kubelet's SIGTERM has outlived the pod's other containers.
 

@@ -19,7 +19,7 @@ from typing import Final
 
 from leaderlease.background.worker import Worker
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.sidecar import FILE_TERMINATING
+from leaderlease.parsing.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 
 POLL_S: Final = 0.2
 """Polling interval for the application's port, the lock file (while it is unlocked) and the ``terminating`` file."""
@@ -191,6 +191,10 @@ class StopHook:
     async def has_run(self) -> bool:
         """Return whether the kubelet has begun to stop this container."""
         return await self._worker.call(partial(os.access, self._path, os.F_OK))
+
+    async def has_init_containers(self) -> bool:
+        """Return whether the hook has reported that the pod has ordinary init containers."""
+        return await self._worker.call(partial(os.access, self._path.with_name(FILE_INIT_CONTAINERS), os.F_OK))
 
     async def watch(self, report: Callable[[], None]) -> None:
         """Call ``report`` once the hook has run."""

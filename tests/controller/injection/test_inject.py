@@ -132,6 +132,15 @@ def test_prestop_hook_tells_the_sidecar_that_the_kubelet_stops_it(drain: str) ->
     assert sidecar(pod)["lifecycle"] == {"preStop": {"exec": {"command": ["touch", f"{state}/terminating"]}}}
 
 
+@pytest.mark.parametrize(("fields", "is_reported"), [({}, True), ({"restartPolicy": "Always"}, False)])
+def test_prestop_hook_reports_init_containers_that_the_kubelet_does_not_wait_for(
+    fields: dict[str, str], is_reported: bool
+) -> None:
+    pod = inject(make("billing", {"initContainers": [{"name": "migrate", "image": "app:1", **fields}]}), INJECTION)
+    [state] = flags(pod)["--state-dir"]
+    assert (f"{state}/has-init-containers" in sidecar(pod)["lifecycle"]["preStop"]["exec"]["command"]) is is_reported
+
+
 def test_sidecar_does_not_require_ca_annotation_when_tls_is_disabled() -> None:
     pod = inject(make(), Injection(image="agent:1", endpoints=("node:7400",)))
     pod["metadata"]["annotations"] = {}

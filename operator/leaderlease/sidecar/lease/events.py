@@ -95,7 +95,7 @@ class TerminationStarted(Struct, frozen=True, kw_only=True):
 
     Attributes:
         has_drain: A ``--drain`` check will report the end of the application.
-        is_last: The kubelet has sent SIGTERM to a native sidecar, and the application's port is not open.
+        is_last: The kubelet has sent SIGTERM to a native sidecar, and nothing suggests that it is out of turn.
     """
 
     has_drain: bool
