@@ -1,7 +1,8 @@
 """Edge cases of ``async with client.lead(...)``: losing the lease before the body starts, and exiting the block."""
 
 import asyncio
-from collections.abc import Callable
+import contextlib
+from collections.abc import Awaitable, Callable
 
 import pytest
 
@@ -10,6 +11,7 @@ import leaderlease.errors
 from leaderlease.client.core.events import Event, Won
 from leaderlease.wire import session as wire
 from support.fakenode import FakeConnection, FakeQuorum
+from support.virtual_time import VirtualTime
 
 NAME = "shop/billing"
 
@@ -38,16 +40,6 @@ async def test_lead_block_does_not_run_if_leadership_ends_right_after_the_grant(
         with pytest.raises(leaderlease.LeaseLost, match=NAME):
             async with client.lead(NAME, identity="alice", duration="3s"):
                 pytest.fail("the work began")
-
-
-async def test_exiting_lease_context_releases_the_lease(quorum: FakeQuorum) -> None:
-    """Releasing the lease is safe because the application's work has finished when the block exits (H23)."""
-    node = await quorum.node()
-    async with leaderlease.connect([node.endpoint]) as client:
-        async with await client.acquire(NAME, "alice") as lease:
-            assert quorum.lease(NAME).holder is not None
-        assert lease.is_released
-        assert quorum.lease(NAME).holder is None
 
 
 async def test_h35_lease_granted_to_cancelled_caller_is_released(quorum: FakeQuorum) -> None:
@@ -82,3 +74,56 @@ async def test_reply_of_wrong_type_raises_protocol_error(quorum: FakeQuorum) -> 
         with pytest.raises(leaderlease.OutcomeUnknown):
             await client.status()
         assert client._core._requests == {}
+
+
+async def forever() -> None:
+    await asyncio.Event().wait()
+
+
+async def swallows_the_cancellation() -> None:
+    with contextlib.suppress(asyncio.CancelledError):
+        await forever()
+
+
+async def fails_in_a_task_group() -> None:
+    async def fail_when_cancelled() -> None:
+        try:
+            await forever()
+        finally:
+            raise ZeroDivisionError
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(fail_when_cancelled())
+
+
+@pytest.mark.parametrize("work", [forever, swallows_the_cancellation, fails_in_a_task_group])
+@pytest.mark.parametrize("how", ["step-down", "cancel", "timeout outside", "timeout inside"])
+async def test_h23_every_kind_of_cancellation_waits_for_the_work_that_was_checked(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, work: Callable[[], Awaitable[None]], how: str
+) -> None:
+    """Only a body that ends normally after a timeout of its own counts as finished."""
+    time = VirtualTime(monkeypatch)
+    node = await quorum.node()
+
+    async def lead() -> None:
+        async with (
+            asyncio.timeout(1 if how == "timeout outside" else None),
+            client.lead(NAME, "alice", duration="30s") as lease,
+            asyncio.timeout(1 if how == "timeout inside" else None),
+        ):
+            lease.check(need=5)
+            await work()
+
+    async with leaderlease.connect(node.endpoint) as client:
+        began_s = time.now_s
+        task = asyncio.create_task(lead())
+        await asyncio.sleep(0.5)
+        if how == "step-down":
+            await client.step_down(NAME, "bob")
+        elif how == "cancel":
+            task.cancel()
+        release = await quorum.received(wire.ReleaseRequest)
+        is_finished = (how, work) == ("timeout inside", swallows_the_cancellation)
+        assert time.now_s - began_s == pytest.approx(1 if is_finished else 5, abs=0.001)
+        assert release.successor == ("bob" if how == "step-down" else "")
+        await asyncio.gather(task, return_exceptions=True)

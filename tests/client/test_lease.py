@@ -105,3 +105,25 @@ def test_denial_and_failed_verification_are_falsy() -> None:
     assert not Denied(NAME, None, 7, None)
     assert not Verification(False, 7)
     assert Verification(True, 7)
+
+
+def test_h23_check_fails_if_another_thread_leaves_the_block_during_the_call() -> None:
+    """The block has not seen the end of this work, so it releases the lease at once."""
+    held = Held()
+    clock = held.lease._clock
+
+    def leave_meanwhile() -> Instant:
+        held.lease._clock = clock
+        assert held.lease._end_checks() == 0
+        return clock()
+
+    held.lease._clock = leave_meanwhile
+    with raises(LeaseLost, NAME):
+        held.lease.check(1)
+
+
+def test_check_remembers_only_the_latest_end_of_work() -> None:
+    lease = Held().lease
+    for need in (1, 2, 0.5, math.nan, -1, 0.25):
+        lease.check(need)
+    assert (len(lease._work_ends_ms), lease._end_checks()) == (1, 2)

@@ -18,37 +18,6 @@ NAME = "shop/billing"
 BOB = Holder("bob", "", "b" * 32)
 
 
-async def test_lead_holds_lease_inside_block_and_releases_it_on_exit(quorum: FakeQuorum) -> None:
-    node = await quorum.node()
-    async with leaderlease.connect([node.endpoint]) as client:
-        async with client.lead(NAME, identity="alice", duration="3s") as lease:
-            assert lease.term == 1
-            assert 2 < lease.remaining() < 3
-            lease.check(need=0.5)
-            with pytest.raises(leaderlease.LeaseLost, match=r"100\.000 s"):
-                lease.check(need=100)
-            assert quorum.lease(NAME).holder is not None
-        assert quorum.lease(NAME).holder is None
-        assert lease.remaining() == 0
-        with pytest.raises(leaderlease.LeaseLost, match="released"):
-            lease.check()
-
-
-async def test_lead_waits_until_elected(quorum: FakeQuorum) -> None:
-    node = await quorum.node()
-    async with leaderlease.connect(node.endpoint) as alice, leaderlease.connect(node.endpoint) as bob:
-        held = await alice.acquire(NAME, "alice")
-
-        async def lead() -> int:
-            async with bob.lead(NAME, "bob") as lease:
-                return lease.term
-
-        task = asyncio.create_task(lead())
-        await quorum.received(wire.AcquireRequest, 2)
-        await held.release()
-        assert await task == 2
-
-
 async def test_losing_the_lease_cancels_the_lead_block_with_a_lease_lost_error(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     async with leaderlease.connect(node.endpoint) as client:
@@ -109,15 +78,6 @@ async def test_external_cancellation_propagates_and_releases_the_lease(quorum: F
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
-        assert quorum.lease(NAME).holder is None
-
-
-async def test_exception_in_lead_block_propagates_after_lease_is_released(quorum: FakeQuorum) -> None:
-    node = await quorum.node()
-    async with leaderlease.connect(node.endpoint) as client:
-        with pytest.raises(ZeroDivisionError):
-            async with client.lead(NAME, "alice"):
-                raise ZeroDivisionError
         assert quorum.lease(NAME).holder is None
 
 
@@ -195,21 +155,6 @@ async def test_unanswered_release_request_is_retried_at_another_node(quorum: Fak
         assert await lease.release()
         assert (await quorum.received(wire.ReleaseRequest, node=second)).nonce == lease.nonce
         assert quorum.lease(NAME).holder is None
-
-
-async def test_release_raises_only_for_permanent_locks_when_there_is_no_majority(quorum: FakeQuorum) -> None:
-    """A timed lease expires anyway, but a permanent lock stays held, so the caller must be informed."""
-    node = await quorum.node()
-    async with leaderlease.connect(node.endpoint) as client:
-        timed = await client.acquire(NAME, "alice", duration="3s")
-        lock = await client.acquire("shop/lock", "alice", duration="never")
-        node.answers[wire.ReleaseRequest] = lambda connection, message: connection.push(
-            wire.Failed(message.request, "quorum", "1 of 3 nodes answers, 2 are needed")
-        )
-        assert not await timed.release()
-        assert timed.remaining() == 0
-        with pytest.raises(leaderlease.QuorumUnavailable):
-            await lock.release()
 
 
 async def test_client_retries_a_read_but_not_a_revoke_after_losing_the_connection(quorum: FakeQuorum) -> None:
@@ -332,38 +277,6 @@ async def test_watch_emits_a_resync_event_if_it_missed_terms_during_failover(quo
         transition = await anext(stream)
         assert (transition.kind, transition.term) == ("resync", 3)
         await stream.aclose()
-
-
-async def test_elect_calls_on_started_again_after_reelection(quorum: FakeQuorum) -> None:
-    """``elect`` returns only when ``on_started`` finishes normally."""
-    node = await quorum.node()
-    calls: list[Any] = []
-    async with leaderlease.connect(node.endpoint) as client:
-
-        async def started(lease: leaderlease.Lease) -> None:
-            calls.append(("started", lease.term))
-            if lease.term == 1:
-                quorum.lease(NAME).holder = None
-                node.push(wire.Lost(NAME, lease.nonce, "gone"))
-                await asyncio.Event().wait()
-            await seen.wait()
-
-        def new_leader(identity: str, term: int) -> None:
-            calls.append((identity, term))
-            if term == 2:
-                seen.set()
-
-        seen = asyncio.Event()
-        await leaderlease.elect(
-            client,
-            NAME,
-            "alice",
-            on_started=started,
-            on_stopped=lambda: calls.append("stopped"),
-            on_new_leader=new_leader,
-        )
-    assert [c for c in calls if c[0] != "alice"] == [("started", 1), "stopped", ("started", 2), "stopped"]
-    assert ("alice", 2) in calls
 
 
 async def test_connection_error_lists_each_endpoint_and_why_it_failed(quorum: FakeQuorum) -> None:

@@ -13,6 +13,7 @@ import pytest
 from leaderlease.background.worker import Worker
 from leaderlease.client import sdk
 from leaderlease.client.core.clock import Instant
+from leaderlease.client.lease import WAIT_POLL_S
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
 from leaderlease.wire import names
 from leaderlease.wire.names import Addresses
@@ -38,6 +39,22 @@ def elapsed_ms() -> int:
 async def settle() -> None:
     """Run all tasks and callbacks that are not waiting for a timer."""
     await asyncio.sleep(500 * TURN_S)
+
+
+class StoppedClock:
+    """The clock of all new clients. It moves only when the test changes ``now_s``, and works in any thread."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now_s = START_S
+        monkeypatch.setattr(sdk, "system_clock", lambda: (self._read, RHO_PPM_DEFAULT))
+
+    def _read(self) -> Instant:
+        return Instant(self.now_s * 1000, self.now_s * 1000)
+
+    async def advance(self, seconds: float) -> None:
+        """Move the clock, and give a client that would act too early the time to do so."""
+        self.now_s += seconds
+        await asyncio.sleep(2 * WAIT_POLL_S)
 
 
 class VirtualTime:

@@ -85,23 +85,28 @@ class _Block:
             return
         lease.on_change = None
         worker.remove_done_callback(self._worker_ended)
+        is_interrupted = kind is not None or self._is_cancelled or worker.cancelling() > self._cancelling
         is_ours = False
         if self._is_cancelled:
             # As in asyncio.timeout, only our own cancellation is converted into another exception.
             is_last = worker.uncancel() <= self._cancelling
             is_ours = is_last and kind is asyncio.CancelledError and worker is asyncio.current_task()
-        is_lost = lease.lost.is_set()
+        loss = lease._loss() if lease._is_lost else None
         is_asked = lease.step_down_requested.is_set()
-        await lease.release(lease.successor)
+        await lease._leave(is_interrupted=is_interrupted)
         if is_ours or kind is None:
-            if is_lost:
-                raise LeaseLost(f"{lease.name}: term {lease.term} was lost: {lease.reason}") from error
+            if loss is not None:
+                raise loss from error
             if is_asked and is_ours:
                 favour = f" in favour of {lease.successor}" if lease.successor else ""
                 raise LeaseLost(f"{lease.name}: asked to step down{favour}") from error
 
     def _stop(self) -> None:
-        if not self._is_cancelled and not self.worker.done():
+        if self.worker is _this_task():
+            # The body has ended its own lease. If it leaves the block without an `await`, a cancellation from here
+            # would reach the code after the block.
+            asyncio.get_running_loop().call_soon(self._stop)
+        elif self._lease.on_change is not None and not self._is_cancelled and not self.worker.done():
             self._is_cancelled = True
             self.worker.cancel()
 

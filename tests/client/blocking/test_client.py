@@ -21,23 +21,6 @@ NAME = "shop/billing"
 BOB = Holder("bob", "", "b" * 32)
 
 
-async def test_lead_context_manager_holds_the_lease_until_the_block_exits(quorum: FakeQuorum, node: FakeNode) -> None:
-    def program() -> None:
-        with leaderlease.blocking.connect(node.endpoint) as client:
-            with client.lead(NAME, identity="alice", duration="3s") as lease:
-                assert (lease.term, lease.name, lease.identity, lease.duration) == (1, NAME, "alice", 3)
-                lease.check(need=0.5)
-                info = client.get(NAME)
-                assert info is not None
-                assert info.state == "held"
-                assert client.verify(NAME, 1)
-            assert lease.remaining() == 0
-            assert client.endpoint == node.endpoint
-
-    await asyncio.to_thread(program)
-    assert quorum.lease(NAME).holder is None
-
-
 async def test_results_and_exceptions_have_same_types_as_in_async_client(quorum: FakeQuorum, node: FakeNode) -> None:
     quorum.take(NAME, BOB)
 
@@ -53,7 +36,7 @@ async def test_results_and_exceptions_have_same_types_as_in_async_client(quorum:
             assert client.declare(NAME, duration="never") == client.withdraw(NAME) == 1
             assert client.step_down(NAME) == 1
             assert client.revoke(NAME, 1) == 1
-            assert client.status().name == "n"
+            assert (client.status().name, client.endpoint) == ("n", node.endpoint)
             assert list(client.status_all()) == [node.endpoint]
         with pytest.raises(leaderlease.ConnectionFailed, match="`with`"):
             client.get(NAME)

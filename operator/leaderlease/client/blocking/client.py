@@ -114,7 +114,7 @@ class Client:
         """Return a context manager that waits for the lease on entry and releases it on exit.
 
         The body of the ``with`` block is never interrupted. If the lease is lost while the body runs, ``LeaseLost`` is
-        raised on exit.
+        raised on exit. After an exception, the release waits for the time that ``Lease.check`` has allowed.
 
         Args:
             name: The lease name, as ``namespace/name``.
@@ -197,14 +197,31 @@ class Client:
 
         A lease held by this client is released even if the call is interrupted.
         """
-        try:
-            inner = lease._inner if isinstance(lease, Lease) else lease
-            work = self._inner.release(inner, nonce=nonce, successor=successor, timeout=timeout)
+        if not isinstance(lease, Lease):
+            work = self._inner.release(lease, nonce=nonce, successor=successor, timeout=timeout)
             return self._call(work, is_kept=True)
+        if isinstance(lease._client, Client) and lease._client is not self:
+            return lease._client.release(lease, successor=successor, timeout=timeout)
+        lease._inner._work_ends_ms.clear()  # The caller says that the work has ended.
+        work = self._inner.release(lease._inner, successor=successor, timeout=timeout)
+        return self._end_lease(lease, work, is_kept=True) is not False
+
+    def _leave(self, lease: Lease, *, is_interrupted: bool) -> None:
+        """Release a lease at the end of a block. See ``leaderlease.Lease._leave``."""
+        self._end_lease(lease, lease._inner._leave(is_interrupted=is_interrupted), is_kept=False)
+
+    def _end_lease(self, lease: Lease, work: Coroutine[Any, Any, T], *, is_kept: bool) -> T | None:
+        """Run a release, and give up the lease if it is interrupted. Return None if ``close`` has ended the lease."""
+        try:
+            return self._call(work, is_kept=is_kept)
+        except ConnectionFailed:
+            if self._loop is None and (lease.lost.is_set() or lease.is_released):
+                return None
+            raise
         except LeaderLeaseError:
             raise
         except BaseException:
-            if isinstance(lease, Lease) and lease._ticket is not None:
+            if lease._ticket is not None:
                 lease._ticket.void()
             raise
 
@@ -370,7 +387,7 @@ class Client:
         arguments.functions(on_lost=on_lost)
 
         async def ask() -> Lease | Denied:
-            answer = await ticket.redeem(request(), self._inner._release_unconfirmed)
+            answer = await ticket.redeem(request(), self._inner._abandon)
             if isinstance(answer, Denied):
                 return answer
             lease = Lease(answer, self, on_lost, ticket)

@@ -12,7 +12,6 @@ from typing import Final, Protocol, Self
 from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
-from leaderlease.errors import LeaseLost
 from leaderlease.log_fields import about
 
 THREAD_RETRY_S: Final = 0.1
@@ -22,13 +21,16 @@ logger = logging.getLogger("leaderlease.lease")
 
 
 class Releases(Protocol):
-    """The client interface that ``Lease.renew`` and ``Lease.release`` delegate to."""
+    """The client interface that ``Lease`` delegates to."""
 
     def renew(self, lease: "Lease", *, timeout: float | None = None) -> bool:
         """Renew a lease at once. See ``leaderlease.Client.renew``."""
 
     def release(self, lease: "Lease", *, successor: str = "") -> bool:
         """Release a lease. See ``leaderlease.Client.release``."""
+
+    def _leave(self, lease: "Lease", *, is_interrupted: bool) -> None:
+        """Release a lease at the end of a block."""
 
 
 class Lease:
@@ -139,7 +141,7 @@ class Lease:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if not elsewhere(self._process):
-            self.release(self.successor)
+            self._client._leave(self, is_interrupted=kind is not None)
 
     def _fork_safe_event(self, event: threading.Event) -> threading.Event:
         """Return ``event``, or an already set event if called in a forked child process.
@@ -197,6 +199,8 @@ class Lead(ContextDecorator):
         ticket = Ticket()
         try:
             lease = self._acquire(ticket)
+            if lease._inner._is_lost:
+                raise lease._inner._loss()
             self._held.append((threading.get_ident(), lease))
             return lease
         except BaseException:
@@ -211,13 +215,11 @@ class Lead(ContextDecorator):
         lease = entry[1]
         if elsewhere(lease._process):
             return
-        is_lost = lease.lost.is_set() or lease.remaining() <= 0
-        lease.release(lease.successor)
+        loss = lease._inner._loss() if lease._inner._is_lost else None
+        lease.__exit__(kind, error, trace)
         self._held.remove(entry)
-        if is_lost and kind is None:
-            raise LeaseLost(
-                f"{lease.name}: term {lease.term} was lost: {lease.reason or 'the lease was not renewed in time'}"
-            )
+        if loss is not None and kind is None:
+            raise loss
 
     def __del__(self) -> None:
         # An exception interrupted ``__enter__`` or ``__exit__``, so nothing else will release these leases.
