@@ -1,5 +1,6 @@
 """The objects that the chart renders for each set of test values, and the values that it rejects."""
 
+import base64
 import importlib.util
 import json
 import math
@@ -8,6 +9,7 @@ import textwrap
 from typing import Any
 
 import pytest
+import trustme
 import yaml
 
 from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, pick, read
@@ -410,3 +412,11 @@ def test_pods_in_the_billing_example_are_candidates_for_the_example_lease() -> N
     candidates = lease["spec"]["candidates"]
     assert candidates["podSelector"]["matchLabels"].items() <= labels.items()
     assert template["spec"]["serviceAccountName"] in candidates["serviceAccountNames"]
+
+
+def test_private_key_in_the_webhook_ca_bundle_is_not_published(helm: Helm) -> None:
+    authority = trustme.CA()
+    pem, key = authority.cert_pem.bytes(), authority.private_key_pem.bytes()
+    secrets = {"node": "n", "operator": "o", "webhook": "w", "webhookCABundle": (pem + key + pem).decode()}
+    text = helm.text({"tls": {"mode": "existingSecret", "existingSecret": secrets}})
+    assert set(map(base64.b64decode, re.findall(r"caBundle: (.*)", text))) == {pem + pem}

@@ -77,17 +77,19 @@ def test_lease_option_adds_inject_label_to_unlabelled_workload(run_inject: Cli) 
 def test_inject_embeds_the_ca_file_only_if_it_is_valid_and_has_no_private_key(run_inject: Cli, tmp_path: Path) -> None:
     """The CA file may use any encoding that clients accept.
 
-    Private keys are rejected, because the contents are stored in a publicly readable pod annotation.
+    Private keys are dropped, because the contents are stored in a publicly readable pod annotation.
     """
-    pem = trustme.CA().cert_pem.bytes().decode()
+    authority = trustme.CA()
+    pem = authority.cert_pem.bytes().decode()
+    with_key = pem.encode() + authority.private_key_pem.bytes()
     text = yaml.safe_dump(workload("Deployment"))
     indented = "".join(f"    {line}\r\n" for line in pem.splitlines())
-    for saved in (pem.encode(), indented.encode("utf-16"), f"\ufeff# Zürich\n{pem}".encode()):
+    for saved in (pem.encode(), with_key, indented.encode("utf-16"), f"\ufeff# Zürich\n{pem}".encode()):
         (tmp_path / "ca.crt").write_bytes(saved)
         code, out, err = run_inject(text, "--tls-ca", str(tmp_path / "ca.crt"))
         assert code == 0, err
-        assert pem in yaml.safe_load(out)["spec"]["template"]["metadata"]["annotations"]["leaderlease.dev/ca"]
-    for bad in (pem + "-----BEGIN PRIVATE KEY-----\n", pem[:200] + pem[300:], pem[:200], "no certificate"):
+        assert pem == yaml.safe_load(out)["spec"]["template"]["metadata"]["annotations"]["leaderlease.dev/ca"]
+    for bad in (pem[:200] + pem[300:], pem[:200], "no certificate"):
         (tmp_path / "bad.crt").write_text(bad)
         ran = run_inject(text, "--tls-ca", str(tmp_path / "bad.crt"))
         refused(ran, 2, ("--tls-ca", "bad.crt"))

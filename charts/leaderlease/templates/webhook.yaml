@@ -112,6 +112,6 @@ service: {name: {{ include "leaderlease.fullname" . }}-webhook, namespace: {{ .R
 {{- if eq .Values.tls.mode "selfSigned" }}
 caBundle: {{ index (include "leaderlease.selfSigned" . | fromYaml) "webhook" "ca" | b64enc }}
 {{- else if eq .Values.tls.mode "existingSecret" }}
-caBundle: {{ .Values.tls.existingSecret.webhookCABundle | b64enc }}
+caBundle: {{ include "leaderlease.certificates" .Values.tls.existingSecret.webhookCABundle | b64enc | quote }}
 {{- end }}
 {{- end -}}

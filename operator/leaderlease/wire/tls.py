@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import decode, read_bytes
-from leaderlease.wire.pems import Files, Pems
+from leaderlease.wire.pems import Files, Pems, certificates_in
 
 if TYPE_CHECKING:
     import ssl
@@ -140,13 +140,15 @@ def read(files: Files, *, waits: bool = True) -> Pems:
 
 
 def read_ca_bundle(ca: Path, *, waits: bool = True) -> str:
-    """Read a CA certificate file and normalize it to plain PEM, removing any indentation copied from YAML.
+    """Read a CA file, and return only its certificates. The result is safe to publish, even if the file has a key.
 
     Raises:
         ConfigError: The file cannot be read, or contains no certificate.
     """
     _, text = _read(flag=CA_FLAG, path=ca, marks=("CERTIFICATE",), what="certificate", waits=waits)
-    return "".join(f"{line.strip()}\n" for line in text.encode("ascii", "ignore").decode().splitlines())
+    if not (bundle := "".join(certificates_in(text))):
+        raise ConfigError(f"{CA_FLAG} {ca} must contain a certificate in PEM format")
+    return bundle
 
 
 def check_ca_bundle(ca: Path | None, bundle: str) -> None:

@@ -10,10 +10,11 @@ import trustme
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, Pod, certificates_digest, pod_of
-from leaderlease.controller.pki.ca_bundle import CaBundle, plan_ca_bundle
+from leaderlease.controller.pki.ca_bundle import CaBundle, plan_ca_bundle, read_ca_bundle
 
 SPEC = {"initContainers": [{"name": "leaderlease"}]}
 OLD, NEW = (trustme.CA().cert_pem.bytes().decode() for _ in range(2))
+KEY = trustme.CA().private_key_pem.bytes().decode()
 
 
 def body(name: str = "billing-0", ca: str = OLD, **annotations: str) -> dict[str, Any]:
@@ -29,8 +30,8 @@ def pod(ca: str = OLD, **changes: Any) -> Pod:
 
 
 def test_pod_with_outdated_ca_bundle_is_updated() -> None:
-    """The pod gets both CAs during a rotation, and only the new one afterwards."""
-    for has, wanted in ((OLD, OLD + NEW), (OLD + NEW, NEW), (OLD, NEW)):
+    """The pod gets both CAs during a rotation, and only the new one afterwards. A private key is removed."""
+    for has, wanted in ((OLD, OLD + NEW), (OLD + NEW, NEW), (OLD, NEW), (OLD + KEY, OLD)):
         assert plan_ca_bundle(pod(has), wanted, is_ours=True) == [Annotate(pod(has), "leaderlease.dev/ca", wanted)]
 
 
@@ -63,6 +64,33 @@ def test_certificate_digest_ignores_order_whitespace_and_duplicates() -> None:
     assert certificates_digest(OLD + NEW) == certificates_digest(f"# both\n{NEW}  \n{OLD}{NEW}")
     assert certificates_digest(OLD) != certificates_digest(OLD + NEW)
     assert certificates_digest("none") == ""
+
+
+@pytest.mark.parametrize(
+    ("content", "published"),
+    [
+        (OLD + KEY, OLD),
+        (f"{KEY}subject=ca-1\n{OLD}{KEY[:99]}\n{NEW}".replace("\n", "\r\n  "), OLD + NEW),
+        (OLD + NEW.replace("CERTIFICATE", "X509 CERTIFICATE"),) * 2,
+        (OLD + "".join(f"# {line}" for line in NEW.splitlines(True)), OLD),
+    ],
+    ids=["key", "keys and notes", "old label", "commented out"],
+)
+def test_only_the_certificates_of_a_ca_file_are_published(tmp_path: Path, content: str, published: str) -> None:
+    (tmp_path / "ca.crt").write_text(content)
+    assert read_ca_bundle(tmp_path / "ca.crt") == published
+
+
+@pytest.mark.parametrize(
+    "content",
+    [OLD + NEW[:200], f"{OLD}{NEW[:200]}\n{NEW}", OLD + KEY.replace("EC PRIVATE KEY", "CERTIFICATE"), f"# {OLD}"],
+    ids=["half written", "damaged in the middle", "key with the label of a certificate", "no certificate"],
+)
+def test_ca_file_with_a_damaged_certificate_is_refused(tmp_path: Path, content: str) -> None:
+    """Dropping that certificate would make all pods stop trusting it."""
+    (tmp_path / "ca.crt").write_text(content)
+    with pytest.raises(ValueError, match=r"ca\.crt"):
+        read_ca_bundle(tmp_path / "ca.crt")
 
 
 def known(quorum_of: str = "leaderlease-system") -> Cache:

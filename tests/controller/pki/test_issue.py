@@ -11,7 +11,9 @@ from cryptography import x509
 from leaderlease.controller.actions import Apply
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.pki.issue import (
+    CA,
     Lifetimes,
+    Pair,
     new_ca,
     plan_certificates,
     plan_webhook,
@@ -262,3 +264,8 @@ def test_webhook_configuration_is_patched_only_when_ca_bundle_differs() -> None:
     [action] = plan_webhook("hooks", {"webhooks": [entry, {"name": "replicas.leaderlease.dev"}]}, authority)
     assert isinstance(action, Apply)
     assert [one["clientConfig"] for one in action.body["webhooks"]] == [entry["clientConfig"]] * 2
+
+
+def test_key_beside_the_certificate_of_a_ca_is_not_in_its_bundle() -> None:
+    pair = new_ca("ours", NOW, 1)
+    assert CA(Pair(pair.certificate + pair.key, pair.key), previous=pair.key).bundle == pair.certificate

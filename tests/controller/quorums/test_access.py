@@ -13,8 +13,7 @@ from leaderlease.controller.quorums.access import access_of
 from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 
-OLD, NEW = trustme.CA(), trustme.CA()
-CA = OLD.cert_pem.bytes().decode()
+CA = trustme.CA().cert_pem.bytes().decode()
 ACCOUNTS = {"LEADERLEASE_VIEWER_ACCOUNT": "system/viewer", "LEADERLEASE_ADMINISTRATOR_ACCOUNT": "system/boss"}
 PLACE = {"namespace": "system", "statefulSet": "node", "podSelector": "app=ours,part=node", "port": 7400}
 NODES = NodeSet("node", 3, "one", None, 0)
@@ -48,13 +47,6 @@ def test_access_names_the_accounts_and_the_port_that_the_nodes_were_given() -> N
 )
 def test_access_names_no_account_that_would_not_work(variables: dict[str, str], audience: str) -> None:
     assert access_of(stateful_set(**variables), ca=None, audience=audience) == PLACE
-
-
-def test_access_has_all_certificates_of_the_ca_file_and_nothing_else() -> None:
-    new = NEW.cert_pem.bytes().decode()
-    key = OLD.private_key_pem.bytes().decode()
-    content = f"# ours\n{CA}{key}-----BEGIN CERTIFICATE-----\n{key}{new}"
-    assert access_of(stateful_set(), ca=content, audience="") == {**PLACE, "ca": CA + new}
 
 
 def test_access_is_unknown_until_the_ca_has_been_read() -> None:

@@ -53,6 +53,7 @@ def test_l16_everyone_can_read_the_certificates_and_only_the_owner_the_key(
     tmp_path: Path, api: ScriptedApiServer
 ) -> None:
     shared, state = tmp_path / "shared", tmp_path / "state"
+    write(tmp_path / "account/ca.crt", api.authority.private_key_pem.bytes() + api.authority.cert_pem.bytes())
     before = os.umask(0o077)
     try:
         own = own_certificate(PassThrough(shared, state, "127.0.0.1"))
@@ -99,7 +100,6 @@ DAMAGES: dict[str, Callable[[], bytes]] = {
     "empty": lambda: b"",
     "not text": lambda: bytes(range(256)),
     "another key": lambda: _pair()[0] + _pair()[1],
-    "key last": lambda: b"".join(reversed(_pair())),
     "another address": lambda: b"".join(_pair("127.0.0.2")),
 }
 

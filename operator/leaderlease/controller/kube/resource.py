@@ -12,6 +12,7 @@ from leaderlease.controller.kube.sidecar_container import SidecarContainer, read
 from leaderlease.parsing.times import parse_duration
 from leaderlease.parsing.values import SWITCHES, split_list
 from leaderlease.paxos.lease import DURATION_MAX_MS
+from leaderlease.wire.pems import certificates_in
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import LOCK_DELAY, MODE, NO_FAILBACK, PREFERENCE, RENEW_DEADLINE, RETRY_PERIOD, can_retry
 
@@ -68,7 +69,6 @@ PROBE_PERIOD_S: Final = 10
 
 Json = dict[str, Any]
 _DRAIN: Final = re.compile(r"""(?:^|\s)--drain[=\s]+["']?([^\s"']*)""")
-_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", re.DOTALL)
 
 
 class Kind(msgspec.Struct, frozen=True):
@@ -326,9 +326,12 @@ def is_admitted(declared: Spec, pod: Pod) -> bool:
 
 
 def certificates_digest(pem: str) -> str:
-    """Return an order-independent digest of the certificates in ``pem``, or an empty string if there are none."""
-    blocks = sorted({"".join(block.split()) for block in _CERTIFICATE.findall(pem)})
-    return hashlib.sha256("\n".join(blocks).encode()).hexdigest()[:16] if blocks else ""
+    """Return an order-independent digest of the certificates in ``pem``, or an empty string if there are none.
+
+    A private key changes the digest, so that the operator replaces an annotation that 0.10.0 wrote with one.
+    """
+    blocks = sorted({"".join(block.split()) for block in certificates_in(pem)})
+    return hashlib.sha256(f"{blocks}{'PRIVATE KEY' in pem}".encode()).hexdigest()[:16] if blocks else ""
 
 
 class Port(msgspec.Struct, frozen=True, rename="camel"):

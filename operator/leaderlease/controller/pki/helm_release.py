@@ -27,6 +27,7 @@ from leaderlease.controller.pki.issue import (
     SECRET,
     WEBHOOKS,
 )
+from leaderlease.wire.pems import certificates_in
 
 ANNOTATION_CHANGED: Final = f"{GROUP}/changed-at"
 """The annotation that records when a Secret's data last changed, in Unix seconds.
@@ -51,7 +52,6 @@ KEPT: Final = (
     "Secret {} keeps its current certificates, because the update does not increase its "
     f"annotation {ANNOTATION_CHANGED}"
 )
-_PEM_END: Final = b"-----END CERTIFICATE-----"
 
 
 def release_of(secret: Json | None) -> str:
@@ -143,7 +143,7 @@ def _describe(data: Json) -> dict[str, str]:
     """Return the expiry, DNS name and issuer annotations for a TLS Secret, computed as in the Helm chart."""
     certificate = x509.load_pem_x509_certificate(base64.b64decode(data["tls.crt"]))
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    signer = base64.b64decode(data["ca.crt"]).partition(_PEM_END)[0] + _PEM_END
+    signer = "".join(certificates_in(base64.b64decode(data["ca.crt"]))[:1]).encode()
     return {
         ANNOTATION_END: str(int(certificate.not_valid_after_utc.timestamp())),
         ANNOTATION_NAMES: hashlib.sha256(",".join(names.get_values_for_type(x509.DNSName)).encode()).hexdigest(),

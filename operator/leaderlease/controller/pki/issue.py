@@ -17,7 +17,6 @@ import base64
 import binascii
 import datetime
 import ipaddress
-import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -31,6 +30,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from leaderlease.controller.actions import Action, Apply
 from leaderlease.controller.kube.resource import GROUP, LABEL_MANAGED, MANAGER, Json, Kind
 from leaderlease.errors import ConfigError
+from leaderlease.wire.pems import certificates_in
 
 SECRET: Final = Kind(name="Secret", group="", version="v1", plural="secrets")
 WEBHOOKS: Final = Kind(
@@ -55,7 +55,6 @@ LEEWAY: Final = datetime.timedelta(minutes=5)
 """How far new certificates are backdated, to allow for clock skew."""
 CA_OF: Final = {"node": "node", "operator": "node", "webhook": "webhook"}
 """Maps each certificate to the CA that signs it (rule 1)."""
-_CERTIFICATE: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 USAGES: Final = {
     "node": (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH),
     "operator": (ExtendedKeyUsageOID.CLIENT_AUTH,),
@@ -122,7 +121,7 @@ class CA(msgspec.Struct, frozen=True):
     def bundle(self) -> bytes:
         """The PEM bundle of all trusted CA certificates, starting with the signing CA."""
         others = (self.coming.certificate if self.coming else b"", self.previous)
-        return b"".join(one.rstrip() + b"\n" for one in (self.signer.certificate, *others) if one)
+        return "".join(certificates_in(b"\n".join((self.signer.certificate, *others)))).encode()
 
 
 def next_ca(kind: str, found: CA, asked: str, lifetimes: Lifetimes, now: datetime.datetime) -> CA:
@@ -188,10 +187,10 @@ def plan_certificates(
         asked = _annotation(secret, ANNOTATION_ROTATE)
         if before is None:
             signer = new_ca(_name_of(kind), now, lifetimes.ca_days)
-            lost = _CERTIFICATE.search(_text(found.get(f"{prefix}-{kind}-tls"), "ca.crt"))
+            lost = certificates_in(_text(found.get(f"{prefix}-{kind}-tls"), "ca.crt"))
             after = CA(signer, rotated=asked)
-            if lost is not None:
-                after = CA(Pair(lost[0] + b"\n", b""), signer, since=now, rotated=asked)
+            if lost and "-----END" in lost[0]:
+                after = CA(Pair(lost[0].encode(), b""), signer, since=now, rotated=asked)
         else:
             after = next_ca(kind, before, asked, lifetimes, now)
         # Helm cannot remove an entry that it did not write, so the chart empties it.

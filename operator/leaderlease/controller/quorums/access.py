@@ -1,17 +1,15 @@
 """Describes how to reach the operator's own nodes from outside the cluster, for ``status.access`` of the LeaderQuorum.
 
 Rule 1: the names come from the nodes' StatefulSet, so they are those that the nodes were given.
-Rule 2: everybody who may read the LeaderQuorum sees the result. It takes nothing but certificates from the CA file.
+Rule 2: everybody who may read the LeaderQuorum sees the result. So it contains no secret.
 """
 
-import re
 from typing import Final
 
 from leaderlease.client.transport.endpoints import PORT_DEFAULT
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.quorums.nodes import container_settings, pod_selector
 
-_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
 _ACCOUNTS: Final = {"viewer": "LEADERLEASE_VIEWER_ACCOUNT", "administrator": "LEADERLEASE_ADMINISTRATOR_ACCOUNT"}
 
 
@@ -20,7 +18,7 @@ def access_of(stateful_set: Json, *, ca: str | None, audience: str) -> Json | No
 
     Args:
         stateful_set: The nodes' StatefulSet.
-        ca: The content of the CA file. It is empty until the file has been read, and None without TLS.
+        ca: The result of ``read_ca_bundle``. It is empty until the file has been read, and None without TLS.
         audience: The audience of the tokens that the nodes accept, or empty if they accept none.
     """
     metadata = stateful_set["metadata"]
@@ -33,9 +31,9 @@ def access_of(stateful_set: Json, *, ca: str | None, audience: str) -> Json | No
         "port": int(port) if port.isdecimal() else PORT_DEFAULT,
     }
     if ca is not None:
-        access["ca"] = "".join(f"{block}\n" for block in _CERTIFICATE.findall(ca))
-        if not access["ca"]:
+        if not ca:
             return None
+        access["ca"] = ca
     prefix = f"{metadata['namespace']}/"
     accounts = {field: settings.get(variable) or "" for field, variable in _ACCOUNTS.items()}
     if audience and all(account.startswith(prefix) for account in accounts.values()):

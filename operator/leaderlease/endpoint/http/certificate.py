@@ -15,7 +15,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import read_bytes
 from leaderlease.sidecar.identity import write_atomically
 from leaderlease.wire import tls
-from leaderlease.wire.pems import Pems
+from leaderlease.wire.pems import Pems, certificates_in
 
 FILE_KEY: Final = "pass-through.pem"
 """Key and certificate in one file, so that they are replaced together."""
@@ -24,7 +24,6 @@ ISSUE_MAX_S: Final = 60.0
 OP_IGNORE_UNEXPECTED_EOF: Final[int] = getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
 """Missing before OpenSSL 3."""
 
-_BEGIN: Final = b"-----BEGIN CERTIFICATE-----"
 
 log = logging.getLogger("leaderlease.endpoint")
 
@@ -78,10 +77,9 @@ def _issue(host: str) -> bytes:
 
 
 def _load(pair: bytes, host: str) -> Own:
-    certificate = _BEGIN + pair.partition(_BEGIN)[2]
-    if b"PRIVATE" in certificate or b"ENCRYPTED" in pair:
-        # The first would publish the key in ca.crt, and for the second OpenSSL would ask for a password.
-        raise ValueError("not a plain key followed by its certificate")
+    certificate = "".join(certificates_in(pair)).encode()
+    if b"ENCRYPTED" in pair:
+        raise ValueError("the key is encrypted")  # OpenSSL would ask for a password.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])

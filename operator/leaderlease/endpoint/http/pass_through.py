@@ -19,6 +19,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
 from leaderlease.parsing.files import read_bytes
 from leaderlease.sidecar.identity import write_atomically
+from leaderlease.wire.pems import certificates_in
 from leaderlease.wire.tls import PEM_BYTES_MAX
 
 VARIABLE_ACCOUNT: Final = "LEADERLEASE_SERVICE_ACCOUNT_DIR"
@@ -120,11 +121,12 @@ class PassThrough:
 
     def _read_ca(self) -> bytes:
         try:
-            return read_bytes(self._account / FILE_CA, "the cluster's CA", PEM_BYTES_MAX, waits=False)
+            content = read_bytes(self._account / FILE_CA, "the cluster's CA", PEM_BYTES_MAX, waits=False)
         except ConfigError as error:
             raise ConfigError(
                 f"{error}; --pass-through needs the pod's service account, or its directory in {VARIABLE_ACCOUNT}"
             ) from error
+        return "".join(certificates_in(content)).encode()
 
     def _trusting(self, ca: bytes) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -135,7 +137,7 @@ class PassThrough:
         # A body that ends with its connection is complete only if TLS says so.
         context.options &= ~OP_IGNORE_UNEXPECTED_EOF
         try:
-            context.load_verify_locations(cadata=ca.decode("ascii", "ignore"))
+            context.load_verify_locations(cadata=ca.decode())
         except (ssl.SSLError, ValueError) as error:
             raise ConfigError(
                 f"the cluster's CA {self._account / FILE_CA} must contain certificates in PEM format"
