@@ -10,7 +10,7 @@ from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts
 from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
-from leaderlease.diagnosis.similar import similar_leases, similar_words
+from leaderlease.diagnosis.similar import MISSING_MAX, similar_leases, similar_words
 from leaderlease.wire.session import Applicant
 
 LABEL: Final = "leaderlease.dev/inject"
@@ -197,7 +197,7 @@ def _labelling_mistakes(facts: Facts, pod: PodFacts) -> Iterator[Cause]:
     if short in pod.annotated.split(".") or (pod.annotated and pod.is_selected and not pod.leases):
         message = f"has {LABEL} as an annotation, where it has no effect"
         yield Cause(causes.INJECT_AS_ANNOTATION, message, advice, command)
-    for missing in sorted(other for other in pod.leases if f"{facts.namespace}/{other}" not in facts.names):
+    for missing in sorted(one for one in pod.leases if f"{facts.namespace}/{one}" not in facts.names)[:MISSING_MAX]:
         if pod.is_selected or _is_closest(facts, missing):
             message = f"asks for the lease {missing}, which does not exist"
             yield Cause(causes.LABEL_TYPO, message, advice, command)

@@ -1,17 +1,30 @@
 """Finds the names that a misspelt name may stand for."""
 
 import difflib
+import heapq
 from collections.abc import Iterable
 from typing import Final
 
 SIMILARITY_MIN: Final = 0.7
 """The least difflib ratio of two names that count as similar. Two swapped letters out of four give 0.75."""
 SIMILAR_MAX: Final = 3
+COMPARED_MAX: Final = 16
+"""How many words are compared with one word in full. That takes cubic time, and tenants choose the words."""
+MISSING_MAX: Final = 4
+"""For how many of a pod's missing leases similar names are searched. One annotation can name tens of thousands."""
 
 
 def similar_words(word: str, words: Iterable[str]) -> list[str]:
     """Return the words that resemble ``word``, the closest first."""
-    return difflib.get_close_matches(word, set(words), SIMILAR_MAX, SIMILARITY_MIN)
+    of_like_length = {one for one in words if len(word) <= 2 * len(one)}
+    matcher = difflib.SequenceMatcher(b=word if of_like_length else "")
+
+    def shared_letters(other: str) -> tuple[float, str]:
+        matcher.set_seq1(other)
+        return matcher.quick_ratio(), other
+
+    nearest = heapq.nlargest(COMPARED_MAX, of_like_length, key=shared_letters)
+    return difflib.get_close_matches(word, nearest, SIMILAR_MAX, SIMILARITY_MIN) if nearest else []
 
 
 def similar_leases(name: str, names: Iterable[str]) -> list[str]:

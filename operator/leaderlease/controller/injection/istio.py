@@ -18,17 +18,24 @@ REDIRECTORS: Final = ("istio-init", "istio-validation")
 """Names of the Istio init containers that take the excluded inbound ports in their ``-d`` argument."""
 
 
-def original_probe(spec: Json, probe: Any) -> Any:
-    """Return a probe as it was before Istio rewrote it, or None if the original cannot be determined."""
-    path = value_at(probe, ("httpGet", "path"))
+def rewritten_probes(spec: Json) -> Any:
+    """Return the original probes by their rewritten paths, or None if the pod has no Istio proxy."""
     proxy = next((one for one in containers_of(spec) if one.get("name") == PROXY), None)
-    if proxy is None or not isinstance(path, str) or not path.startswith(REWRITTEN):
-        return probe
+    if proxy is None:
+        return None
     text = next((one.get("value") for one in proxy.get("env") or () if one.get("name") == VARIABLE_PROBES), None)
     try:
-        return value_at(msgspec.json.decode(str(text)), (path,))
+        return msgspec.json.decode(str(text)) or {}
     except (ValueError, RecursionError):
-        return None
+        return {}
+
+
+def original_probe(rewritten: Any, probe: Any) -> Any:
+    """Return a probe as it was before Istio rewrote it, or None if ``rewritten_probes`` does not have the original."""
+    path = value_at(probe, ("httpGet", "path"))
+    if rewritten is None or not isinstance(path, str) or not path.startswith(REWRITTEN):
+        return probe
+    return value_at(rewritten, (path,))
 
 
 def exclude_inbound(annotations: Json, spec: Json, port: int) -> None:

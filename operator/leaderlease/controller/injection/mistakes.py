@@ -20,7 +20,7 @@ from leaderlease.parsing.workloads import value_at
 
 def about_own_ports(spec: Json, asked: Collection[str], port: int, pod_port: int) -> Iterator[str]:
     """Yield a warning for each default sidecar port that may conflict with an application port (rule 2)."""
-    probed = [probe for container in containers_of(spec) for probe in probes(spec, container)]
+    probed = probes(spec, containers_of(spec))
     # The kubelet cannot reach the local API, which listens on 127.0.0.1.
     if "port" not in asked and any(probe.port == port for probe in probed):
         yield (
@@ -45,7 +45,7 @@ def about_watched_port(spec: Json, key: str, port: int | None, ours: Collection[
     if port is None:
         return
     containers = containers_of(spec)
-    named = {probe.port for one in containers for probe in probes(spec, one)}.union(*map(declared_ports, containers))
+    named = {probe.port for probe in probes(spec, containers)}.union(*map(declared_ports, containers))
     named -= set(ours)
     if port in ours:
         yield f"annotation {GROUP}/{key}: {port} is a port of the sidecar: specify a port of the application"

@@ -3,12 +3,12 @@
 ``leaderlease inject`` does not validate probes, so malformed ones are ignored.
 """
 
-from collections.abc import Collection, Iterator
-from typing import Final
+from collections.abc import Collection, Iterable, Iterator
+from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.injection.istio import original_probe
+from leaderlease.controller.injection.istio import original_probe, rewritten_probes
 from leaderlease.controller.kube.resource import Json, application_container, containers_of
 from leaderlease.parsing.hosts import PORT_MAX
 from leaderlease.parsing.workloads import value_at
@@ -16,6 +16,8 @@ from leaderlease.parsing.workloads import value_at
 LEASE_PATHS: Final = ("/leader", "/v1/leases", "/v1/events")
 OTHER_PATHS: Final = ("/", "/livez", "/readyz", "/metrics")
 """Sidecar paths that an application may also serve."""
+PATH_CHARS_MAX: Final = 64
+"""Enough to recognize these paths. With Istio, every container of a pod can refer to the same long path."""
 LOG_SHIPPERS: Final = frozenset(
     ("fluent-bit", "fluentbit", "fluentd", "filebeat", "promtail", "vector", "alloy", "otel-collector", "log-shipper")
 )
@@ -28,7 +30,7 @@ class Probe(msgspec.Struct, frozen=True):
     Attributes:
         action: ``httpGet``, ``tcpSocket`` or ``grpc``.
         is_tls: Whether this is an ``httpGet`` probe that uses HTTPS.
-        path: The path of an ``httpGet`` probe, without the query string.
+        path: The start of the path of an ``httpGet`` probe, without the query string.
     """
 
     port: int
@@ -48,16 +50,22 @@ class Probe(msgspec.Struct, frozen=True):
         return self.action == "tcpSocket" or (self.action == "httpGet" and not self.is_tls and is_served)
 
 
-def probes(spec: Json, container: Json) -> Iterator[Probe]:
-    """Yield a container's readiness, liveness and startup probes, except those that target another ``host``."""
+def probes(spec: Json, containers: Iterable[Json]) -> list[Probe]:
+    """Return the containers' readiness, liveness and startup probes, except those that target another ``host``."""
+    rewritten = rewritten_probes(spec)
+    return [probe for container in containers for probe in _probes_of(container, rewritten)]
+
+
+def _probes_of(container: Json, rewritten: Any) -> Iterator[Probe]:
     named = {one["name"]: one.get("containerPort") for one in container.get("ports") or () if one.get("name")}
     for kind in ("readinessProbe", "livenessProbe", "startupProbe"):
-        probe = original_probe(spec, container.get(kind))
+        probe = original_probe(rewritten, container.get(kind))
         for action in ("httpGet", "tcpSocket", "grpc"):
             port = value_at(probe, (action, "port"))
             port = named.get(port) if isinstance(port, str) else port
             if type(port) is int and 1 <= port <= PORT_MAX and not value_at(probe, (action, "host")):
-                path = str(value_at(probe, (action, "path")) or "").partition("?")[0]
+                path = value_at(probe, (action, "path"))
+                path = path[:PATH_CHARS_MAX].partition("?")[0] if isinstance(path, str) else ""
                 is_tls = value_at(probe, (action, "scheme")) == "HTTPS"
                 yield Probe(port=port, action=action, is_tls=is_tls, path="/" + path.removeprefix("/"))
 
@@ -74,7 +82,7 @@ def default_app_port(pod: Json, ours: Collection[int]) -> int | None:
         return None
     application = next(one for one in spec["containers"] if one.get("name") == name)
     foreign = {port for one in containers_of(spec) for port in declared_ports(one)} - declared_ports(application)
-    return next((one.port for one in probes(spec, application) if one.port not in {*ours, *foreign}), None)
+    return next((one.port for one in probes(spec, [application]) if one.port not in {*ours, *foreign}), None)
 
 
 def declared_ports(container: Json) -> set[int]:

@@ -221,7 +221,7 @@ def _bounds(spec: Json, name: str, policies: Policies, *, is_demanded: bool) -> 
     def most(kind: str) -> float:
         # A LimitRange for pods compares spec.resources instead of the containers, if the pod has it.
         of_pod = amounts("Pod", "max") if _amount(spec.get("resources"), kind, name) is None else []
-        left = [max(0, amount - _total(spec, kind, name)) for amount in of_pod]
+        left = [max(0, min(of_pod) - _total(spec, kind, name))] if of_pod else []
         return min([*amounts("Container", "max"), *left], default=math.inf)
 
     ratio = min(amounts("Container", "maxLimitRequestRatio", 1_000), default=None)

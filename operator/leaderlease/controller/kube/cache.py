@@ -30,7 +30,7 @@ from leaderlease.controller.kube.resource import (
     lease_spec,
     pod_of,
 )
-from leaderlease.diagnosis.similar import similar_words
+from leaderlease.diagnosis.similar import MISSING_MAX, similar_words
 
 WATCHED: Final = (LEADER_LEASE, LEADER_QUORUM, POD, *CHILDREN)
 DELETED_MAX: Final = 4_096
@@ -309,7 +309,7 @@ class Cache:
             self._on_lease((pod.namespace, name), True)
         # The condition of a LeaderLease names the pods that have misspelt it.
         existing = self.lease_names(pod.namespace)
-        for missing in pod.injected - existing:
+        for missing in sorted(pod.injected - existing)[:MISSING_MAX]:
             for name in set(similar_words(missing, existing)) - names:
                 self._on_lease((pod.namespace, name), False)
 
