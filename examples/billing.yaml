@@ -32,15 +32,19 @@ data:
     import http.server, json, os, signal, threading, time, urllib.request
 
     SIDECAR = os.environ.get("LEADERLEASE_URL", "http://localhost:4040")
-    running, told = True, None
+    WAIT_S = 1
+    running, told, leads, stop_at = True, None, False, 0
+
+    def now():
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
 
     def stop(*_):
         global running
         running = False
 
-    def ask(path="/", data=None):
+    def ask(path="/", data=None, timeout=WAIT_S):
         try:
-            with urllib.request.urlopen(SIDECAR + path, data, timeout=1) as answer:
+            with urllib.request.urlopen(SIDECAR + path, data, timeout) as answer:
                 return json.load(answer)
         except (OSError, ValueError):
             return {"name": "", "is_leader": False, "term": 0}
@@ -52,8 +56,12 @@ data:
     probed = http.server.ThreadingHTTPServer(("", 8080), http.server.BaseHTTPRequestHandler)
     threading.Thread(target=probed.serve_forever, daemon=True).start()
     while running:
-        found = ask()
-        says = (found.get("is_leader"), found.get("term"), found.get("name"))
+        # The sidecar can hang, so a leader stops by its own clock, one pause and a margin before the deadline.
+        asked_at = now()
+        found = ask(timeout=min(WAIT_S, max(0.01, stop_at - asked_at)) if leads else WAIT_S)
+        stop_at = asked_at + (found.get("remaining_ms") or 0) / 1000 - 0.3
+        leads = found.get("is_leader") and now() < stop_at
+        says = (leads, found.get("term"), found.get("name"))
         if says != told:
             role = f"I lead, under term {says[1]}" if says[0] else f"I stand by; {says[2] or 'nobody'} leads"
             print(time.strftime("%H:%M:%S"), role, flush=True)

@@ -18,9 +18,11 @@ def work(lease: blocking.Lease) -> None:
     """Lead until the lease is lost, somebody else should lead, or this worker ends."""
     global term
     term = lease.term
-    while not stop.is_set() and not lease.ending.wait(0.1):
-        pass  # one step of the work; lease.check() before each act
-    term = 0
+    try:
+        while not stop.is_set() and not lease.ending.wait(0.1):
+            lease.check(need=0.2)  # before each act
+    finally:
+        term = 0
 
 
 def campaign() -> None:

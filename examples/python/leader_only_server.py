@@ -23,6 +23,7 @@ FILE = Path(os.environ.get("LEADERLEASE_FILE", "/leaderlease/leader.json"))
 SIDECAR = urlsplit(os.environ.get("LEADERLEASE_URL", "http://127.0.0.1:4040")).netloc
 SERVICE = sys.argv[2] if len(sys.argv) > 2 else ""
 FOLLOW_S = 3.0  # how long the Service may take to follow the lease
+WORK_MS = 200  # how long the work of one request may take
 POLL_S = 0.02
 
 work = threading.Condition()
@@ -39,10 +40,10 @@ def read_state() -> dict[str, Any]:
 
 
 def may_act() -> bool:
-    """Return whether this pod may begin work: not without a file, after the deadline, or after SIGTERM."""
+    """Return whether this pod may begin work: not without a file, close to the deadline, or after SIGTERM."""
     state = read_state()
     until_ms = state.get("valid_until_boottime_ms")
-    in_time = until_ms is None or time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6 < until_ms
+    in_time = until_ms is None or time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6 + WORK_MS < until_ms
     return bool(state.get("is_leader")) and in_time and exit_at == float("inf")
 
 

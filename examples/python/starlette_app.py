@@ -25,6 +25,7 @@ async def lifespan(app: Starlette) -> AsyncIterator[None]:
     async def work(lease: leaderlease.Lease) -> None:
         app.state.term = lease.term
         for step in itertools.count(1):  # cancelled when the lease is lost, or when somebody else should lead
+            lease.check(need=0.2)  # before each act
             app.state.steps = step
             await asyncio.sleep(1)
 

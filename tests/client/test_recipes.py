@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import urllib.request
@@ -71,6 +72,26 @@ async def test_starlette_example_is_reelected_after_stepping_down(
         await asyncio.to_thread(ask_to_step_down, endpoints, "shop/reports")
         await until_async(lambda: app.state.term > first)
     assert app.state.term == 0
+
+
+async def test_starlette_and_gunicorn_examples_stop_beside_a_frozen_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with LocalQuorum(tmp_path, 1) as quorum:
+        monkeypatch.setenv("LEADERLEASE_ENDPOINTS", quorum.endpoints[0])
+        app, worker = load("starlette_app", monkeypatch).app, load("gunicorn_app", monkeypatch)
+        process = quorum.nodes[0].process
+        assert process is not None
+        async with app.router.lifespan_context(app):
+            worker.post_fork(None, None)
+            await until_async(lambda: app.state.term and worker.term)
+            process.send_signal(signal.SIGSTOP)
+            try:
+                await until_async(lambda: app.state.term == worker.term == 0)
+            finally:
+                process.send_signal(signal.SIGCONT)
+                worker.stop.set()
+                await asyncio.to_thread(worker.thread.join)
 
 
 def ask_to_step_down(endpoints: str, name: str) -> None:

@@ -18,6 +18,11 @@ from support.sidecars import Sidecar, Sidecars, ask
 from support.waiting import until
 
 SERVER = (ROOT / "examples" / "python" / "leader_only_server.py").read_text()
+BILLING = next(
+    body["data"]["app.py"]
+    for body in yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text())
+    if body["kind"] == "ConfigMap"
+)
 NO_TIMER = ("--step-down-grace", "600")
 """A grace period so long that, within a test, only the application can release the lease."""
 Start = Callable[..., tuple[Sidecar, Program]]
@@ -30,8 +35,8 @@ def start(tmp_path: Path) -> Iterator[Start]:
     with LocalQuorum(tmp_path / "quorum", 1) as nodes:
         sidecars = Sidecars(tmp_path, nodes.endpoints)
 
-        def start_one(name: str, code: str, *arguments: str) -> tuple[Sidecar, Program]:
-            sidecar = sidecars.start(name, "billing", "--duration", "30s", *NO_TIMER)
+        def start_one(name: str, code: str, *arguments: str, duration: str = "30s") -> tuple[Sidecar, Program]:
+            sidecar = sidecars.start(name, "billing", "--duration", duration, *NO_TIMER)
             variables = {"LEADERLEASE_FILE": str(sidecar.file), "LEADERLEASE_URL": f"http://127.0.0.1:{sidecar.port}"}
             program = Program(name, tmp_path / f"{name}.out")
             program.launch([sys.executable, "-u", "-c", code, *arguments], {**os.environ, **variables})
@@ -56,13 +61,11 @@ def end_term(how: str, sidecar: Sidecar, program: Program) -> None:
 @pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
 def test_billing_example_releases_lease_on_step_down_request_or_sigterm(start: Start, how: str) -> None:
     """The test also checks that the example listens on its probe port."""
-    objects = yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text())
-    code = next(body["data"]["app.py"] for body in objects if body["kind"] == "ConfigMap")
     ports = free_ports(2)
-    sidecar, program = start("first", code.replace("8080", str(ports[0])))
+    sidecar, program = start("first", BILLING.replace("8080", str(ports[0])))
     until("it leads", lambda: "I lead, under term 1" in program.output)
     socket.create_connection(("127.0.0.1", ports[0])).close()
-    _, other = start("second", code.replace("8080", str(ports[1])))
+    _, other = start("second", BILLING.replace("8080", str(ports[1])))
     end_term(how, sidecar, program)
     until("the other leads", lambda: "I lead, under term 2" in other.output)
 
@@ -97,3 +100,20 @@ def test_example_server_finishes_in_flight_requests_before_it_releases_the_lease
         answer = later.result()
     assert (answer.status, answer.body, answer.headers["connection"]) == (200, b"done\n", "close")
     assert other.is_leader()
+
+
+def test_billing_example_stops_by_its_own_clock_beside_a_frozen_sidecar(start: Start) -> None:
+    """The usual timeout is made too long to help."""
+    sidecar, program = start("first", BILLING.replace("8080", "0").replace("WAIT_S = 1", "WAIT_S = 600"), duration="2s")
+    until("it leads", lambda: "I lead" in program.tail(1))
+    sidecar.signal(signal.SIGSTOP)
+    until("it stands by", lambda: "I stand by" in program.tail(1))
+
+
+def test_example_server_has_stopped_when_a_frozen_sidecar_is_replaced(start: Start) -> None:
+    port, next_port = free_ports(2)
+    sidecar, _ = start("first", SERVER, str(port), duration="2s")
+    until("it works", lambda: ask(port, "GET", "/").status == 200)
+    sidecar.signal(signal.SIGSTOP)
+    start("second", SERVER, str(next_port), duration="2s")[0].until_leader()
+    assert ask(port, "GET", "/").status == 503
