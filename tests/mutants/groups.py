@@ -51,7 +51,7 @@ TESTS_OF = {
     "client": [
         "rules/test_r6.py",
         "client/core",
-        "client/test_lease.py",
+        *_each("client/test_", "lease.py lead.py both_clients.py"),
         *_each("client/transport/test_", "links.py members_behind.py reserve.py"),
     ],
     "sidecar": [
