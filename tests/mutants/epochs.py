@@ -7,6 +7,7 @@ from typing import Final
 
 TIMERS = "paxos/test_timers.py::test_"
 F10 = "rules/test_f10.py::test_"
+K5 = "rules/test_k5.py::test_"
 F8 = "rules/test_missed_values.py::test_"
 
 EPOCHS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
@@ -74,6 +75,22 @@ EPOCHS: Final[tuple[tuple[str, str, str, str, str, tuple[str, ...]], ...]] = (
     ("an unchosen holder outlives its epoch", "K3", "ChosenValues.replace",
      "view.term = term", "return",
      (f"{F10}uncommitted_grant_does_not_hide_next_holder_from_watchers",)),
+    ("a late grant is confirmed under a ballot of an earlier epoch", "K5", "_may_confirm",
+     " and not may_be_superseded", "", (f"{K5}late_grant_of_an_earlier_epoch_is_not_used_beside_the_next_holder",)),
+    ("a holder that moves needs a ballot of the current epoch", "K5", "_may_confirm",
+     "0 < candidate.first_grant_epoch < context.epoch and ", "",
+     (f"{K5}holder_moves_after_a_change_of_members_without_a_ballot_while_a_disk_stalls",)),
+    ("a later grant hides the first one of a connection", "K5", "Leases._begin_tenure",
+     "(candidate.held_term or session.first_grant_epoch)", "candidate.held_term",
+     (f"{K5}late_grant_of_an_earlier_epoch_is_not_used_beside_the_next_holder",)),
+    ("a value of an earlier epoch lifts a guard", "K5", "lifts_guard",
+     "pair.ballot.epoch == epoch or value.is_permanent", "True",
+     (f"{K5}value_of_an_earlier_epoch_does_not_lift_the_guard_of_a_holder",)),
+    ("a read takes evidence of an earlier epoch", "K5", "Reads._evaluate",
+     ", self._driver.epoch", "",
+     (f"{K5}value_of_an_earlier_epoch_does_not_make_a_read_report_a_held_lease_as_vacant",)),
+    ("half-finished locks of an earlier epoch block each other", "K5", "lifts_guard",
+     " or value.is_permanent", "", (f"{K5}evidence_of_an_earlier_epoch_counts_only_against_a_permanent_lock",)),
     ("a missed value is not stored", "R5c", "ReadRepair._found",
      "if reading.state is ReadState.CHOSEN:", "if False:",
      (f"{F8}member_learns_of_a_permanent_lock_that_was_granted_while_it_was_down",)),

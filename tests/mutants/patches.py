@@ -90,11 +90,11 @@ MUTANTS = (
            (f"{R1}::test_acceptor_allows_prepare_for_current_holder",)),
     Mutant("an acceptor ignores evidence", "R1d", "Acceptor._prepare",
            "            and not lifts_guard("
-           "msg.seen[:EVIDENCE_MAX], register.accepted, register.value.nonce, msg.ballot)\n",
+           "msg.seen[:EVIDENCE_MAX], register.accepted, register.value, self.epoch, msg.ballot)\n",
            "",
            (f"{R1}::test_proposer_completes_the_newer_of_two_interrupted_lock_acquisitions",)),
     Mutant("the holder's own ballot counts as evidence", "R1d", "lifts_guard",
-           " and pair.nonce != nonce", "",
+           " and pair.nonce != value.nonce", "",
            (f"{R1}::test_acceptor_rejects_a_prepare_that_fails_to_show_that_the_holder_was_replaced",)),
     Mutant("a lower ballot counts as evidence", "R1d", "lifts_guard",
            "guarded < pair.ballot and ", "",

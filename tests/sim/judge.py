@@ -208,7 +208,8 @@ class MemberJudge:
             return None
         if value.nonce == message.nonce:
             return True
-        return any(accepted < pair.ballot < message.ballot and pair.nonce != value.nonce for pair in message.seen)
+        seen = [pair for pair in message.seen if value.is_permanent or pair.ballot.epoch == acceptor.epoch]
+        return any(accepted < pair.ballot < message.ballot and pair.nonce != value.nonce for pair in seen)
 
     def answered(self, node: "Node", message: Prepare, *, must: bool) -> None:
         """Check that the member promised the ballot if ``must`` is true, and rejected the ballot otherwise (R1)."""
@@ -562,6 +563,19 @@ class MemberJudge:
             for record in records
             if record is not None and record.value is not None
         )
+
+    def _is_not_superseded(self, actor: "Actor", campaign: Campaign) -> None:
+        """Check that no client begins to believe while a member has a later holder, which any copy may take (K5)."""
+        name = LEASE + campaign.name
+        top, latest = self._key(name).top, self.world.roster.latest
+        for node in self.world.nodes.values() if campaign.duration_ms is not None else ():
+            record = node.disk.records.get(name)
+            is_open = node.driver.epoch == latest.epoch and node.name not in self.world.images
+            if is_open and record and record.value and record.accepted > top and record.value.term > campaign.term:
+                self.violated(
+                    f"belief: {actor.name} begins term {campaign.term} of {campaign.name}, although {node.name} has "
+                    f"term {record.value.term} under a higher ballot (K5)"
+                )
 
     def _chosen(self, node: "Node", message: Chosen) -> None:
         value = message.value

@@ -48,6 +48,7 @@ class Session:
         last_seq: The sequence number of the client's latest message, which arrived at ``heard_ms``.
         tenures: The leases that this session holds, by register key. Modified only by ``hold``, ``keep`` and ``drop``.
         granted: The register key of each held lease, by the ID of the request that acquired it.
+        first_grant_epoch: The epoch in which this session was first granted a term that it had not named, or 0.
         items: The entries to renew on every keepalive. Excludes permanent locks, and leases that still use another
             node's ballot.
         shortest_ms: The shortest duration among the held leases, or None if it must be recomputed.
@@ -65,6 +66,7 @@ class Session:
         "awaits_change",
         "boot",
         "can_be_asked",
+        "first_grant_epoch",
         "granted",
         "heard_ms",
         "is_closed",
@@ -109,6 +111,7 @@ class Session:
         self.mark = 0
         self.tenures: dict[str, Tenure] = {}
         self.granted: dict[int, str] = {}
+        self.first_grant_epoch = 0
         self.items: dict[str, RenewItem] = {}
         self.shortest_ms: int | None = None
         self.can_be_asked = False

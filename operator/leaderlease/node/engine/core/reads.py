@@ -202,8 +202,11 @@ class Reads:
             return
         read.answers[origin] = message
         is_all = read.answers.keys() >= self._driver.connected
-        if is_all or (not read.is_complete and evaluate(read.answers, self._driver.quorum).state is ReadState.CHOSEN):
+        if is_all or (not read.is_complete and self._evaluate(read).state is ReadState.CHOSEN):
             self._finish(message.request)
+
+    def _evaluate(self, read: Read) -> Reading:
+        return evaluate(read.answers, self._driver.quorum, self._driver.epoch)
 
     def _finish(self, number: int) -> None:
         read = self._reads.pop(number, None)
@@ -211,7 +214,7 @@ class Reads:
             if read.timer is not None:
                 read.timer.cancel()
             self._release_again(read)
-            reading = evaluate(read.answers, self._driver.quorum)
+            reading = self._evaluate(read)
             answers = read.answers
             reading = msgspec.structs.replace(
                 reading,
@@ -234,12 +237,13 @@ class Reads:
                 self._driver.send(member, release)
 
 
-def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
+def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Reading:
     """Compute the result of a quorum read from the members' Peek responses.
 
     Args:
         answers: The responses, by member UUID.
         quorum: The voting members.
+        epoch: The epoch in which they have answered.
     """
     groups: dict[Ballot, list[str]] = {}
     best: Peeked | None = None
@@ -247,7 +251,7 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
         groups.setdefault(answer.accepted, []).append(member)
         if best is None or answer.accepted > best.accepted:
             best = answer
-    guards = {member: _guard_ms(answers, answer) for member, answer in answers.items()}
+    guards = {member: _guard_ms(answers, answer, epoch) for member, answer in answers.items()}
     free_in_ms = quorum.free_in_ms(guards)
     is_vacant = free_in_ms == 0
     answered = frozenset(answers)
@@ -285,14 +289,14 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum) -> Reading:
     )
 
 
-def _guard_ms(answers: dict[str, Peeked], answer: Peeked) -> int | None:
+def _guard_ms(answers: dict[str, Peeked], answer: Peeked, epoch: int) -> int | None:
     """Return the time in milliseconds until the acceptor that sent ``answer`` will allow a new lease holder (R1).
 
     Return None if the acceptor will reject new holders indefinitely.
     """
     if answer.value is not None:
         accepted = (Evidence(one.accepted, one.value.nonce) for one in answers.values() if one.value is not None)
-        if lifts_guard(accepted, answer.accepted, answer.value.nonce):
+        if lifts_guard(accepted, answer.accepted, answer.value, epoch):
             return 0
     if any(other.released and other.accepted == answer.accepted for other in answers.values()):
         return 0

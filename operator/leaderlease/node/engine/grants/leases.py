@@ -210,6 +210,7 @@ class Leases:
             promised=promised,
             chosen=chosen,
             order=order,
+            epoch=driver.epoch,
             next_ballot=self.next_ballots.usable(key, register.promised if register is not None else ZERO),
         )
 
@@ -464,6 +465,8 @@ class Leases:
             return
         session.waits.pop(candidate.request, None)
         session.hold(key, tenure)
+        if not (candidate.held_term or session.first_grant_epoch):
+            session.first_grant_epoch = tenure.ballot.epoch
         value = tenure.value
         name = key[len(LEASE) :]
         granted = Granted(

@@ -3,6 +3,7 @@
 Rule 1: a candidate that specifies a held term can only resume that term. It never waits, and is never granted a new
         term (H18).
 Rule 2: a candidate that has sent no recent message must respond to a probe before the node proposes it.
+Rule 3: a renewal under a ballot of an earlier epoch can continue a holder's validity, but never start it (K5).
 """
 
 from typing import Final
@@ -35,6 +36,7 @@ from leaderlease.node.engine.lease.state import (
     Probing,
     ReleaseKind,
     Silence,
+    StepContext,
     Tenure,
     Transferring,
     renew_item,
@@ -74,8 +76,8 @@ def start_attempt(step: Step, candidate: Candidate) -> None:
     own_value = value if value is not None and value.nonce == candidate.nonce else None
     if not context.is_connected:
         report_no_quorum(step, "")
-    elif own_value is not None and own_value.term == candidate.held_term and context.remaining_ms != 0:
-        # The holder has moved from another node. Renew its value unchanged, which needs no disk write.
+    elif own_value is not None and own_value.term == candidate.held_term and _may_confirm(context, candidate):
+        # The holder has moved here, or its grant was late. Renew its value unchanged, which needs no disk write.
         _start_confirming(step, candidate, context.accepted, own_value)
     elif context.is_stalled and not candidate.held_term:
         # The disk may have stalled during the quorum read. A stalled node grants nothing new (H26), but the other
@@ -90,6 +92,16 @@ def start_attempt(step: Step, candidate: Candidate) -> None:
     else:
         # A probe's ballot has no nonce, so acceptors that have already accepted this candidate would reject it.
         _start_acquiring(step, candidate)
+
+
+def _may_confirm(context: StepContext, candidate: Candidate) -> bool:
+    """Return whether a renewal of the accepted ballot can stand in for a new ballot (rule 3).
+
+    A client names a term that it holds, or that of a late grant on the same connection (S14). Before a late grant is
+    used, a majority may have promised the lease to somebody else, and a new epoch has forgotten those promises.
+    """
+    may_be_superseded = 0 < candidate.first_grant_epoch < context.epoch and context.accepted.epoch < context.epoch
+    return context.remaining_ms != 0 and not may_be_superseded
 
 
 def _start_confirming(step: Step, candidate: Candidate, ballot: Ballot, value: Value) -> None:

@@ -42,6 +42,7 @@ class Candidate(Struct, frozen=True, gc=False):
         says_unready: Whether the client has asked to be ranked as unready, regardless of the operator's reports.
         is_barred: Whether the request is for a permanent lock while such locks are blocked after a recovery. If so, no
             new term is granted (F8).
+        first_grant_epoch: See ``Session``.
     """
 
     session: int
@@ -57,6 +58,7 @@ class Candidate(Struct, frozen=True, gc=False):
     is_silent: bool = False
     says_unready: bool = False
     is_barred: bool = False
+    first_grant_epoch: int = 0
 
     @property
     def nonce(self) -> str:

@@ -171,6 +171,7 @@ class Admission:
             renew_deadline_ms=spec.renew_deadline_ms,
             retry_period_ms=spec.retry_period_ms,
             says_unready=message.is_unready,
+            first_grant_epoch=session.first_grant_epoch,
         )
         who = self._locks.marked(who)
         if who.is_barred and not (who.is_waiting or who.held_term):
