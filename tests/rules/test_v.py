@@ -1,11 +1,15 @@
 """Tests that vacant leases may leave a node's memory without a term, a promise or a timer being lost (V1 to V5)."""
 
+from collections.abc import Callable
+
 import pytest
 from msgspec.structs import replace
 
 from leaderlease.errors import InvariantViolated
 from leaderlease.node.engine.core.vacant import EXPIRED_KEPT_MS
+from leaderlease.node.engine.grants.carried_values import CONFIRMED, LOCKS_KEY
 from leaderlease.node.engine.members.catchup import DIGEST_PERIOD_MS
+from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos.acceptor import Acceptor, Persist, Record
 from leaderlease.paxos.ballot import ZERO, Ballot, first_counter
 from leaderlease.paxos.buckets import bucket_of, hash_of
@@ -25,12 +29,15 @@ from leaderlease.paxos.messages import (
     Renew,
     Renewed,
     RenewItem,
+    SyncRequest,
 )
 from leaderlease.paxos.reconfiguration import is_superseded, to_write
 from leaderlease.paxos.register import LEASE
 from leaderlease.paxos.unloaded import Unloaded
+from leaderlease.wire.session import Spec, WatchRequest
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, holding, nowhere, of_kind
+from support.nodes import JWKS, KEY, NAME, Cluster, declare, holding, nowhere, of_kind
+from support.traffic import Traffic
 from support.vacant import (
     filled,
     in_memory,
@@ -224,6 +231,58 @@ def test_v3_member_catches_up_on_leases_that_the_others_have_only_on_disk() -> N
     cluster.restart(3)
     _compare_twice(cluster)
     assert on_disk(cluster, 3) == dict.fromkeys(names(10), 1)
+
+
+def _unlock(cluster: Cluster) -> None:
+    cluster[1].client().release(ALICE, name="shop/locked")
+
+
+def _write(key: str, body: bytes) -> Callable[[Cluster], None]:
+    return lambda cluster: cluster[1].sessions.declarations.write(key, body, lambda term, code, text: None)
+
+
+MISSED: dict[str, tuple[str, Callable[[Cluster], object]]] = {
+    "declaration": (f"s/{NAME}", lambda cluster: declare(cluster, Spec(5_000, mode="Paused"))),
+    "withdrawal": (f"s/{NAME}", lambda cluster: declare(cluster, None)),
+    "token keys": (KEYS_KEY, _write(KEYS_KEY, encode_keys("https://issuer", "leaderlease", JWKS))),
+    "confirmation of an era": (LOCKS_KEY, _write(LOCKS_KEY, CONFIRMED)),
+    "permanent lock": ("l/shop/new", lambda cluster: holding(cluster, 1, None, name="shop/new").cut()),
+    "end of a permanent lock": ("l/shop/locked", _unlock),
+    "lease": (KEY, release),
+}
+
+
+@pytest.mark.parametrize("kind", MISSED)
+@pytest.mark.parametrize("vacant", [0, 20])
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_v3_member_gets_every_kind_of_register_that_it_has_missed(kind: str, vacant: int, has_restarted: bool) -> None:
+    """The members have differed for so long that they will not read all registers again for more than a minute."""
+    key, change = MISSED[kind]
+    cluster = filled(vacant)
+    declare(cluster, Spec(5_000))
+    holding(cluster, 1, None, name="shop/locked").cut()
+    if has_restarted:
+        cluster.restart(3)
+    cluster[3].driver.acceptor.digest ^= 1
+    cluster[3].driver.acceptor.sums.add(LEASE, 1)
+    cluster.run(6 * DIGEST_PERIOD_MS + 1_000)
+    cluster.loses = of_kind(object, target="3")
+    change(cluster)
+    cluster.run(100)
+    assert cluster[3].disk.records.get(key, EXPIRED).value != cluster[1].disk.records[key].value
+    cluster.loses = nowhere
+    _compare_twice(cluster)
+    assert cluster[3].disk.records[key].value == cluster[1].disk.records[key].value
+
+
+def test_v3_members_that_keep_different_leases_in_memory_fetch_nothing_while_they_are_equal() -> None:
+    cluster = filled(20)
+    cluster[1].client().tell(WatchRequest(request=1, prefix=names(1)[0], is_exact=True, since=0))
+    _compare_twice(cluster)
+    assert in_memory(cluster, 1) != in_memory(cluster, 2)
+    sent = Traffic(cluster, of_kind(SyncRequest, BucketPage))
+    _compare_twice(cluster)
+    assert sent.messages == []
 
 
 def test_v3_copy_that_began_during_a_compaction_is_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:

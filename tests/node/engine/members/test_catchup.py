@@ -118,8 +118,6 @@ def test_persistent_digest_mismatch_triggers_catchup() -> None:
     assert cluster[3].holder() == ""
     cluster.loses = lambda source, target, message: False
     cluster.run(DIGEST_PERIOD_MS)
-    assert cluster[3].holder() == "", "a single mismatch may be caused by writes in flight"
-    cluster.run(2 * DIGEST_PERIOD_MS)
     assert cluster[3].holder() == "alice"
     copied = cluster[3].catchup.copied
     cluster.run(20 * DIGEST_PERIOD_MS)
@@ -176,14 +174,22 @@ def test_catchup_reads_registers_in_key_order_if_peer_runs_older_version(monkeyp
 
 
 def test_interval_between_full_resyncs_doubles_while_digests_differ() -> None:
-    """Under load, the digests never match. Each full resync starts at the first register."""
+    """Under load, the digests never match. Between the full resyncs, only the changes are read."""
     cluster = Cluster()
     sent = Traffic(cluster, of_kind(SyncRequest))
     for _ in range(14):
         cluster.run(1)
         cluster[3].driver.on_message("1", DigestReply(1, 0, 0))
-    assert sent.times_ms == [2, 2 + 4, 2 + 4 + 8]
-    assert {(request.after, request.cursor) for request in sent.messages} == {("", 0)}
+    full = [at for at, request in zip(sent.times_ms, sent.messages, strict=True) if not request.cursor]
+    assert (full, len(sent.messages)) == ([2, 2 + 4, 2 + 4 + 8], 14)
+
+
+def test_mismatch_starts_no_second_catchup_beside_one_that_runs() -> None:
+    cluster = Cluster()
+    sent = Traffic(cluster, of_kind(SyncRequest), lost=of_kind(SyncPage))
+    for _ in range(3):
+        cluster[3].driver.on_message("1", DigestReply(1, 0, 0))
+    assert len(sent.messages) == 1
 
 
 def test_lease_that_was_released_stays_released_when_copied_during_catchup() -> None:
@@ -215,8 +221,10 @@ def test_catchup_completes_while_peer_keeps_accepting_writes() -> None:
 
 def test_delay_between_catchups_doubles_up_to_a_limit_while_digests_differ() -> None:
     cluster = Cluster()
-    requests = Traffic(cluster, of_kind(SyncRequest, source="3", target="1"))
+    is_request = of_kind(SyncRequest, source="3", target="1")
+    requests = Traffic(cluster, lambda *sent: is_request(*sent) and not sent[2].cursor)
     cluster[1].driver.acceptor.digest ^= 1
-    cluster.run(3 * catchup.MISMATCHES_MAX * DIGEST_PERIOD_MS)
+    for _ in range(3):
+        cluster.run(catchup.MISMATCHES_MAX * DIGEST_PERIOD_MS)
     pauses = [(later - earlier) // DIGEST_PERIOD_MS for earlier, later in pairwise([0, *requests.times_ms])]
     assert pauses == [2, 4, 8, 16, 32, 64, 128, 256, 256]

@@ -6,10 +6,10 @@ Rule 1: a copied value is equivalent to a delayed duplicate of the proposer's Ac
         stores those values instead.
 Rule 2: catch-up never blocks other work. It lets the member contribute to majorities again, and refreshes the member's
         view of the leases.
-Rule 3: members periodically compare digests of their accepted values. If the digests keep differing, the peer's values
-        are fetched again, with backoff.
+Rule 3: members periodically compare digests or sums of their accepted values. If these differ, the peer's latest
+        changes are fetched. If they keep differing, all its values are fetched again, with backoff.
 Rule 4: values are fetched in pages ordered by last change, so only new changes are fetched after a reconnect.
-Rule 5: these pages and digests cover only the registers in memory. ``differences`` covers the others.
+Rule 5: these pages cover the registers in memory, of every kind. ``differences`` covers the leases on disk.
 """
 
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ from leaderlease.paxos.messages import Accept, DigestReply, DigestRequest, Relea
 DIGEST_PERIOD_MS: Final = 10_000
 """How often digests are compared with one peer."""
 MISMATCHES_BEFORE_SYNC: Final = 2
-"""Consecutive digest mismatches before pages are read. Normal traffic causes occasional ones."""
+"""Consecutive digest mismatches before all pages are read again. Normal traffic causes occasional ones."""
 MISMATCHES_MAX: Final = 256
 """Upper bound for the mismatch threshold, which doubles after each resync until the digests match."""
 PAGE_TIMEOUT_MS: Final = 2_000
@@ -35,11 +35,11 @@ PAGE_TIMEOUT_MS: Final = 2_000
 
 
 class CatchUp:
-    """Copies accepted values from each peer when the peer connects, and again if their digests keep differing."""
+    """Copies accepted values from each peer when the peer connects, and again if their registers differ."""
 
     def __init__(self, driver: Driver, comparisons: Comparisons) -> None:
         self._driver = driver
-        self.differences = Differences(driver, comparisons, self._take)
+        self.differences = Differences(driver, comparisons, self._take, self._on_compared)
         self._request = 0
         self._waiting: dict[int, tuple[str, str]] = {}
         self._behind: set[str] = set(driver.quorum.members - {driver.member})
@@ -127,13 +127,18 @@ class CatchUp:
         driver.ports.call_later(DIGEST_PERIOD_MS, self._compare)
 
     def on_digest(self, origin: str, message: DigestReply) -> None:
-        """Compare a peer's digest with the local digest, and resync from the peer after repeated mismatches."""
+        """Compare a peer's digest with the local one, or its sums if the digests omit leases."""
         if message.sums:
             self.differences.on_sums(origin, message.sums)
-            return
-        if message.digest == self._driver.acceptor.digest:
+        else:
+            self._on_compared(origin, message.digest == self._driver.acceptor.digest)
+
+    def _on_compared(self, origin: str, is_equal: bool) -> None:
+        if is_equal:
             self._mismatches.pop(origin, None)
             self._patience.pop(origin, None)
+            return
+        if any(member == origin for member, _ in self._waiting.values()):
             return
         count = self._mismatches[origin] = self._mismatches.get(origin, 0) + 1
         patience = self._patience.get(origin, MISMATCHES_BEFORE_SYNC)
@@ -141,4 +146,4 @@ class CatchUp:
             # Under load digests never agree, and ballots below the ceiling of a restart are refused (R5).
             self._patience[origin] = min(2 * patience, MISMATCHES_MAX)
             self._mismatches[origin] = self._cursors[origin] = 0
-            self._ask(origin, "")
+        self._ask(origin, "")

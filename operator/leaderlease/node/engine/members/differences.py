@@ -39,15 +39,23 @@ class Differences:
 
     Args:
         take: Stores a member's values, unless this member has them.
+        on_compared: Gets the member, and whether all its sums are equal to the local ones.
 
     Attributes:
         is_busy: Returns whether many of those values are still being stored.
     """
 
-    def __init__(self, driver: Driver, comparisons: Comparisons, take: Callable[[Sequence[SyncEntry]], None]) -> None:
+    def __init__(
+        self,
+        driver: Driver,
+        comparisons: Comparisons,
+        take: Callable[[Sequence[SyncEntry]], None],
+        on_compared: Callable[[str, bool], None],
+    ) -> None:
         self._driver = driver
         self._comparisons = comparisons
         self._take = take
+        self._on_compared = on_compared
         self.is_busy: Callable[[], bool] = lambda: False
         self._peers: dict[str, _Peer] = {}
         self._reading: _Peer | None = None
@@ -85,6 +93,7 @@ class Differences:
         if not peer.rounds % ROUNDS_MAX:
             peer.read.clear()
         before, peer.last = peer.last, acceptor.sums.differences(sums)
+        self._on_compared(member, not peer.last)
         new = {bucket: by for bucket, by in peer.last.items() if before.get(bucket) == by != peer.read.get(bucket)}
         if new and self._reading is None and acceptor.spared is None and acceptor.next is None:
             peer.read |= new
