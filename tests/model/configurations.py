@@ -36,6 +36,8 @@ RULES = {
     "times in late pages": Configuration("B12", 2, steps="tick renew page", old="a1", new="a2"),
     "times from an open member": Configuration("B12", 2, steps="tick page", old="a1", new="a2 a3 a4"),
     "a holder's next ballot, copied": Configuration("B112", 3, new="a1"),
+    "a late grant, two changes": Configuration("B122", 3, steps="renew", mid="a1 a2 a3", new="a4", is_superseded=True),
+    "a late grant, three to five": Configuration("B1212", 4, steps="renew", new="a1 a2 a3 a4 a5", is_superseded=True),
     "a chosen value is learned": Configuration("B12", 2, steps="tick renew learn"),
     "learned, three to one": Configuration("B12", 2, steps="tick learn", new="a1"),
     "a permanent lock is learned": Configuration("B112", 3, steps="vacate learn", never="1 2"),
@@ -114,6 +116,9 @@ MUTANTS = {
     "learnlowers": ("F8", "the promise stays", Configuration("B123", 3, steps="tick learn", clients="1 2 3"), "Belief"),
     "learnrenews": ("F8", "a learned value is not renewed", Configuration("B12", 2, 3, steps="tick renew learn"),
                     "Belief"),
+    "confirmold": ("K5, S14", "a late grant of an earlier epoch needs a new ballot",
+                   RULES["a late grant, two changes"], "Belief"),
+    "seenold": ("K5, R1", "evidence is of the current epoch", RULES["a late grant, three to five"], "Belief"),
     "flatballots": ("K6", "ballots are ordered by epoch first",
                     Configuration("B123", 3, clients="1 2 3", new="a1 a2 a3"), "Belief"),
     "epochblind": ("R8, K7", "messages count in their own epoch", SHRINKS, "Belief"),
@@ -196,6 +201,7 @@ LARGE = {
 QUICK = frozenset(
     {"three to one", "one to three", "compaction, one member", "a drop is lost", "nextanyrelease"}
     | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor", "undropforgets"}
+    | {"a late grant, two changes", "a late grant, three to five", "confirmold", "seenold"}
 )
 """Checks that take a second or two. ``make model`` runs these, and ``make nightly`` runs the others."""
 

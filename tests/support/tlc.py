@@ -50,6 +50,7 @@ class Configuration:
         old, mid, new: The members of each epoch. Set ``new`` for one membership change, and also ``mid`` for two.
         floor: The minimum term set by a compaction during the first membership change.
         holders: The clients that renew and release the lease.
+        is_superseded: Whether the search begins after the script in Superseded.tla.
     """
 
     owner: str
@@ -64,6 +65,7 @@ class Configuration:
     holders: str = "1"
     never: str = ""
     is_liveness: bool = False
+    is_superseded: bool = False
 
     def text(self, mutant: str = "") -> str:
         """Return the TLC configuration file. ``mutant`` names a rule to disable."""
@@ -80,16 +82,21 @@ class Configuration:
         if self.is_liveness:
             lines += ["SPECIFICATION ProgressSpec", "PROPERTY Progress"]
         else:
-            lines += ["SPECIFICATION Spec", "INVARIANT Belief", "INVARIANT Agreement"]
+            lines += [
+                f"SPECIFICATION {'Superseded' * self.is_superseded}Spec",
+                "INVARIANT Belief",
+                "INVARIANT Agreement",
+            ]
             lines += ["PROPERTY Tokens", "PROPERTY Continuity", "PROPERTY OnTime"]
-            if len(members) > 1:  # TLC fails on a symmetry set with one element
+            # TLC fails on a symmetry set with one element, and the script tells the members apart.
+            if len(members) > 1 and not self.is_superseded:
                 lines += ["SYMMETRY Symmetry"]
         return "\n".join(lines) + "\n"
 
     @property
     def module(self) -> str:
         """The name of the TLA+ module to check."""
-        return "Progress" if self.is_liveness else "MC"
+        return "Progress" if self.is_liveness else "Superseded" if self.is_superseded else "MC"
 
 
 def _set(words: str) -> str:
