@@ -38,6 +38,7 @@ class _Socket:
         self._actor = actor
         self._timeout: Timer | None = None
         self._is_over = False
+        self._unread: list[Any] | None = None
         self.link = link
         self.end: End | None = None
         self.decoder = CLIENT.decoder()
@@ -82,10 +83,23 @@ class _Socket:
             assert self.end is not None
             self.end.abort()
             return
-        self._actor.received(self, messages)
+        ambushes = self._actor.world.ambushes
+        if self._unread is not None:
+            self._unread += messages
+        elif ambushes and wire.Granted in map(type, messages) and ambushes.granted(self._actor, self._read):
+            self._unread = messages
+        else:
+            self._actor.received(self, messages)
+
+    def _read(self) -> None:
+        messages, self._unread = self._unread or [], None
+        if not self._is_over:
+            self._actor.received(self, messages)
 
     def connection_lost(self, error: Exception | None) -> None:
         """Notify the simulated client that the connection was lost."""
+        if self._unread is not None:
+            self._read()
         self._actor.unlinked(self, "the connection was lost")
 
 

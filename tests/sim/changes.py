@@ -56,7 +56,10 @@ class Changes:
 
     def _all(self) -> Steps:
         while self.world.plan.changes:
-            yield self.chance.choice([1.0, 300.0, 2_000.0]) * self.chance.random()
+            if self.world.ambushes:
+                yield from self.world.ambushes.until_a_node_is_silent()
+            else:
+                yield self.chance.choice([1.0, 300.0, 2_000.0]) * self.chance.random()
             if self.world.is_healed:
                 return
             self.running = self.chance.choice(self.world.plan.changes)
@@ -167,6 +170,12 @@ class Changes:
 
     def _compact(self) -> Steps:
         """Leave some leases idle for a random time, then run a compaction, which removes the vacant ones."""
+        if not self.world.ambushes:
+            yield from self._leave_idle()
+        yield from self._change(MembersRequest(0, compact=self.roster.latest.epoch))
+        self.counts["a quorum was compacted"] += 1
+
+    def _leave_idle(self) -> Steps:
         world = self.world
         idle = [lease.name for lease in world.plan.leases if self.chance.random() < 0.7]
         world.idle.update(idle)
@@ -181,8 +190,6 @@ class Changes:
         yield world.some_duration_ms() * 1.5 * self.chance.random()
         # Clients request the idle leases again before, during or after the drop.
         world.engine.later(2_000 * self.chance.random(), world.end_idling)
-        yield from self._change(MembersRequest(0, compact=self.roster.latest.epoch))
-        self.counts["a quorum was compacted"] += 1
 
     def _resize(self) -> Steps:
         for size in SIZES:
@@ -191,6 +198,10 @@ class Changes:
             yield from self._resize_to(size)
             yield 300 * self.chance.random()
         self.counts["a quorum went from 1 to 3 to 5 to 3 to 1"] += 1
+
+    def _sway(self) -> Steps:
+        """Add or remove one member, and keep three to five."""
+        yield from self._resize_to(self.chance.choice([3, 3, 5]) if len(self._members()) == 4 else 4)
 
     def _resize_to(self, size: int) -> Steps:
         if more := size - len(self._members()):

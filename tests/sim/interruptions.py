@@ -50,6 +50,8 @@ class Interruptions:
         if world.is_healed or place in self._seen:
             return
         self._seen.add(place)
+        if world.ambushes:
+            world.ambushes.reached(node, step)
         world.counts[f"a node {step}"] += 1
         if chance.random() >= world.plan.interruptions * STEPS[step]:
             return

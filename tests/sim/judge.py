@@ -50,7 +50,19 @@ def _continues(earlier: Value, later: Value) -> bool:
 class _Key:
     """The checker's state for one register."""
 
-    __slots__ = ("accepts", "acks", "brought_by", "chosen", "duel", "epoch", "owners", "standbys", "top", "top_value")
+    __slots__ = (
+        "accepts",
+        "acks",
+        "brought_by",
+        "chosen",
+        "duel",
+        "epoch",
+        "outranked",
+        "owners",
+        "standbys",
+        "top",
+        "top_value",
+    )
 
     def __init__(self) -> None:
         self.accepts: dict[Ballot, Value] = {}
@@ -58,6 +70,8 @@ class _Key:
         self.chosen: set[tuple[int, str]] = set()
         self.duel: list[Ballot] = []
         """The ballots that alternating proposers have prepared since a value was last chosen."""
+        self.outranked: set[Ballot] = set()
+        """The ballots that were never chosen, although a change of members has copied them to a majority."""
         self.owners: dict[int, str] = {}
         self.standbys: set[Ballot] = set()
         self.brought_by: dict[Ballot, Ballot] = {}
@@ -532,6 +546,8 @@ class MemberJudge:
         value, ballot = record.value, record.accepted
         key.chosen.add((value.term, value.nonce))
         if ballot.epoch < epoch and ballot > key.top and self._has_rival(record.key, ballot):
+            key.outranked.add(ballot)
+        if ballot in key.outranked:
             # Reads may report it, but the next ballot need not continue it. Grants are judged as always.
             return
         if value.holder is not None:
@@ -567,11 +583,10 @@ class MemberJudge:
     def _is_not_superseded(self, actor: "Actor", campaign: Campaign) -> None:
         """Check that no client begins to believe while a member has a later holder, which any copy may take (K5)."""
         name = LEASE + campaign.name
-        top, latest = self._key(name).top, self.world.roster.latest
+        top = self._key(name).top
         for node in self.world.nodes.values() if campaign.duration_ms is not None else ():
             record = node.disk.records.get(name)
-            is_open = node.driver.epoch == latest.epoch and node.name not in self.world.images
-            if is_open and record and record.value and record.accepted > top and record.value.term > campaign.term:
+            if record and record.value and record.accepted > top and record.value.term > campaign.term:
                 self.violated(
                     f"belief: {actor.name} begins term {campaign.term} of {campaign.name}, although {node.name} has "
                     f"term {record.value.term} under a higher ballot (K5)"

@@ -36,6 +36,7 @@ from sim.network import End
 from sim.roster import CLUSTER
 
 if TYPE_CHECKING:
+    from sim.ambushes import Ambushes
     from sim.world import World
 
 
@@ -170,13 +171,18 @@ class Ports:
 
     def send(self, member: str, message: Any) -> None:
         """Send a message to a peer after passing it to the safety checker."""
-        self._node.sends(member, message)
-        self._node.peers.send(member, message)
+        if self._leaves(member, message):
+            self._node.peers.send(member, message)
 
     def reply(self, member: str, message: Any) -> None:
         """Send a reply to a peer after passing it to the safety checker."""
+        if self._leaves(member, message):
+            self._node.peers.reply(member, message)
+
+    def _leaves(self, member: str, message: Any) -> bool:
         self._node.sends(member, message)
-        self._node.peers.reply(member, message)
+        ambushes = self._node.world.ambushes
+        return not (ambushes and ambushes.loses(self._node, member, message))
 
     def halt(self, reason: str) -> None:
         """Fail the run, because a node halts only when it detects a bug."""
@@ -236,6 +242,8 @@ class Node:
         engine.membership.on_opened.append(self._on_opened)
         self.sessions, authenticator, self.catchup = engine.sessions, engine.authenticator, engine.catchup
         self._count_cancels()
+        if self.world.ambushes:
+            self._ambush_copies(self.world.ambushes)
         self.server = Server(self.sessions, self._hello_to_clients, authenticator, memory=UnlimitedMemory())
         self.peers = Connections(
             self,
@@ -248,6 +256,15 @@ class Node:
             now_us=self.ports.now_us,
             client_tls=None,
         )
+
+    def _ambush_copies(self, ambushes: "Ambushes") -> None:
+        configure = self.storage.configure
+
+        def ambushed(*arguments: Any) -> None:
+            ambushes.stores_copy(self)
+            configure(*arguments)
+
+        self.storage.configure = ambushed  # type: ignore[method-assign, assignment]
 
     def _on_accepted(self, record: Record) -> None:
         self.referee.installed(self, record, is_whole=record.promised == record.accepted)

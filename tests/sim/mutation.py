@@ -3,7 +3,7 @@
     python tests/sim/mutation.py [--minutes M] [--seeds N] [--all] [--table] [WORD...]
 
 The mutants of vacant leases on disk get the seeds from ``SHELVING_FROM`` on instead, of which only those run that
-reach that code.
+reach that code. Those of late grants get the seeds with ambushes.
 
 Prints how many seeds it took to kill each mutant, and which check failed; ``--table`` prints a table. Every mutant gets
 a few seeds first, and survivors get more until the time runs out. Results are saved in ``build/sim-mutants.json``, and
@@ -32,7 +32,7 @@ ROOT = TESTS.parent
 sys.path.insert(0, str(TESTS))
 from mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
 from mutants.vacant import VACANT  # noqa: E402
-from sim.plan import SHELVING_FROM  # noqa: E402
+from sim.plan import AMBUSH_EVERY, AMBUSH_FROM, SHELVING_FROM  # noqa: E402
 
 REPLACED = (
     "storage/sqlite.py",
@@ -71,7 +71,11 @@ NOT_REACHED = {
     "a value of this epoch counts as left over": "a new term is above the floor, so the term protects it too",
     "every lease on disk is dropped": TOUCHED_IN_TIME,
     "a learner keeps all vacant leases in memory": "it costs only memory",
-    "a member does not catch up on leases on disk": "a majority has each value, and a change of members copies it",
+    "equal sums start a catch-up": "it costs only traffic",
+    "a holder that moves needs a ballot of the current epoch": "rare: a disk must stall just after that move",
+    "a later grant hides the first one of a connection": "runs with ambushes have one lease",
+    "a value of an earlier epoch lifts a guard": "rare: a holder must move to a member that missed its new ballot",
+    "a read takes evidence of an earlier epoch": "rare: a holder must move to a member that missed its new ballot",
     "the holder's own ballot counts as evidence": SHOWN_ONLY_IF_IT_LIFTS,
     "evidence above the asking ballot counts": SHOWN_ONLY_IF_IT_LIFTS,
     "a renewal is acknowledged for another value": "one ballot has one value (R3)",
@@ -220,8 +224,11 @@ class Campaign:
             environ = dict(os.environ, PYTHONPATH=str(operator), PYTHONDONTWRITEBYTECODE="1")
             script = str(self._scratch / "tests" / "sim" / "swarm.py")
             base = SHELVING_FROM if any(mutant.name == one[0] for one in VACANT) else 0
-            command = [sys.executable, script, "--seeds", f"{base + first}:{base + end}", "--first", "--workers", "1"]
-            command += ["--vacancies"] if base else []
+            only, every = ["--vacancies"] if base else [], 1
+            if mutant.place == "_may_confirm":
+                base, only, every = AMBUSH_FROM, ["--ambushes"], AMBUSH_EVERY
+            seeds = f"{base + first * every}:{base + end * every}"
+            command = [sys.executable, script, "--seeds", seeds, "--first", "--workers", "1", *only]
             left_s, own_s = max(1.0, self._until - time.monotonic()), SEED_TIMEOUT_S * (end - first)
             try:
                 done = subprocess.run(
@@ -231,7 +238,7 @@ class Campaign:
                 return Found(first) if left_s < own_s else Found(end, "it does not end")
         failed = FAILED.search(done.stdout)
         if failed is not None:
-            return Found(int(failed[1]) - base + 1, failed[2].partition(":")[0][:60])
+            return Found((int(failed[1]) - base) // every + 1, failed[2].partition(":")[0][:60])
         return Found(end) if done.returncode == 0 else Found(0, f"BROKEN: {done.stderr.strip()[-200:]}")
 
 

@@ -78,6 +78,9 @@ UNCONTENDED_SHARE = 0.2
 SHELVING_FROM = 500
 SHELVING_DIGITS = (0, 1, 2)
 """From that seed on, vacant leases leave memory in the seeds that end in these digits. Most of them change members."""
+AMBUSH_FROM = 500
+AMBUSH_EVERY = 20
+"""From that seed on, the last of every so many seeds has the faults of ``ambushes.py``."""
 DURATIONS_MS = (100, 150, 300, 300, 500, 1_000, 1_000, 2_000, 3_000)
 
 
@@ -185,6 +188,7 @@ class Plan:
     is_uncontended: bool = False
     """Whether each lease has one regular client until the faults end. Other clients only poll it."""
     shelving: Shelving | None = None
+    has_ambushes: bool = False
 
     @property
     def node_names(self) -> list[str]:
@@ -202,7 +206,7 @@ class Plan:
         weather = self.weather
         return (
             f"{self.nodes} nodes, {self.clients} clients, {len(self.leases)} leases ({leases}), "
-            f"{'uncontended, ' if self.is_uncontended else ''}"
+            f"{'uncontended, ' if self.is_uncontended else ''}{'ambushes, ' if self.has_ambushes else ''}"
             f"{self.active_ms / 1000:.0f} s, {'datagrams' if weather.is_datagram else 'streams'} "
             f"{weather.latency_ms:g} ms, fsync {self.fsync_ms:g} ms, rho {self.rho_ppm} ppm, "
             f"a fault every {self.fault_every_ms:.0f} ms of: {' '.join(self.faults) or 'none'}, "
@@ -331,6 +335,25 @@ def _shelve(plan: Plan, cut: Cut) -> None:
     _add_shelving(plan)
 
 
+def _add_ambushes(plan: Plan, cut: Cut) -> None:
+    """Make the plan small and quick, so that many grants meet many changes of members."""
+    draw = random.Random(f"ambush plan {plan.seed}")
+    plan.has_ambushes, plan.is_uncontended = True, False
+    plan.leases = [Lease("sim/l0", draw.choice([150, 300]))]
+    plan.clients = min(plan.clients, draw.choice([2, 2, 2, 3]))
+    plan.weather = Weather(latency_ms=draw.choice([0.3, 1.0]), is_datagram=True, cut=plan.weather.cut)
+    plan.fsync_ms = draw.choice([0.5, 2.0, 10.0])
+    if not plan.changes:
+        _add_changes(plan, cut)
+    plan.deeds = tuple({"change_members"} - {*cut.without})
+    plan.changes = tuple(kind for kind in ("compact", "move", *["sway"] * 18) if kind not in cut.without)
+    plan.spare, plan.interruptions = plan.nodes - draw.choice([3, 3, 3, 5]), 0.0
+    plan.faults = tuple(fault for fault in plan.faults if fault in ("kill", "reset"))
+    plan.active_ms, plan.hold_ms, plan.patience, plan.reads_every_ms = 10_000.0, 150.0, 1.0, 2_000.0
+    if draw.random() < 0.2:
+        _add_shelving(plan)
+
+
 def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) -> Plan:
     """Generate the plan for a seed and apply ``cut`` to it."""
     draw = random.Random(f"plan {seed}")
@@ -377,6 +400,8 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
         plan.deeds += tuple({"poll_stale_node"} - {*plan.deeds, *cut.without})
     if seed >= SHELVING_FROM and seed % 10 in SHELVING_DIGITS:
         _shelve(plan, cut)
+    if seed >= AMBUSH_FROM and (seed + 1) % AMBUSH_EVERY == 0:
+        _add_ambushes(plan, cut)
     if plan.is_declared:
         plan.auto_declare = draw.random() < 0.5
     if cut.active_ms is not None:

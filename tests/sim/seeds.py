@@ -71,4 +71,8 @@ FOUND = {
     890: "a holder waited for a hung node instead of dialing its restarted one again "
     "(client/transport/test_dialing.py)",
     117283240795: "false alarm: a repaired link caused a new ballot during a disk stall, while it still counted as cut",
+    620: "a member with leases on disk never got the token keys that it had missed "
+    "(rules/test_v.py::test_v3_member_gets_every_kind_of_register_that_it_has_missed)",
+    699: "a late grant was confirmed under a ballot of an earlier epoch, although another member had a later holder "
+    "(rules/test_k5.py::test_late_grant_of_an_earlier_epoch_is_not_used_beside_the_next_holder)",
 }

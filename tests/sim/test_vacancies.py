@@ -5,8 +5,10 @@ from collections.abc import Iterator
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.node.engine.members.catchup import CatchUp
 from leaderlease.paxos import partial, unloaded
 from leaderlease.paxos.copies import Copy
+from sim import convergence
 from sim.plan import SHELVING_FROM, make_plan, plan_of_vacancies
 from sim.reaching import assert_reaches
 from sim.world import Result, World
@@ -29,6 +31,8 @@ RARE = {
     "a sealed member took over a lease",
     "a lease that the guide lacks was dropped",
     "a left-over lease was dropped",
+    "a member lacked a value after the faults",
+    *(f"written: {kind}" for kind in convergence.KINDS),
 }
 
 
@@ -60,3 +64,11 @@ def test_checker_detects_a_promise_that_is_not_written_with_its_lease(monkeypatc
 def test_checker_detects_an_epoch_that_opens_with_an_unconfirmed_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Copy, "is_confirmed", lambda copy, own, limit=None: True)
     assert any("its sources had" in result.violation for result in _runs("move"))
+
+
+@pytest.mark.nightly
+def test_checker_detects_members_that_repair_only_their_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(CatchUp, "_on_compared", lambda catchup, origin, is_equal: None)
+    plans = map(make_plan, range(SHELVING_FROM, SHELVING_FROM + 10 * SEEDS_MAX))
+    runs = (World(plan).run() for plan in plans if plan.shelving and plan.weather.loss and not plan.changes)
+    assert any(result.violation.startswith("convergence") for result in runs)

@@ -1,7 +1,8 @@
 """Simulates a whole quorum and its clients from a plan: startup, client workload and final checks.
 
 A run has two phases, as in VOPR and Paxos Made Live. The first checks safety under all faults of the plan. Then the
-faults stop, and every requested lease must be held again within ``PROGRESS_MS`` plus its own duration.
+faults stop, and every requested lease must be held again within ``PROGRESS_MS`` plus its own duration, and
+every member must get the values that it has missed.
 """
 
 import logging
@@ -21,8 +22,10 @@ from leaderlease.paxos.membership import Member
 from leaderlease.storage.base import Boot
 from leaderlease.wire import session as wire
 from sim.actor import Actor
+from sim.ambushes import Ambushes
 from sim.changes import Changes
 from sim.chronicle import Chronicle, WatchedPlatter
+from sim.convergence import Writes, check_convergence
 from sim.deeds import Deeds
 from sim.disk import Rows
 from sim.durability import durable_terms
@@ -110,6 +113,7 @@ class World:
         self.roster.found(plan.node_names[: plan.nodes - plan.spare])
         self.changes, self.interruptions, self.epochs = Changes(self), Interruptions(self), EpochChecker(self)
         self.vacancies = Vacancies(self) if plan.shelving else None
+        self.ambushes = Ambushes(self) if plan.has_ambushes else None
         self.images: dict[str, Rows] = {}
         """The contents of disks before a rollback. The protocol is not responsible for data lost that way."""
         self.nodes: dict[str, Node] = {}
@@ -166,11 +170,13 @@ class World:
         Deeds(self).begin()
         if self.vacancies:
             self.vacancies.begin()
+            Writes(self).go_on()
         engine.run(plan.active_ms)
         self._end_changes(self.heal() + CHANGE_MS)
         healed_ms = engine.now
         wait_ms = max(self._patience_ms(lease) for lease in plan.leases) + PROGRESS_MS
         self._run_until_held(healed_ms, healed_ms + wait_ms)
+        check_convergence(self)
         self._check(healed_ms)
 
     def _end_changes(self, until_ms: float) -> None:
@@ -227,6 +233,8 @@ class World:
         if self.vacancies:
             self.end_idling()
         self.faults.heal()
+        if self.ambushes:
+            self.ambushes.heal()
         weather = self.network.weather
         weather.loss = weather.doubled = weather.spike = 0.0
         durations_ms = [lease.duration_ms for lease in self.plan.leases if lease.duration_ms is not None]

@@ -1,0 +1,30 @@
+"""Tests that faults which wait for steps of the protocol break nothing, and that they find a missing rule (K5)."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from leaderlease.node.engine.lease import attempts
+from sim.ambushes import BEGINNINGS
+from sim.plan import AMBUSH_EVERY, AMBUSH_FROM, make_plan
+from sim.reaching import assert_reaches
+from sim.world import Result, World
+
+SEEDS_MAX = 200
+"""A test runs up to this many seeds with ambushes, so it depends on no particular one."""
+
+
+def _runs() -> Iterator[Result]:
+    plans = map(make_plan, range(AMBUSH_FROM, AMBUSH_FROM + AMBUSH_EVERY * SEEDS_MAX))
+    return (World(plan).run() for plan in plans if plan.has_ambushes)
+
+
+@pytest.mark.thorough
+def test_ambush_at_each_step_violates_no_invariant() -> None:
+    assert_reaches(_runs(), {f"ambush: {step}" for step in BEGINNINGS})
+
+
+@pytest.mark.thorough
+def test_checker_detects_a_late_grant_that_is_confirmed_under_an_earlier_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(attempts, "_may_confirm", lambda context, candidate: context.remaining_ms != 0)
+    assert any(result.violation.startswith("belief") for result in _runs())
