@@ -2,6 +2,7 @@
 
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.events import Won
 from leaderlease.client.core.session import SessionCore
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
@@ -18,6 +19,8 @@ class Program:
         self._cluster = cluster
         self.core = SessionCore(rho_ppm=500)
         self.campaigns: list[Campaign] = []
+        self.won: list[tuple[int, int]] = []
+        """The time and the term of each grant that this client began to believe."""
         self.connect(member)
 
     @property
@@ -53,6 +56,8 @@ class Program:
         inbox, self.link.inbox = self.link.inbox, []
         for message in inbox:
             self.core.receive(message, self.now)
+        events, self.core.events = self.core.events, []
+        self.won += [(self._cluster.now_ms, event.campaign.term) for event in events if isinstance(event, Won)]
         self.send()
 
     def believed(self) -> list[Campaign]:
@@ -60,11 +65,13 @@ class Program:
         return [campaign for campaign in self.campaigns if campaign.remaining_ms(self.now) > 0]
 
 
-def run(cluster: Cluster, elapsed_ms: int, *programs: Program, paused: tuple[Program, ...] = ()) -> None:
+def run(
+    cluster: Cluster, elapsed_ms: int, *programs: Program, paused: tuple[Program, ...] = (), turn_ms: int = TURN_MS
+) -> None:
     """Give the programs their turns, and assert after each that no lease has two believers."""
-    for _ in range(elapsed_ms // TURN_MS):
+    for _ in range(elapsed_ms // turn_ms):
         for program in programs:
             program.turn()
             names = [campaign.name for one in (*programs, *paused) for campaign in one.believed()]
             assert len(names) == len(set(names)), "two clients believe that they hold one lease"
-        cluster.run(TURN_MS)
+        cluster.run(turn_ms)
