@@ -5,6 +5,7 @@ from collections.abc import Iterable
 import pytest
 
 from leaderlease.errors import LeaseRefused
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
 from leaderlease.node.engine.members.epochs import CHECK_MS
 from leaderlease.paxos.acceptor import Acceptor, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot, first_counter
@@ -261,18 +262,21 @@ def test_k5_promise_from_earlier_epoch_does_not_block_renewal() -> None:
 # --- K6 and K7 ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("first", ["1", "3"])
-def test_k5_only_one_candidate_wins_when_an_epoch_change_interrupts_an_election(first: str) -> None:
+@pytest.mark.parametrize(("first", "duration_ms", "winner"), [("1", 60_000, "1"), ("3", 60_000, "1"), ("3", None, "3")])
+def test_k5_only_one_candidate_wins_when_an_epoch_change_interrupts_an_election(
+    first: str, duration_ms: int | None, winner: str
+) -> None:
     """Two candidates compete for term 1, and the members enter the new epoch with different values.
 
-    Two members store the grant to Alice, and the third stores the grant to Bob under a higher ballot.
+    Two members store the grant to Alice, and the third stores the grant to Bob under a higher ballot. That lifts
+    their guards only if they never end.
     """
     cluster = Cluster()
     clients = {"1": cluster[1].client("alice"), "3": cluster[3].client("bob")}
     cluster.loses = lambda source, target, message: isinstance(message, Accept) or {source, target} == {"1", "3"}
-    clients["1"].acquire(ALICE, duration_ms=60_000)
+    clients["1"].acquire(ALICE, duration_ms=duration_ms)
     cluster.run()
-    clients["3"].acquire(BOB, duration_ms=60_000)
+    clients["3"].acquire(BOB, duration_ms=duration_ms)
     cluster.run()
 
     def is_lost(source: str, target: str, message: object) -> bool:
@@ -290,8 +294,9 @@ def test_k5_only_one_candidate_wins_when_an_epoch_change_interrupts_an_election(
     may_propose = first
     cluster.run(2_000)
     cluster.loses = nowhere
-    cluster.run(2_000)
+    cluster.run(ATTEMPT_MAX_MS)
     (grant,) = (grant for client in clients.values() for grant in client.got(Granted))
+    assert clients[winner].got(Granted)
     values = [cluster[node].register().value for node in "123"]
     assert {(value.term, value.nonce) for value in values} == {(grant.term, grant.nonce)}
 
