@@ -128,8 +128,9 @@ MUTANTS = {
     "dropabove": ("K9", "its term is not above the floor",
                   Configuration("B123", 3, steps="tick", clients="1 2 3", old="a1", new="a1", floor=1), "Agreement"),
     "droptouched": ("K9", "it has no promise of the new epoch", COMPACTED, "Belief"),
-    "droplive": ("K9", "no renewal has started its timer again", RULES["compaction, one member"], "Belief"),
-    "undropforgets": ("K9, R5", "a promise outlasts a drop that is lost", RULES["a drop is lost"], "Belief"),
+    "undropforgets": ("K9, R5", "a promise outlasts a drop that is lost",
+                      Configuration("B123", 3, steps="tick undrop", clients="1 2 3", old="a1", new="a1", floor=1),
+                      "Belief"),
     "nofloor": ("K9", "new terms are above the floor", COMPACTED, "Agreement"),
     "noseen": ("R1", "evidence lifts a guard that guards nothing",
                Configuration("B123", 3, never="1 2", clients="1 2 3", is_liveness=True), "temporal"),
@@ -141,6 +142,7 @@ SPARE = {
     "learnany": ("F8", "only a chosen value is stored below a promise",
                  Configuration("B123", 3, steps="learn", clients="1 2 3")),
     "keepprom": ("K5", "promises of earlier epochs are forgotten", SHRINKS),
+    "droplive": ("K9", "no renewal has started its timer again", RULES["compaction, one member"]),
     "droprestarted": ("K9", "a restart ends the compaction", RULES["compaction, one member"]),
     "replacenever": ("section 4", "a half-finished lease without an end is completed for whom it names",
                      Configuration("B112", 3, steps="restart vacate", never="1 2")),
@@ -152,6 +154,7 @@ These clauses exist for other reasons:
 - seenabove: a node that presents a higher ballot has already lost, so the promise would be useless.
 - learnany: a read would count such a value as chosen, and the model has no reads.
 - keepprom: holders would need a new ballot after each membership change.
+- droplive: the lease was vacant at a majority, so such a renewal could only start a belief, which K5 rules out.
 - droprestarted: a member keeps only in memory which registers were vacant at every source.
 - replacenever: the requester of a permanent lock may be waiting, so a lost message must not lose the lock.
 

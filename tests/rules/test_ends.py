@@ -8,7 +8,7 @@ import pytest
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
 from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.paxos.ballot import Ballot
-from leaderlease.paxos.messages import Accept, Chosen, Peek, Prepare
+from leaderlease.paxos.messages import Accept, Chosen, Peek, Prepare, SyncPage
 from leaderlease.wire.session import (
     CancelRequest,
     Denied,
@@ -36,7 +36,7 @@ def _stopped_release() -> Cluster:
     alice.release(ALICE)
     cluster.run(100)
     cluster.crash(3)
-    cluster.loses = of_kind(Accept, source="1", target="2")
+    cluster.loses = of_kind(Accept, SyncPage, source="1", target="2")
     bob = cluster[1].client("bob")
     bob.acquire(BOB, duration_ms=None)
     cluster.run(100)
