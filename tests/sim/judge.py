@@ -50,19 +50,7 @@ def _continues(earlier: Value, later: Value) -> bool:
 class _Key:
     """The checker's state for one register."""
 
-    __slots__ = (
-        "accepts",
-        "acks",
-        "brought_by",
-        "chosen",
-        "duel",
-        "epoch",
-        "outranked",
-        "owners",
-        "standbys",
-        "top",
-        "top_value",
-    )
+    __slots__ = ("accepts", "acks", "brought_by", "chosen", "duel", "epoch", "owners", "standbys", "top", "top_value")
 
     def __init__(self) -> None:
         self.accepts: dict[Ballot, Value] = {}
@@ -70,8 +58,6 @@ class _Key:
         self.chosen: set[tuple[int, str]] = set()
         self.duel: list[Ballot] = []
         """The ballots that alternating proposers have prepared since a value was last chosen."""
-        self.outranked: set[Ballot] = set()
-        """The ballots that were never chosen, although a change of members has copied them to a majority."""
         self.owners: dict[int, str] = {}
         self.standbys: set[Ballot] = set()
         self.brought_by: dict[Ballot, Ballot] = {}
@@ -545,9 +531,7 @@ class MemberJudge:
             return
         value, ballot = record.value, record.accepted
         key.chosen.add((value.term, value.nonce))
-        if ballot.epoch < epoch and ballot > key.top and self._has_rival(record.key, ballot):
-            key.outranked.add(ballot)
-        if ballot in key.outranked:
+        if ballot.epoch < epoch and (ballot < key.top or self._has_rival(record.key, ballot)):
             # Reads may report it, but the next ballot need not continue it. Grants are judged as always.
             return
         if value.holder is not None:
