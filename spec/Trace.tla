@@ -1,7 +1,7 @@
 -------------------------------- MODULE Trace ---------------------------------
 (* Traces of the code, step by step: every step must be one that the model      *)
 (* allows, and must leave what the code left.  Traces is written by             *)
-(* tests/model/traces.py into TraceData.tla; one run of TLC checks them all.    *)
+(* tests/simulation/model/traces.py into TraceData.tla; one run of TLC checks them all.    *)
 (* One unit of time is one millisecond of true time.                            *)
 (*                                                                              *)
 (* The code waits at least as long as the model's acceptors, whose clocks are   *)

@@ -91,7 +91,7 @@ def _reason(report: pytest.TestReport) -> str:
 def _missed(config: pytest.Config) -> list[str]:
     """Return the required test levels in which no test passed.
 
-    The result is empty for a partial run such as `pytest tests/rules`, which omits other levels on purpose.
+    The result is empty for a partial run such as `pytest tests/unit/rules`, which omits other levels on purpose.
     """
     if config.args_source is not pytest.Config.ArgsSource.TESTPATHS or config.option.collectonly:
         return []

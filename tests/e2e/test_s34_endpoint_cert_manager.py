@@ -44,7 +44,7 @@ def roll_out(controller: Controller, **values: object) -> None:
 
 @pytest.fixture
 def cert_manager(space: str, tmp_path: Path) -> Iterator[Controller]:
-    require("e2e", (BUILT / "pinned").exists(), "no cert-manager: run tests/certmanager/build-controller")
+    require("e2e", (BUILT / "pinned").exists(), "no cert-manager: run tests/kubernetes/certmanager/build-controller")
     stock.restrict(space)
     with following(space, NAME, "--leader-election-namespace") as reigns:
         controller = Controller(space, NAME, LEASE, reigns)

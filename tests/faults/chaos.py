@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import leaderlease
+from faults.faults import KINDS, LEASES, Field, Kind, Steps, Which
 from leaderlease.client.sdk import NodeClient
 from leaderlease.parsing.times import parse_duration
 from leaderlease.wire.session import LeaseInfo
-from process.faults import KINDS, LEASES, Field, Kind, Steps, Which
 from support.breaking import WallClock, tmpfs
 from support.checkers import history as facts
 from support.checkers.belief import check_belief

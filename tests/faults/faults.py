@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from faults import changes
 from leaderlease.errors import DiskFailed
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
 from leaderlease.storage.proof import HEARTBEAT_S, PROOF_S
-from process import changes
 from support.breaking import FSYNC, Tracer, WallClock, clock_rate, fill
 from support.network import Network
 from support.processes import Holder, Node, Quorum, boot_ms

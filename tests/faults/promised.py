@@ -5,10 +5,10 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import permutations
 
+from faults.chaos import Carried
+from faults.faults import LEASES, Field, Harm
+from faults.keepers import Keeper, watched
 from leaderlease.parsing.times import parse_duration
-from process.chaos import Carried
-from process.faults import LEASES, Field, Harm
-from process.keepers import Keeper, watched
 from support.checkers.history import Kind
 from support.keeper import Plan
 from support.losses import ROUND_TRIP_MS, WRITE_MS, Losses, lost_at_ms, weigh

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from process.keepers import TIMING, Keeper, watched
+from faults.keepers import TIMING, Keeper, watched
 from support.keeper import DURATION_MS, Plan, Report
 from support.levels import NOT_PROVED
 from support.losses import ROUND_TRIP_MS, WRITE_MS, Cover, longest_pause_ms, lost_at_ms, weigh

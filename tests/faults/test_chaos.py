@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from process.chaos import (
+from faults.chaos import (
     LOCK,
     Chaos,
     Schedule,
@@ -27,8 +27,8 @@ from process.chaos import (
     start_candidates,
     wait_for_progress,
 )
-from process.faults import KINDS, Field
-from process.promised import watching
+from faults.faults import KINDS, Field
+from faults.promised import watching
 from support.checkers.history import Event, Kind, show
 from support.losses import Losses
 from support.plot import Span

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from process.keepers import TIMING
-from process.table import Row, row_of, sleep_until
+from faults.keepers import TIMING
+from faults.table import Row, row_of, sleep_until
 from support.breaking import ext4, frozen
 from support.issuer import Authority
 from support.keeper import Plan

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from process.keepers import watched
+from faults.keepers import watched
 from support.processes import Place, Process, boot_ms
 from support.promise import Pause
 from support.waiting import until

@@ -15,7 +15,7 @@ from peers.report import ROWS, Cell, Outcome, Results, markdown, ratio
 from peers.systems import SYSTEMS
 from peers.work import SCENARIOS, Figures, percentiles
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 CELLS = {"LeaderLease": Cell([1.0, 2.0, 90.0]), "etcd": Cell([4.0]), "ZooKeeper": Cell([8.0])}
 MACHINE = {"cpu": "Z80", "cores": 2, "python": "3.13.0", "python_is_optimized": True}
 

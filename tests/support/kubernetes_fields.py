@@ -3,7 +3,7 @@
 The types come from the release's official client. To regenerate them, for example for 1.29:
 
     pip install --target client kubernetes==29.0.0
-    PYTHONPATH=client:tests python -m support.kubernetes_fields > tests/chart/kubernetes-1.29.json
+    PYTHONPATH=client:tests python -m support.kubernetes_fields > tests/kubernetes/chart/kubernetes-1.29.json
 """
 
 import json

@@ -18,13 +18,13 @@ from support import levels
 GROUPS = (
     ("tests/run/",),
     ("tests/cli/",),
-    ("tests/sidecar/test_application.py", "tests/sidecar/test_agent.py", "tests/sidecar/api/"),
-    ("tests/sidecar/lease/", "tests/explore/", "tests/sim/"),
+    ("tests/integration/sidecar/test_application.py", "tests/integration/sidecar/test_agent.py", "tests/sidecar/api/"),
+    ("tests/sidecar/lease/", "tests/simulation/explore/", "tests/simulation/sim/"),
     ("tests/sidecar/",),
     ("tests/local/",),
-    ("tests/ui/test_nodes.py", "tests/ui/test_rights.py"),
+    ("tests/integration/ui/test_nodes.py", "tests/integration/ui/test_rights.py"),
     ("tests/node/lifecycle/",),
-    ("tests/process/",),
+    ("tests/faults/",),
 )
 """The slow tests, in the order in which they start. A test belongs to the first group that has its path.
 

@@ -8,7 +8,7 @@ import yaml
 
 from leaderlease import __version__
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 outputs = runpy.run_path(str(ROOT / "hack" / "version.py"))["outputs"]
 
 

@@ -10,7 +10,7 @@ import pytest
 from support import messages
 from support.commands import Cli
 
-SOURCE = Path(__file__).parents[2] / "operator" / "leaderlease"
+SOURCE = Path(__file__).parents[3] / "operator" / "leaderlease"
 PHRASES = {name: text for name, text in vars(messages).items() if name.isupper() and isinstance(text, str)}
 
 

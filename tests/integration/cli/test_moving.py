@@ -25,7 +25,7 @@ from support.sidecars import Sidecar
 from support.waiting import PATIENCE_S, until, until_async
 
 DURATION = "6s"
-TESTS = Path(__file__).parents[1]
+TESTS = Path(__file__).parents[2]
 
 
 @pytest.fixture

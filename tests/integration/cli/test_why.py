@@ -18,13 +18,13 @@ from leaderlease import LeaseRefused, blocking
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
-from node.engine.requests.test_auth import ISSUER, KEY, Secured, jwks, token
 from support.certificates import issue_files
 from support.commands import Candidate, Cli
 from support.endpoints import LeaseEndpoints, declare
 from support.refusals import refused
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until
+from unit.node.engine.requests.test_auth import ISSUER, KEY, Secured, jwks, token
 
 
 @pytest.fixture(scope="module")

@@ -45,7 +45,7 @@ class Windows:
     """Runs Python programs with the POSIX-only APIs removed."""
 
     def __init__(self, endpoints: str) -> None:
-        path = os.pathsep.join([str(Path(__file__).parents[1]), os.environ.get("PYTHONPATH", "")])
+        path = os.pathsep.join([str(Path(__file__).parents[2]), os.environ.get("PYTHONPATH", "")])
         self._variables = {**os.environ, "PYTHONPATH": path, "LEADERLEASE_ENDPOINTS": endpoints}
 
     def __call__(self, program: str, *arguments: str) -> Ran:

@@ -24,7 +24,7 @@ from support.waiting import PATIENCE_S, until, until_async
 
 pytestmark = pytest.mark.thorough
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 RECIPES = ROOT / "examples" / "python"
 PROGRAM = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
 SUBMIT_REPORTS = """

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from controller.kube.test_connection import kubeconfig
+from integration.controller.kube.test_connection import kubeconfig
 from support.program import Program, free_ports
 from support.waiting import until
 

@@ -29,7 +29,7 @@ from support.certificates import issue_files
 from support.levels import require
 from support.nodes import NAME, Client, Cluster
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 ROW = re.compile(r"^\| `(\w+)` \| (\w+) \| (.*?) \| (.+) \|$", re.MULTILINE)
 LEASES = 3 * LEASE_SERIES_MAX
 MISNAMED = "leaderlease_acceptors_total"

@@ -12,7 +12,7 @@ import yaml
 from support.alerts import CASES, Case, Series
 from support.levels import require
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 RULES = ROOT / "charts/leaderlease/files/rules.yaml"
 RUNBOOKS = ROOT / "docs/runbooks"
 PREFIX = "LeaderLease"

@@ -111,6 +111,6 @@ def test_plugin_starts_on_windows_without_the_libraries_of_the_operator(tmp_path
         "from leaderlease.plugin.__main__ import main\n"
         "sys.exit(main())"
     )
-    variables = {**os.environ, "PATH": str(tmp_path), "PYTHONPATH": str(Path(__file__).parents[1])}
+    variables = {**os.environ, "PATH": str(tmp_path), "PYTHONPATH": str(Path(__file__).parents[2])}
     done = subprocess.run([sys.executable, "-c", program, "why", "a/b"], env=variables, capture_output=True, text=True)
     refused(Ran(done.returncode, done.stdout, done.stderr), 69, "kubectl")

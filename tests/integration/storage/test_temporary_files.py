@@ -35,6 +35,6 @@ def test_large_transaction_creates_no_temporary_file(tmp_path: Path) -> None:
     os.utime(temporary, (0, 0))
     command = [sys.executable, "-c", LARGE_TRANSACTION, str(tmp_path / "data")]
     subprocess.run(
-        command, env={**os.environ, "SQLITE_TMPDIR": str(temporary)}, cwd=Path(__file__).parents[1], check=True
+        command, env={**os.environ, "SQLITE_TMPDIR": str(temporary)}, cwd=Path(__file__).parents[2], check=True
     )
     assert temporary.stat().st_mtime == 0

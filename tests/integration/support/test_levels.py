@@ -10,7 +10,7 @@ import pytest
 
 from support.levels import REQUIRE_VARIABLE
 
-TESTS = Path(__file__).parents[1]
+TESTS = Path(__file__).parents[2]
 SUITE = """
 import pytest
 from support.levels import require

@@ -7,7 +7,7 @@ from pathlib import Path
 from support.program import free_ports
 from support.ui import Tab, Ui
 
-STATIC = Path(__file__).parents[2] / "operator" / "leaderlease" / "ui" / "static"
+STATIC = Path(__file__).parents[3] / "operator" / "leaderlease" / "ui" / "static"
 
 
 def main(program: str) -> None:

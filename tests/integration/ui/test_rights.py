@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from node.engine.requests.test_auth import ISSUER, KEY, OTHER, Secured, jwks, token
 from support import messages as said
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until
+from unit.node.engine.requests.test_auth import ISSUER, KEY, OTHER, Secured, jwks, token
 
 
 @pytest.fixture(scope="module")

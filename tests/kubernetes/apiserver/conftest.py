@@ -18,7 +18,7 @@ from support.operators import Replica
 from support.seals import enforcing
 from support.waiting import until
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 CRDS = sorted((ROOT / "manifests" / "crd").glob("*.yaml"))
 _numbers = count(1)
 

@@ -17,7 +17,7 @@ from support.operators import Replica
 from support.waiting import PATIENCE_S, until
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
-INSTALL = Path(__file__).parents[2] / "manifests" / "install.yaml"
+INSTALL = Path(__file__).parents[3] / "manifests" / "install.yaml"
 CLUSTER_WIDE = {"leaderquorums", "leaderquorums/status", "clusterroles", "events"}
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]

@@ -1,6 +1,6 @@
 """The chart's workloads running with `tls.mode: existingSecret`, including CA rotation while a lease is held.
 
-The Secrets contain the certificates that mode `certManager` requests. tests/certmanager runs cert-manager itself.
+The Secrets contain the certificates that mode `certManager` requests. tests/kubernetes/certmanager runs cert-manager itself.
 """
 
 import base64

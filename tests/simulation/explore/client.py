@@ -5,7 +5,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from explore.values import DURATION, Said, remembered, rule
+from simulation.explore.values import DURATION, Said, remembered, rule
 
 
 class Client(Struct, frozen=True):

@@ -6,11 +6,11 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from explore.values import DURATION, EPOCH, KEY, STEP_MS, remembered, rule
 from leaderlease.paxos.acceptor import RELEASED, Acceptor, Halt, Persist, Record, Register
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import Release, Renew
+from simulation.explore.values import DURATION, EPOCH, KEY, STEP_MS, remembered, rule
 
 CEILING = 1 << 16
 """The durable ballot ceiling. A promise below it needs no write. ``restarted`` uses a different one."""

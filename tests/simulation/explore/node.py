@@ -10,19 +10,6 @@ from typing import Any, Final, get_args
 
 from msgspec.structs import astuple, replace
 
-from explore.member import Member
-from explore.state import (
-    DURATION_MS,
-    NOBODY,
-    NOW_MS,
-    Node,
-    Poll,
-    Running,
-    freeze,
-    thaw,
-    with_times,
-)
-from explore.values import EPOCH, KEY, MEMBERS, QUORUM, STEP_MS, Said, remembered, rule
 from leaderlease.node.engine.core.chosen import released_term
 from leaderlease.node.engine.core.reads import ReadState, evaluate
 from leaderlease.node.engine.grants.leases import _free_in_ms, is_known_here
@@ -42,6 +29,19 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import Accept, Chosen, Peek, Peeked, Release, Renew, Renewed, RenewItem, StepDown
 from leaderlease.paxos.proposer import Attempt, Phase
+from simulation.explore.member import Member
+from simulation.explore.state import (
+    DURATION_MS,
+    NOBODY,
+    NOW_MS,
+    Node,
+    Poll,
+    Running,
+    freeze,
+    thaw,
+    with_times,
+)
+from simulation.explore.values import EPOCH, KEY, MEMBERS, QUORUM, STEP_MS, Said, remembered, rule
 from support.phases import handle_checked
 
 LOOKS_MAX: Final = 2

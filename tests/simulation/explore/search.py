@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from explore.values import DURATION, forget
-from explore.world import (
+from simulation.explore.values import DURATION, forget
+from simulation.explore.world import (
     ANSWERS,
     CLIENT,
     DOWN,

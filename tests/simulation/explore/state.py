@@ -5,10 +5,10 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from explore.values import DURATION, EPOCH, KEY, MEMBERS, QUORUM, STEP_MS
 from leaderlease.node.engine.lease.state import Lease
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.proposer import Attempt
+from simulation.explore.values import DURATION, EPOCH, KEY, MEMBERS, QUORUM, STEP_MS
 
 NOW_MS: Final = 1_000_000
 """The current time, which is constant. Stored times shift relative to it."""

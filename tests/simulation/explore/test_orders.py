@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from explore.search import explore
-from explore.values import without
+from simulation.explore.search import explore
+from simulation.explore.values import without
 
 CONNECTION, RESTART = ("connection",), ("restart",)
 

@@ -10,12 +10,12 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from explore.client import Client, client_step
-from explore.member import Member, member_step, restarted
-from explore.node import LOOKS_MAX, node_step
-from explore.state import SOON_MS, Node, older
-from explore.values import DURATION, MEMBERS, Said, one
 from leaderlease.paxos.messages import Chosen, Peek, Peeked, Renew, Renewed, StepDown
+from simulation.explore.client import Client, client_step
+from simulation.explore.member import Member, member_step, restarted
+from simulation.explore.node import LOOKS_MAX, node_step
+from simulation.explore.state import SOON_MS, Node, older
+from simulation.explore.values import DURATION, MEMBERS, Said, one
 
 NODE: Final = 3
 CLIENT: Final = 5

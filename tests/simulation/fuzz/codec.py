@@ -6,13 +6,13 @@ from typing import Any
 import google_crc32c
 import msgspec
 
-from fuzz.source import Source
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.paxos import messages as peer
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire import session
 from leaderlease.wire.codec import CLIENT, FRAME_BYTES_MAX, FRAME_VERSION, HEADER_BYTES, NODE, PEER, Codec, Decoder
+from simulation.fuzz.source import Source
 
 BALLOT = Ballot(300, "member-1", 7)
 HOLDER = Holder("pod", "uid", "0" * 32)

@@ -12,13 +12,13 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-from fuzz.source import Source
 from leaderlease.errors import StorageError
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.storage import directory as storage_directory
 from leaderlease.storage.base import Boot, Identity, Loaded
 from leaderlease.storage.directory import DATABASE, wal_of
 from leaderlease.storage.inspect import inspect
+from simulation.fuzz.source import Source
 from support.disks import MEMBERS, Owner, configuration, record
 
 LOG_BYTES = 1 << 16

@@ -3,7 +3,10 @@
 import json
 from functools import cache
 
-from fuzz.exchange import (
+from leaderlease.errors import ConfigError
+from leaderlease.node.web import Web
+from leaderlease.parsing.names import parse_name
+from simulation.fuzz.exchange import (
     TEMPLATES,
     World,
     answer_to,
@@ -12,10 +15,7 @@ from fuzz.exchange import (
     quoted,
     sound_request,
 )
-from fuzz.source import Source
-from leaderlease.errors import ConfigError
-from leaderlease.node.web import Web
-from leaderlease.parsing.names import parse_name
+from simulation.fuzz.source import Source
 
 ALLOWED = frozenset({100, 200, 400, 404, 405, 408, 413, 431, 501, 503, 505})
 PARTS = ("shop", "billing", "a", "", "Shop", "v1", "leases", "x" * 63, "x" * 64, "a-", "ä", ".", "..", "%", "a/b")

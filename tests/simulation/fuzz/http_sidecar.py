@@ -10,7 +10,12 @@ from urllib.parse import quote_plus
 
 import msgspec
 
-from fuzz.exchange import (
+from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.http.messages import Request, Response
+from leaderlease.http.server import BODY_BYTES_MAX, HEADER_BYTES_MAX, QUERY_FIELDS_MAX, Server, _Connection
+from leaderlease.sidecar.agent import Sidecar
+from leaderlease.sidecar.config import SidecarConfig
+from simulation.fuzz.exchange import (
     METHODS,
     TEMPLATES,
     World,
@@ -21,12 +26,7 @@ from fuzz.exchange import (
     sound_request,
     statuses,
 )
-from fuzz.source import Source
-from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.http.messages import Request, Response
-from leaderlease.http.server import BODY_BYTES_MAX, HEADER_BYTES_MAX, QUERY_FIELDS_MAX, Server, _Connection
-from leaderlease.sidecar.agent import Sidecar
-from leaderlease.sidecar.config import SidecarConfig
+from simulation.fuzz.source import Source
 
 ALLOWED = frozenset({100, 200, 202, 400, 403, 404, 405, 408, 409, 413, 414, 417, 431, 501, 503, 505})
 PATHS = (

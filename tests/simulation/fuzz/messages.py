@@ -10,11 +10,11 @@ from typing import Any
 
 import msgspec
 
-from fuzz.codec import CLIENT_MESSAGES, PEER_MESSAGES, changed, framed, said
-from fuzz.source import Source
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.wire.codec import NODE, PEER, Codec
 from leaderlease.wire.session import Hello, Refused
+from simulation.fuzz.codec import CLIENT_MESSAGES, PEER_MESSAGES, changed, framed, said
+from simulation.fuzz.source import Source
 from support.nodes import NAME, Client, Cluster, Node
 
 STEPS_MAX = 12

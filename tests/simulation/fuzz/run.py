@@ -1,4 +1,4 @@
-"""Run one fuzz target: ``python tests/fuzz/run.py TARGET --seconds 60 --seed 1``.
+"""Run one fuzz target: ``python tests/simulation/fuzz/run.py TARGET --seconds 60 --seed 1``.
 
 With atheris, fuzzing is coverage-guided. Without it (no wheel for this Python), the inputs are seeded random mutations
 of the target's samples. A failing input is printed in hexadecimal, for use with ``--replay``. The exit code is 0 only
@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Protocol
 
-TESTS = Path(__file__).resolve().parent.parent
+TESTS = Path(__file__).resolve().parents[2]
 TARGETS = ("codec", "messages", "http_node", "http_sidecar", "lease_bodies", "settings", "disk")
 INPUT_BYTES_MAX = 4_096
 HANG_S = 60
@@ -38,7 +38,7 @@ class Target(Protocol):
 
 def load(name: str) -> Target:
     """Import a target."""
-    return importlib.import_module(f"fuzz.{name}")  # type: ignore[return-value]
+    return importlib.import_module(f"simulation.fuzz.{name}")  # type: ignore[return-value]
 
 
 def mutate(randomness: random.Random, samples: tuple[bytes, ...]) -> bytes:
@@ -75,7 +75,11 @@ def reported(name: str, data: bytes) -> Iterator[None]:
         yield
     except BaseException as error:
         if not isinstance(error, KeyboardInterrupt):
-            print(f"\n{name}: python tests/fuzz/run.py {name} --replay {data.hex()}", file=sys.stderr, flush=True)
+            print(
+                f"\n{name}: python tests/simulation/fuzz/run.py {name} --replay {data.hex()}",
+                file=sys.stderr,
+                flush=True,
+            )
         raise
 
 

@@ -15,8 +15,6 @@ import click
 import msgspec
 import yaml
 
-from fuzz.codec import changed
-from fuzz.source import Source
 from leaderlease.cli import inject as injecting
 from leaderlease.cli import node as node_command
 from leaderlease.cli.sidecar import configure, sidecar
@@ -36,6 +34,8 @@ from leaderlease.parsing.values import parse_switch
 from leaderlease.sidecar.config import parse_gate, parse_listen
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import check_spec
+from simulation.fuzz.codec import changed
+from simulation.fuzz.source import Source
 
 _scratch = tempfile.TemporaryDirectory(prefix="fuzz-settings-")
 FILE = Path(_scratch.name) / "file"

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from fuzz.run import HANG_S, INPUT_BYTES_MAX, TARGETS, load, mutate, run_blind
-from fuzz.source import Source
+from simulation.fuzz.run import HANG_S, INPUT_BYTES_MAX, TARGETS, load, mutate, run_blind
+from simulation.fuzz.source import Source
 
 SECONDS = float(os.environ.get("FUZZ_SECONDS", "4"))
 SEED = int(os.environ.get("FUZZ_SEED", "1"))
@@ -52,7 +52,7 @@ def test_fuzzer_finds_failing_input_and_prints_replay_command(capsys: pytest.Cap
     with pytest.raises(AssertionError, match="the property"):
         run_blind("broken", Broken(), 60, 1)
     printed = capsys.readouterr().err
-    assert "python tests/fuzz/run.py broken --replay " in printed
+    assert "python tests/simulation/fuzz/run.py broken --replay " in printed
     assert b"\xff" in bytes.fromhex(printed.split("--replay ")[1].split()[0])
 
 

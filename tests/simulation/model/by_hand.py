@@ -1,8 +1,8 @@
 """Run one model check and show TLC's full output: states, time, and any counterexample.
 
-    python tests/model/by_hand.py                   list the checks
-    python tests/model/by_hand.py noguard           disable a rule and show the shortest counterexample
-    python tests/model/by_hand.py "all of time"     run a large configuration on all cores (see LARGE)
+    python tests/simulation/model/by_hand.py                   list the checks
+    python tests/simulation/model/by_hand.py noguard           disable a rule and show the shortest counterexample
+    python tests/simulation/model/by_hand.py "all of time"     run a large configuration on all cores (see LARGE)
 
 Exits with TLC's exit code.
 """
@@ -14,11 +14,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parent.parent
+TESTS = Path(__file__).resolve().parents[2]
 if str(TESTS) not in sys.path:
     sys.path.insert(0, str(TESTS))
 
-from model.configurations import CHECKS, LARGE, Check  # noqa: E402  (after the path is set)
+from simulation.model.configurations import CHECKS, LARGE, Check  # noqa: E402  (after the path is set)
 from support import tlc  # noqa: E402
 
 

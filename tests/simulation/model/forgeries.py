@@ -12,7 +12,7 @@ import msgspec
 
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
-from model.traces import Event, Trace
+from simulation.model.traces import Event, Trace
 
 STRANGER = "f" * 32
 """A nonce that does not occur in any recorded trace."""

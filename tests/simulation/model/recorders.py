@@ -6,14 +6,14 @@ from leaderlease.client.core.campaign import Campaign
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.messages import Accept, CopyPage, Release, Renew
 from leaderlease.paxos.proposer import Transfer, Vacate
-from model.traces import Trace
-from model.watching import Watcher
-from sim.actor import Actor
-from sim.member import Node
-from sim.plan import Plan
-from sim.referee import Referee
-from sim.world import Result
-from sim.world import World as SimWorld
+from simulation.model.traces import Trace
+from simulation.model.watching import Watcher
+from simulation.sim.actor import Actor
+from simulation.sim.member import Node
+from simulation.sim.plan import Plan
+from simulation.sim.referee import Referee
+from simulation.sim.world import Result
+from simulation.sim.world import World as SimWorld
 from support.core import KEY
 from support.core import World as CoreWorld
 

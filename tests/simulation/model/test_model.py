@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from model.configurations import CHECKS, LIVENESS, MUTANTS, QUICK, RULES, SPARE, Check
+from simulation.model.configurations import CHECKS, LIVENESS, MUTANTS, QUICK, RULES, SPARE, Check
 from support import tlc
 from support.levels import require
 from support.tlc import Result

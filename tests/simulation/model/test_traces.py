@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from model import recorders
-from model.forgeries import FORGERIES
-from model.traces import RULES, Trace, Verdict, check
-from sim.interruptions import STEPS
-from sim.plan import CHANGES, Cut, Plan, make_plan, plan_of_changes
-from sim.world import World
+from simulation.model import recorders
+from simulation.model.forgeries import FORGERIES
+from simulation.model.traces import RULES, Trace, Verdict, check
+from simulation.sim.interruptions import STEPS
+from simulation.sim.plan import CHANGES, Cut, Plan, make_plan, plan_of_changes
+from simulation.sim.world import World
 from support import tlc
 from support.levels import require
 
@@ -47,14 +47,14 @@ SEARCHED_MAX = 200
 STORIES = ("test_walkthrough", "test_r1", "test_r2", "test_r5", "test_r7", "test_release")
 
 Case = tuple[str, str, int | None]
-"""A test case: the module in ``tests/rules``, the test name and the lease duration."""
+"""A test case: the module in ``tests/unit/rules``, the test name and the lease duration."""
 
 
 def _cases() -> list[Case]:
     """Return the tests in ``STORIES`` that need no fixture, with their parameter values."""
     cases: list[Case] = []
     for file in STORIES:
-        for name, function in inspect.getmembers(importlib.import_module(f"rules.{file}"), inspect.isfunction):
+        for name, function in inspect.getmembers(importlib.import_module(f"unit.rules.{file}"), inspect.isfunction):
             if not name.startswith("test_") or "world" not in inspect.getsource(function):
                 continue
             parameters = list(inspect.signature(function).parameters)
@@ -91,7 +91,7 @@ def _changed(seed: int, changes: tuple[str, ...]) -> tuple[Counter[str], list[Tr
 def _play(case: Case) -> list[Trace]:
     """Run a protocol unit test with ``RecordingWorld``, and return the recorded traces."""
     file, name, duration_ms = case
-    module = importlib.import_module(f"rules.{file}")
+    module = importlib.import_module(f"unit.rules.{file}")
     recorders.RecordingWorld.made = []
     with pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.setattr(module, "World", recorders.RecordingWorld, raising=False)

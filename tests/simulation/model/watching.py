@@ -14,7 +14,7 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed
 from leaderlease.paxos.proposer import Intent, Transfer, Vacate
 from leaderlease.paxos.register import Learned
-from model.traces import FOREVER, Trace
+from simulation.model.traces import FOREVER, Trace
 
 State = tuple[Ballot, Ballot, Value | None, int]
 """The promised ballot, the accepted ballot and value, and the timer's expiry time."""

@@ -5,7 +5,7 @@ Each entry lists the fields of a ``Mutant``.
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 PEERS = "node/test_addresses.py::test_"
 DIVIDED = "node/engine/members/test_divided_members.py::test_"

@@ -5,7 +5,7 @@ Each entry lists the fields of a ``Mutant``.
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 RAISED = "node/engine/members/test_raised_terms.py"
 FINDINGS = "cli/test_findings.py"

@@ -16,9 +16,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
-from mutants.edits import Edit, edit_between
+from simulation.mutants.edits import Edit, edit_between
 
-SOURCE = Path(__file__).resolve().parents[2] / "operator" / "leaderlease"
+SOURCE = Path(__file__).resolve().parents[3] / "operator" / "leaderlease"
 DECORATORS = re.compile(r"^ *@(property|cached_property|cache|lru_cache)\b.*$", re.MULTILINE)
 """mutmut skips decorated functions, so it gets the source without these lines."""
 

@@ -1,15 +1,15 @@
-"""Update the mutants listed for each protocol rule in ``rules/README.md``: ``python tests/mutants/clauses.py``."""
+"""Update the mutants listed for each protocol rule in ``rules/README.md``: ``python tests/simulation/mutants/clauses.py``."""
 
 import re
 import sys
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parent.parent
-README = TESTS / "rules" / "README.md"
+TESTS = Path(__file__).resolve().parents[2]
+README = TESTS / "unit" / "rules" / "README.md"
 ROW = re.compile(r"^(\| (R\d[a-z]|S\d+|[KV]\d|L\d+) \| [^|]+ \|).*$", re.MULTILINE)
 
 sys.path.insert(0, str(TESTS))
-from mutants.patches import MUTANTS  # noqa: E402  (after the path is set)
+from simulation.mutants.patches import MUTANTS  # noqa: E402  (after the path is set)
 
 
 def rendered(text: str) -> str:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 TIMEOUT = "storage/test_timeout.py::test_"
 STALLS = "node/lifecycle/test_stalls.py::test_"

@@ -5,7 +5,7 @@ Each entry lists the fields of a ``Mutant``.
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 CORE = "client/core/test_confirmations.py::test_l3_"
 EXACT = "node/engine/grants/test_exact_reads.py::test_"

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from itertools import pairwise
 from operator import attrgetter
 
-from mutants.edits import Edit, Kind
+from simulation.mutants.edits import Edit, Kind
 
 LOG_CALLS = ("log.debug", "log.info", "log.warning", "log.error", "self._print_status", "about", "_about")
 

@@ -5,7 +5,7 @@ from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
-from mutants.edits import Kind
+from simulation.mutants.edits import Kind
 
 
 class Site(NamedTuple):

@@ -17,17 +17,17 @@ from pathlib import Path
 
 import pytest
 
-TESTS = Path(__file__).resolve().parent.parent
+TESTS = Path(__file__).resolve().parents[2]
 ROOT = TESTS.parent
 RESULTS = ROOT / "build" / "mutation.txt"
 MINUTES = 40.0
 
 sys.path.insert(0, str(TESTS))
-from mutants.changes import Variant, variants  # noqa: E402
-from mutants.equivalence import RULES, rule_for  # noqa: E402
-from mutants.exemptions import EXEMPT, Site, listed_name  # noqa: E402
-from mutants.groups import LEFT_OUT, TESTS_OF, selected  # noqa: E402
-from mutants.trials import ENDLESS, FAILED, SURVIVED, Trials  # noqa: E402
+from simulation.mutants.changes import Variant, variants  # noqa: E402
+from simulation.mutants.equivalence import RULES, rule_for  # noqa: E402
+from simulation.mutants.exemptions import EXEMPT, Site, listed_name  # noqa: E402
+from simulation.mutants.groups import LEFT_OUT, TESTS_OF, selected  # noqa: E402
+from simulation.mutants.trials import ENDLESS, FAILED, SURVIVED, Trials  # noqa: E402
 
 PYTEST = [
     *("-qq", "-s", "-m", "fast", "-o", "timeout=0", "-p", "no:cacheprovider", "-p", "no:cov"),

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 
-from mutants.changes import SOURCE, functions_of
+from simulation.mutants.changes import SOURCE, functions_of
 
 
 def _each(prefix: str, names: str) -> list[str]:

@@ -5,7 +5,7 @@ Each entry lists the fields of a ``Mutant``.
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 STREAMS, RELAY = "background/test_streams.py::test_", "background/test_relay.py::test_"
 HANGING, WORKER = "sidecar/test_hanging.py::test_", "background/test_worker.py::test_"

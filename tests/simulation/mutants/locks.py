@@ -5,7 +5,7 @@ Each entry lists the fields of a ``Mutant``.
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 GRANTS = "node/engine/grants/test_locks.py::test_"
 CARRIED = "node/lifecycle/test_carried.py::test_"

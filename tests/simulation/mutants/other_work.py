@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 CANDIDATES = "node/engine/lease/test_candidates.py::test_"
 PRESENCE = "node/engine/grants/test_presence.py::test_"

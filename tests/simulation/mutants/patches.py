@@ -7,33 +7,33 @@ mutant indicates a missing test.
 from pathlib import Path
 from typing import NamedTuple
 
-from mutants.addresses import ADDRESSES
-from mutants.administration import ADMINISTRATION
-from mutants.around import AROUND
-from mutants.behind import BEHIND
-from mutants.disk_timeout import DISK_TIMEOUT
-from mutants.endpoint_api import ENDPOINT_API
-from mutants.endpoint_election import ENDPOINT_ELECTION
-from mutants.endpoint_injection import ENDPOINT_INJECTION
-from mutants.endpoint_node import ENDPOINT_NODE
-from mutants.endpoint_pass import ENDPOINT_PASS
-from mutants.endpoint_seal import ENDPOINT_SEAL
-from mutants.epochs import EPOCHS
-from mutants.first_renewal import FIRST_RENEWAL
-from mutants.first_start import LIFECYCLE
-from mutants.hanging import BLOCKING
-from mutants.holding import HOLDING
-from mutants.locks import LOCKS
-from mutants.members import MEMBERS
-from mutants.moving import MOVING
-from mutants.next_ballot import NEXT_BALLOT
-from mutants.other_work import OTHER_WORK
-from mutants.places import occurrences, replaced
-from mutants.reaching import REACHING
-from mutants.recovery import RECOVERY
-from mutants.stale import undefined_names
-from mutants.standby import STANDBY
-from mutants.vacant import VACANT
+from simulation.mutants.addresses import ADDRESSES
+from simulation.mutants.administration import ADMINISTRATION
+from simulation.mutants.around import AROUND
+from simulation.mutants.behind import BEHIND
+from simulation.mutants.disk_timeout import DISK_TIMEOUT
+from simulation.mutants.endpoint_api import ENDPOINT_API
+from simulation.mutants.endpoint_election import ENDPOINT_ELECTION
+from simulation.mutants.endpoint_injection import ENDPOINT_INJECTION
+from simulation.mutants.endpoint_node import ENDPOINT_NODE
+from simulation.mutants.endpoint_pass import ENDPOINT_PASS
+from simulation.mutants.endpoint_seal import ENDPOINT_SEAL
+from simulation.mutants.epochs import EPOCHS
+from simulation.mutants.first_renewal import FIRST_RENEWAL
+from simulation.mutants.first_start import LIFECYCLE
+from simulation.mutants.hanging import BLOCKING
+from simulation.mutants.holding import HOLDING
+from simulation.mutants.locks import LOCKS
+from simulation.mutants.members import MEMBERS
+from simulation.mutants.moving import MOVING
+from simulation.mutants.next_ballot import NEXT_BALLOT
+from simulation.mutants.other_work import OTHER_WORK
+from simulation.mutants.places import occurrences, replaced
+from simulation.mutants.reaching import REACHING
+from simulation.mutants.recovery import RECOVERY
+from simulation.mutants.stale import undefined_names
+from simulation.mutants.standby import STANDBY
+from simulation.mutants.vacant import VACANT
 
 
 class Mutant(NamedTuple):

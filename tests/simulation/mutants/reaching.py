@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 NAMES = "wire/test_names.py::test_"
 RENEWALS = "wire/test_renewals.py::test_"

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 TEST = "controller/quorums/test_recovery.py::test_"
 WAITS = (f"{TEST}reinstalled_quorum_is_not_bootstrapped_while_an_old_member_may_still_exist",)

@@ -1,4 +1,4 @@
-"""Apply one mutant at a time and check that its tests fail: ``python tests/mutants/run.py [WORD...]``.
+"""Apply one mutant at a time and check that its tests fail: ``python tests/simulation/mutants/run.py [WORD...]``.
 
 Each mutant in ``patches.py`` is applied to a copy of ``operator/``, and its tests run in a separate process that
 imports that copy. If WORD arguments are given, only the mutants whose ``name``, ``rule`` or ``place`` contains one of
@@ -29,7 +29,7 @@ import msgspec  # noqa: F401
 import pytest
 import pytest_asyncio  # noqa: F401
 
-TESTS = Path(__file__).resolve().parent.parent
+TESTS = Path(__file__).resolve().parents[2]
 ROOT = TESTS.parent
 WORKERS = 2
 TIMEOUT_S = 120
@@ -48,8 +48,8 @@ UNCHANGED_OPTIONS = (*OPTIONS, "--show-capture=no", "-rfE")
 """For the unchanged code, the output must end with the failed test and its error, and not with its log."""
 
 sys.path.insert(0, str(TESTS))
-from mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
-from mutants.stale import stale_error  # noqa: E402
+from simulation.mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
+from simulation.mutants.stale import stale_error  # noqa: E402
 
 
 class Trial(NamedTuple):

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from mutants.around import NO_RULE
+from simulation.mutants.around import NO_RULE
 
 TEST = "node/engine/lease/test_standby.py::test_"
 

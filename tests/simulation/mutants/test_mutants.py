@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from mutants.run import ALL_TIMEOUT_S, TIMEOUT_S
+from simulation.mutants.run import ALL_TIMEOUT_S, TIMEOUT_S
 
 pytestmark = [pytest.mark.mutants, pytest.mark.timeout(ALL_TIMEOUT_S + 10 * TIMEOUT_S)]
 RUN = Path(__file__).with_name("run.py")

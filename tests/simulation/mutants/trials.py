@@ -23,7 +23,7 @@ from typing import Any
 
 import pytest
 
-from mutants.changes import SOURCE, Variant
+from simulation.mutants.changes import SOURCE, Variant
 
 FAILED, ENDLESS, SURVIVED, UNDECIDED = "failed", "endless", "survived", "undecided"
 EXIT_FAILED = 10

@@ -18,13 +18,13 @@ from leaderlease.errors import RemoteProtocolError
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT
-from sim.engine import Process, Timer
-from sim.network import End
-from sim.vouching import Vouching
+from simulation.sim.engine import Process, Timer
+from simulation.sim.network import End
+from simulation.sim.vouching import Vouching
 
 if TYPE_CHECKING:
-    from sim.plan import Lease
-    from sim.world import World
+    from simulation.sim.plan import Lease
+    from simulation.sim.world import World
 
 
 def _routes(nodes: list[str]) -> Routes:

@@ -12,9 +12,9 @@ from leaderlease.paxos.messages import Accept, CopyPage, Prepare, Release
 from leaderlease.paxos.register import LEASE
 
 if TYPE_CHECKING:
-    from sim.actor import Actor
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.actor import Actor
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 BEGINNINGS: Final = {
     "is granted a lease": (0.8, 0.2),

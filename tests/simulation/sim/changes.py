@@ -16,8 +16,8 @@ from leaderlease.paxos.membership import Member
 from leaderlease.wire.session.members import MembersRequest
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 Steps = Iterator[float]
 SIZES = (1, 3, 5, 3, 1)

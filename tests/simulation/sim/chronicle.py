@@ -11,8 +11,8 @@ from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import elapsed_ms
 from leaderlease.client.transport.links import STABLE_MS
 from leaderlease.paxos.membership import Configuration
-from sim.disk import Platter
-from sim.engine import Engine, Process
+from simulation.sim.disk import Platter
+from simulation.sim.engine import Engine, Process
 from support.promise import (
     RECONNECT_MS,
     Cut,
@@ -31,9 +31,9 @@ from support.promise import (
 )
 
 if TYPE_CHECKING:
-    from sim.actor import Actor
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.actor import Actor
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 READY_LOOK_MS = 20.0
 ROUND_TRIP_LATENCIES = 6

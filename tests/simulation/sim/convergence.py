@@ -15,8 +15,8 @@ from leaderlease.wire.session import Spec
 from support.nodes import JWKS
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 KINDS: Final = ("a declaration", "a withdrawal", "token keys", "the confirmation of an era")
 WRITE_EVERY_MS: Final = 700.0

@@ -12,11 +12,11 @@ from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.wire import session as wire
 from leaderlease.wire.spec import PREFERENCES
-from sim.actor import Actor
+from simulation.sim.actor import Actor
 
 if TYPE_CHECKING:
-    from sim.plan import Lease
-    from sim.world import World
+    from simulation.sim.plan import Lease
+    from simulation.sim.world import World
 
 SLOW_MS = (600.0, 1_000.0, 2_000.0)
 """Commit durations of a temporarily slow disk."""

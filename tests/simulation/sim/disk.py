@@ -28,7 +28,7 @@ from leaderlease.storage.rows import (
     Self,
     read_contents,
 )
-from sim.engine import Engine, Process
+from simulation.sim.engine import Engine, Process
 from support.memory import BATCH_MAX, Body, MemoryDisk, MemoryStorage, removal
 
 KINDS = {Record: RECORD, Ceiling: CEILING, Configuration: CONFIGURATION, Boot: PEER}

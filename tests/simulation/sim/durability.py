@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from leaderlease.node.engine.core.client_session import LEASE
-from sim.disk import Rows
+from simulation.sim.disk import Rows
 
 if TYPE_CHECKING:
-    from sim.world import World
+    from simulation.sim.world import World
 
 
 def _term(world: "World", disk: Rows, lease: str) -> int:

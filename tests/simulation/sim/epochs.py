@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.membership import SEAL_KEY, Configuration
 from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Peek, Peeked, Promise, Renew, Renewed
-from sim.disk import Rows
+from simulation.sim.disk import Rows
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 
 def _first_epoch(disk: Rows) -> int:

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.lease.events import ReadFinished, RenewalRejected
-from sim.actor import Actor
-from sim.disk import DAMAGES
-from sim.engine import Process
-from sim.member import Node
-from sim.stranger import KINDS, Stranger
+from simulation.sim.actor import Actor
+from simulation.sim.disk import DAMAGES
+from simulation.sim.engine import Process
+from simulation.sim.member import Node
+from simulation.sim.stranger import KINDS, Stranger
 
 if TYPE_CHECKING:
-    from sim.world import World
+    from simulation.sim.world import World
 
 ROLLOUT_GAP_MAX_MS = 3_000.0
 

@@ -7,8 +7,8 @@ from leaderlease.paxos.membership import MEMBER_KEY
 from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Following
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 STEPS = {
     "followed": 1,

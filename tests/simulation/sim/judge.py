@@ -25,14 +25,14 @@ from leaderlease.paxos.messages import (
 )
 from leaderlease.paxos.proposer import Acquire
 from leaderlease.paxos.register import Learned
-from sim.durability import lost_by_majority, unknown_boots
-from sim.linearizability import Op
+from simulation.sim.durability import lost_by_majority, unknown_boots
+from simulation.sim.linearizability import Op
 from support.checkers.history import Event, Violation
 
 if TYPE_CHECKING:
-    from sim.actor import Actor
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.actor import Actor
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 
 STALLED_MS = 2.0 * STALL_MS

@@ -30,14 +30,14 @@ from leaderlease.paxos.proposer import Phase
 from leaderlease.paxos.register import Learned
 from leaderlease.wire.codec import NODE, PEER
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, CancelRequest, Hello, Refused
-from sim.disk import Disk, Rows
-from sim.engine import Loop, Process, Timer
-from sim.network import End
-from sim.roster import CLUSTER
+from simulation.sim.disk import Disk, Rows
+from simulation.sim.engine import Loop, Process, Timer
+from simulation.sim.network import End
+from simulation.sim.roster import CLUSTER
 
 if TYPE_CHECKING:
-    from sim.ambushes import Ambushes
-    from sim.world import World
+    from simulation.sim.ambushes import Ambushes
+    from simulation.sim.world import World
 
 
 class Link(PeerLink):

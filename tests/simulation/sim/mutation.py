@@ -1,6 +1,6 @@
 """Mutation testing of the simulator: runs each mutant in ``mutants/`` with the fixed seeds 0, 1, 2 and so on.
 
-    python tests/sim/mutation.py [--minutes M] [--seeds N] [--all] [--table] [WORD...]
+    python tests/simulation/sim/mutation.py [--minutes M] [--seeds N] [--all] [--table] [WORD...]
 
 The mutants of vacant leases on disk get the seeds from ``SHELVING_FROM`` on instead, of which only those run that
 reach that code. Those of late grants get the seeds with ambushes.
@@ -27,12 +27,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-TESTS = Path(__file__).resolve().parent.parent
+TESTS = Path(__file__).resolve().parents[2]
 ROOT = TESTS.parent
 sys.path.insert(0, str(TESTS))
-from mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
-from mutants.vacant import VACANT  # noqa: E402
-from sim.plan import AMBUSH_EVERY, AMBUSH_FROM, SHELVING_FROM  # noqa: E402
+from simulation.mutants.patches import MUTANTS, Mutant  # noqa: E402  (after the path is set)
+from simulation.mutants.vacant import VACANT  # noqa: E402
+from simulation.sim.plan import AMBUSH_EVERY, AMBUSH_FROM, SHELVING_FROM  # noqa: E402
 
 REPLACED = (
     "storage/sqlite.py",

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from sim.engine import Engine, Process
+from simulation.sim.engine import Engine, Process
 
 
 @dataclass

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK
 from leaderlease.wire.session import Spec
-from sim.network import Weather
+from simulation.sim.network import Weather
 
 FAULTS = (
     "kill",

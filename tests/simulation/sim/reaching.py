@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from sim.world import Result
+from simulation.sim.world import Result
 
 
 def assert_reaches(runs: Iterator[Result], wanted: set[str]) -> None:

@@ -14,13 +14,13 @@ from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.wire import session as wire
-from sim.judge import MemberJudge
-from sim.linearizability import Op
+from simulation.sim.judge import MemberJudge
+from simulation.sim.linearizability import Op
 from support.checkers.history import Event, Kind
 
 if TYPE_CHECKING:
-    from sim.actor import Actor
-    from sim.engine import Process
+    from simulation.sim.actor import Actor
+    from simulation.sim.engine import Process
 
 
 class Referee(MemberJudge):

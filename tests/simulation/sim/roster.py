@@ -6,10 +6,10 @@ from uuid import UUID
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, configuration_value, first_configuration
-from sim.disk import Rows
+from simulation.sim.disk import Rows
 
 if TYPE_CHECKING:
-    from sim.world import World
+    from simulation.sim.world import World
 
 CLUSTER = "6f1c1a52-6a3c-4b0f-8a0b-2f0c7d9e1a11"
 

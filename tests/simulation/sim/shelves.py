@@ -26,8 +26,8 @@ from leaderlease.paxos.reconfiguration import Plan
 from leaderlease.paxos.register import LEASE, Record
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 LOOK_MS = 100.0
 Leases = dict[str, Copied]

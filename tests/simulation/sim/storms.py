@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from sim.faults import Faults
+from simulation.sim.faults import Faults
 from support.promise import CATCH_UP_RENEWALS, RECONNECT_MS
 
 if TYPE_CHECKING:
-    from sim.world import World
+    from simulation.sim.world import World
 
 PAUSE_SHARE = 1.1 / 3
 PAUSE_SHARES_WITH_FAILURES = (0.6 / 3, 0.5 / 3, 0.4 / 3)

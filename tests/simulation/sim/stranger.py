@@ -10,12 +10,12 @@ from leaderlease.paxos.membership import encode_configuration
 from leaderlease.paxos.messages import Prepare
 from leaderlease.wire.codec import PEER
 from leaderlease.wire.session import Hello
-from sim.engine import Process
-from sim.network import End
+from simulation.sim.engine import Process
+from simulation.sim.network import End
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 KINDS = ("another cluster", "no member", "other members", "another version", "a clone of the one it dials")
 FAR_VERSION = 99

@@ -1,8 +1,8 @@
 """Run the simulator on one seed with tracing, on a range of seeds, or on new seeds for a given time.
 
-    python tests/sim/swarm.py --seed 51                 print the message trace and the result
-    python tests/sim/swarm.py --seeds 0:500             run a range of seeds
-    python tests/sim/swarm.py --minutes 2               run new seeds; shrink and print failures
+    python tests/simulation/sim/swarm.py --seed 51                 print the message trace and the result
+    python tests/simulation/sim/swarm.py --seeds 0:500             run a range of seeds
+    python tests/simulation/sim/swarm.py --minutes 2               run new seeds; shrink and print failures
 
 Exits with 1 if any seed failed.
 """
@@ -20,13 +20,13 @@ from dataclasses import replace
 from multiprocessing import get_context
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parent.parent
+TESTS = Path(__file__).resolve().parents[2]
 if str(TESTS) not in sys.path:
     sys.path.insert(0, str(TESTS))
 
-from sim.events import EVENTS  # noqa: E402  (after the path is set)
-from sim.plan import NOTHING, Cut, make_plan  # noqa: E402
-from sim.world import Result, World  # noqa: E402
+from simulation.sim.events import EVENTS  # noqa: E402  (after the path is set)
+from simulation.sim.plan import NOTHING, Cut, make_plan  # noqa: E402
+from simulation.sim.world import Result, World  # noqa: E402
 
 STORE = TESTS.parent / "build" / "sim"
 """Where the traces of failed seeds are kept."""
@@ -140,7 +140,7 @@ def explain(failed: Result, store: Path = STORE) -> str:
         f"  all of it:    make sim SEED={failed.seed}\n"
         f"  made smaller: make sim SEED={failed.seed} {cut.variables()}\n"
         f"  after {shrinker.runs} runs, {len(shrinker.result.faults)} of {len(failed.faults)} faults: {path}\n"
-        f"  for tests/sim/seeds.py: {failed.seed}: {shrinker.result.violation[:90]!r},"
+        f"  for tests/simulation/sim/seeds.py: {failed.seed}: {shrinker.result.violation[:90]!r},"
     )
 
 

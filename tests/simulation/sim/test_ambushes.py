@@ -5,10 +5,10 @@ from collections.abc import Iterator
 import pytest
 
 from leaderlease.node.engine.lease import attempts
-from sim.ambushes import BEGINNINGS
-from sim.plan import AMBUSH_EVERY, AMBUSH_FROM, make_plan
-from sim.reaching import assert_reaches
-from sim.world import Result, World
+from simulation.sim.ambushes import BEGINNINGS
+from simulation.sim.plan import AMBUSH_EVERY, AMBUSH_FROM, make_plan
+from simulation.sim.reaching import assert_reaches
+from simulation.sim.world import Result, World
 
 SEEDS_MAX = 200
 """A test runs up to this many seeds with ambushes, so it depends on no particular one."""

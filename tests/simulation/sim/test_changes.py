@@ -9,10 +9,10 @@ from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.messages import Renew, Renewed
 from leaderlease.paxos.quorum import quorum_of
 from leaderlease.paxos.register import expiry
-from sim.interruptions import STEPS
-from sim.plan import CHANGES, plan_of_changes
-from sim.reaching import assert_reaches
-from sim.world import Result, World
+from simulation.sim.interruptions import STEPS
+from simulation.sim.plan import CHANGES, plan_of_changes
+from simulation.sim.reaching import assert_reaches
+from simulation.sim.world import Result, World
 
 pytestmark = pytest.mark.thorough
 

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from sim.linearizability import Op, is_linearizable, is_linearizable_by_force
+from simulation.sim.linearizability import Op, is_linearizable, is_linearizable_by_force
 
 INF = float("inf")
 

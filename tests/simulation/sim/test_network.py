@@ -3,8 +3,8 @@
 from collections import Counter
 from typing import Any
 
-from sim.engine import Clock, Engine, Process
-from sim.network import End, Network, Weather
+from simulation.sim.engine import Clock, Engine, Process
+from simulation.sim.network import End, Network, Weather
 
 WRITES = 2_000
 

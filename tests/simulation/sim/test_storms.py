@@ -9,10 +9,10 @@ import pytest
 from leaderlease.node.engine.grants.renewals import Renewals
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.messages import Renew, Renewed
-from sim.plan import DEEDS, STORM_DIGIT, STORMS, Cut, make_plan
-from sim.storms import FAILURES
-from sim.swarm import Tally, explain, run_all
-from sim.world import Result, World
+from simulation.sim.plan import DEEDS, STORM_DIGIT, STORMS, Cut, make_plan
+from simulation.sim.storms import FAILURES
+from simulation.sim.swarm import Tally, explain, run_all
+from simulation.sim.world import Result, World
 
 SEEDS_MAX = 100
 NIGHTLY_SEEDS = 300

@@ -18,11 +18,11 @@ import pytest
 
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.messages import Renew, Renewed
-from sim.events import EVENTS, RARE, RARE_FROM_SEEDS
-from sim.plan import FAULTS, Cut, Lease, make_plan
-from sim.seeds import FOUND
-from sim.swarm import Shrinker, Tally, explain, run_all, run_seed
-from sim.world import Result, World
+from simulation.sim.events import EVENTS, RARE, RARE_FROM_SEEDS
+from simulation.sim.plan import FAULTS, Cut, Lease, make_plan
+from simulation.sim.seeds import FOUND
+from simulation.sim.swarm import Shrinker, Tally, explain, run_all, run_seed
+from simulation.sim.world import Result, World
 
 SEEDS = int(os.environ.get("SIM_SEEDS", "80"))
 MINUTES = float(os.environ.get("SIM_MINUTES", "2"))

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from leaderlease.node.engine.members.catchup import CatchUp
 from leaderlease.paxos import partial, unloaded
 from leaderlease.paxos.copies import Copy
-from sim import convergence
-from sim.plan import SHELVING_FROM, make_plan, plan_of_vacancies
-from sim.reaching import assert_reaches
-from sim.world import Result, World
+from simulation.sim import convergence
+from simulation.sim.plan import SHELVING_FROM, make_plan, plan_of_vacancies
+from simulation.sim.reaching import assert_reaches
+from simulation.sim.world import Result, World
 
 SEEDS_MAX = 200
 """A test runs up to this many seeds until it sees the expected events, so it depends on no particular seed."""

@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.node.engine.grants.renewals import PendingKeepAlive
-from sim.swarm import run_seed
+from simulation.sim.swarm import run_seed
 
 
 def test_checker_detects_keepalive_reply_that_omits_failed_renewals(monkeypatch: pytest.MonkeyPatch) -> None:

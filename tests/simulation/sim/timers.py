@@ -13,8 +13,8 @@ from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.messages import CopyPage, Moved
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 ROUNDING_MS = 4.0
 """The tolerance for rounding: the source and the receiver both read their clocks in whole milliseconds."""

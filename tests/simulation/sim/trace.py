@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Any
 
 from leaderlease.wire.codec import CLIENT, NODE, PEER
-from sim.engine import Engine
+from simulation.sim.engine import Engine
 
 _SHORTER = tuple(
     (re.compile(pattern), short)

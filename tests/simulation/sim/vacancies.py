@@ -19,11 +19,11 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import CopyRequest
 from leaderlease.paxos.register import LEASE, Record
-from sim.shelves import ShelfChecker
+from simulation.sim.shelves import ShelfChecker
 
 if TYPE_CHECKING:
-    from sim.member import Node
-    from sim.world import World
+    from simulation.sim.member import Node
+    from simulation.sim.world import World
 
 FORMER = Holder("former", "", "f" * 32)
 """The last holder of the leases with which disks start."""

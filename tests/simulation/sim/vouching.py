@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.wire import session as wire
-from sim.disk import Rows
+from simulation.sim.disk import Rows
 
 if TYPE_CHECKING:
-    from sim.world import World
+    from simulation.sim.world import World
 
 MARK_BYTES = 8
 

@@ -21,28 +21,28 @@ from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.paxos.membership import Member
 from leaderlease.storage.base import Boot
 from leaderlease.wire import session as wire
-from sim.actor import Actor
-from sim.ambushes import Ambushes
-from sim.changes import Changes
-from sim.chronicle import Chronicle, WatchedPlatter
-from sim.convergence import Writes, check_convergence
-from sim.deeds import Deeds
-from sim.disk import Rows
-from sim.durability import durable_terms
-from sim.engine import Clock, Engine
-from sim.epochs import EpochChecker
-from sim.faults import Faults
-from sim.interruptions import Interruptions
-from sim.linearizability import is_linearizable
-from sim.member import Node
-from sim.network import Network
-from sim.plan import Lease, Plan
-from sim.referee import Referee
-from sim.roster import Roster
-from sim.storms import Storms
-from sim.timers import TimerChecker
-from sim.trace import show_write
-from sim.vacancies import Vacancies
+from simulation.sim.actor import Actor
+from simulation.sim.ambushes import Ambushes
+from simulation.sim.changes import Changes
+from simulation.sim.chronicle import Chronicle, WatchedPlatter
+from simulation.sim.convergence import Writes, check_convergence
+from simulation.sim.deeds import Deeds
+from simulation.sim.disk import Rows
+from simulation.sim.durability import durable_terms
+from simulation.sim.engine import Clock, Engine
+from simulation.sim.epochs import EpochChecker
+from simulation.sim.faults import Faults
+from simulation.sim.interruptions import Interruptions
+from simulation.sim.linearizability import is_linearizable
+from simulation.sim.member import Node
+from simulation.sim.network import Network
+from simulation.sim.plan import Lease, Plan
+from simulation.sim.referee import Referee
+from simulation.sim.roster import Roster
+from simulation.sim.storms import Storms
+from simulation.sim.timers import TimerChecker
+from simulation.sim.trace import show_write
+from simulation.sim.vacancies import Vacancies
 from support.checkers.belief import check_belief
 from support.checkers.history import Violation
 from support.checkers.progress import check_progress

@@ -14,11 +14,11 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import Member
 from leaderlease.wire.session import Spec
 from leaderlease.wire.standing import LEARNING, NO_ERA, WAITING, Start
-from node.lifecycle.explore import kubernetes
-from node.lifecycle.explore.network import standing
-from node.lifecycle.explore.node import entered, started
-from node.lifecycle.explore.registers import DECLARATION_KEY, LOCK_KEY, confirmed, is_confirmed, written
-from node.lifecycle.explore.world import (
+from simulation.starts import kubernetes
+from simulation.starts.network import standing
+from simulation.starts.node import entered, started
+from simulation.starts.registers import DECLARATION_KEY, LOCK_KEY, confirmed, is_confirmed, written
+from simulation.starts.world import (
     DOWN,
     GRANT_S,
     HOSTS,

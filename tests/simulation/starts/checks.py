@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from leaderlease.controller.quorums.record import Record
 from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import NO_ERA, VOTING, WAITING
-from node.lifecycle.explore.network import contacts
-from node.lifecycle.explore.registers import DECLARATION_KEY, is_confirmed, is_locked, newest
-from node.lifecycle.explore.world import (
+from simulation.starts.network import contacts
+from simulation.starts.registers import DECLARATION_KEY, is_confirmed, is_locked, newest
+from simulation.starts.world import (
     API_SERVER,
     DOWN,
     GRANT_S,

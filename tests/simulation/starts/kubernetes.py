@@ -22,11 +22,11 @@ from leaderlease.controller.quorums.record import (
 from leaderlease.controller.quorums.recovery import Plan, fresh_value, plan_recovery
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.standing import WAITING
-from node.lifecycle.explore import checks
-from node.lifecycle.explore.network import standing
-from node.lifecycle.explore.node import started
-from node.lifecycle.explore.registers import confirmed, is_confirmed
-from node.lifecycle.explore.world import (
+from simulation.starts import checks
+from simulation.starts.network import standing
+from simulation.starts.node import started
+from simulation.starts.registers import confirmed, is_confirmed
+from simulation.starts.world import (
     API_SERVER,
     CLUSTER,
     GRANT_S,

@@ -11,7 +11,7 @@ from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import encode_configuration
 from leaderlease.wire.session import own_hello
 from leaderlease.wire.standing import WAITING, Standing
-from node.lifecycle.explore.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of, remembered
+from simulation.starts.world import CLUSTER, DOWN, Host, World, member_on, name_at, peers_of, remembered
 
 _STRANGER: Final = Facts(settings=NodeConfig(name="x", data=Path("/data"), peers=peers_of("x")), disk=Disk())
 """The ``Facts`` of a node that knows no peer addresses."""

@@ -11,10 +11,10 @@ from leaderlease.node.lifecycle.evidence import confirms_locks, hear, note_own_d
 from leaderlease.node.lifecycle.facts import Answer, Facts
 from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import LEARNING, VOTING, WAITING
-from node.lifecycle.explore import checks
-from node.lifecycle.explore.network import contacts, expected_at, standing
-from node.lifecycle.explore.registers import confirmed, is_confirmed
-from node.lifecycle.explore.world import Host, Truth, World, name_at, quorums, remembered
+from simulation.starts import checks
+from simulation.starts.network import contacts, expected_at, standing
+from simulation.starts.registers import confirmed, is_confirmed
+from simulation.starts.world import Host, Truth, World, name_at, quorums, remembered
 
 
 @remembered

@@ -10,7 +10,7 @@ from leaderlease.node.engine.grants.carried_values import LOCKS_KEY, UNCONFIRMED
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Record
-from node.lifecycle.explore.world import Host, Quorum
+from simulation.starts.world import Host, Quorum
 
 LOCK_KEY: Final = f"{LEASE}lock"
 DECLARATION_KEY: Final = f"{SPEC}job"

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from node.lifecycle.explore.search import Scenario
+from simulation.starts.search import Scenario
 
 AGAIN, OLD, RESTORED = "founded again", "old majority", "restored majority"
 GROWN: Final = "found a 0, join bc, add b, add c"

@@ -4,8 +4,8 @@ import gc
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from node.lifecycle.explore import administrator, checks, kubernetes, node
-from node.lifecycle.explore.world import DOWN, HOSTS, Violated, World, quorums, remembered, require
+from simulation.starts import administrator, checks, kubernetes, node
+from simulation.starts.world import DOWN, HOSTS, Violated, World, quorums, remembered, require
 
 STEPS_MAX: Final = 200
 """The maximum number of node and operator steps after one action."""

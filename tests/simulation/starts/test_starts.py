@@ -6,10 +6,10 @@ cases under "Never" in ``docs/disks.md`` are unsafe. From every state, following
 
 import pytest
 
-from node.lifecycle.explore.registers import is_confirmed
-from node.lifecycle.explore.scenarios import GROWN, SCENARIOS
-from node.lifecycle.explore.search import explore, run
-from node.lifecycle.explore.world import quorums
+from simulation.starts.registers import is_confirmed
+from simulation.starts.scenarios import GROWN, SCENARIOS
+from simulation.starts.search import explore, run
+from simulation.starts.world import quorums
 
 RECOVERED = "install abc, wipe ab, start ab, give-up, wait"
 REFUSED = {

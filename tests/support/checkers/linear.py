@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from sim.linearizability import Op, is_linearizable
+from simulation.sim.linearizability import Op, is_linearizable
 from support.checkers.history import Event, Kind, Violation, by_lease, show
 
 

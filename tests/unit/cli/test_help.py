@@ -8,7 +8,7 @@ import pytest
 from leaderlease.cli import COMMANDS, manual
 from support.refusals import refused
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 
 
 def test_help_lists_every_page(cli) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-SOURCE = Path(__file__).parents[2] / "operator" / "leaderlease"
+SOURCE = Path(__file__).parents[3] / "operator" / "leaderlease"
 PRIVATE_PATH = re.compile(r"\b(kopf|kubernetes)(\.\w+)*\._[a-z]")
 NAMED_TUPLE = ("_replace", "_asdict", "_fields")
 """Public in spite of the underscore."""

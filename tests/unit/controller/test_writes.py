@@ -9,7 +9,7 @@ from leaderlease.controller.actions import Action, QuorumAction
 from support.writes import INSTALLATION, SEALS, STRAYS, TENANT
 
 ROWS = [*TENANT.values(), *STRAYS.values(), *SEALS.values(), *INSTALLATION.values()]
-MANIFEST = Path(__file__).parents[2] / "manifests" / "install.yaml"
+MANIFEST = Path(__file__).parents[3] / "manifests" / "install.yaml"
 NEVER_REQUESTED = {("endpointslices/restricted", "create")}
 """OpenShift checks this permission when an EndpointSlice is written."""
 

@@ -6,7 +6,7 @@ from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.facts import Facts, NodeFacts
 from leaderlease.node.lifecycle import reasons
 from leaderlease.wire.standing import VOTING, WAITING, Standing
-from node.lifecycle.test_decision import node
+from unit.node.lifecycle.test_decision import node
 
 
 def reason_for(state: str, reason: str) -> str:

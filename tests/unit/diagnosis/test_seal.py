@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from diagnosis.test_explain import NOTHING, explained, pod, unlabelled
 from leaderlease.controller.seals.values import unsealing_spec
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Explanation, Leader, Term
@@ -21,6 +20,7 @@ from leaderlease.diagnosis.facts import (
 )
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, parse_report, report_in_log
 from leaderlease.wire.session import EndpointRefusal, Spec
+from unit.diagnosis.test_explain import NOTHING, explained, pod, unlabelled
 
 SERVED = "kube-system/controller"
 CLOSED = LeaseFacts(spec=Spec(16_000, source="kubernetes"))

@@ -19,7 +19,7 @@ from leaderlease.cli import root
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.plugin.commands import root as plugin
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"
 PAGES = sorted([ROOT / "README.md", *DOCS.rglob("*.md")])
 INDEX = ROOT / "README.md"

@@ -1,4 +1,4 @@
-"""Fixed message schedules that reproduce failing simulator and chaos seeds (see ``tests/sim/seeds.py``)."""
+"""Fixed message schedules that reproduce failing simulator and chaos seeds (see ``tests/simulation/sim/seeds.py``)."""
 
 import asyncio
 

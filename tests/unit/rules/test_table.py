@@ -8,12 +8,12 @@ import re
 from functools import cache
 from pathlib import Path
 
-from mutants.around import NO_RULE
-from mutants.clauses import rendered
-from mutants.patches import MUTANTS
-from sim.mutation import NOT_REACHED
+from simulation.mutants.around import NO_RULE
+from simulation.mutants.clauses import rendered
+from simulation.mutants.patches import MUTANTS
+from simulation.sim.mutation import NOT_REACHED
 
-TESTS = Path(__file__).parent.parent
+TESTS = Path(__file__).parents[2]
 README = (Path(__file__).parent / "README.md").read_text()
 ROWS = dict(re.findall(r"^\| ([RH]\d+) \| (.*)$", README, re.MULTILINE))
 CLAUSES = re.findall(r"^\| (R\d[a-z]|S\d+|[KV]\d|L\d+) \|", README, re.MULTILINE)
@@ -88,7 +88,7 @@ def test_mutation_tests_cover_the_rules_and_pitfalls_of_the_protocol() -> None:
 
 
 def test_table_of_mutation_tests_in_the_readme_is_up_to_date() -> None:
-    """Run `python tests/mutants/clauses.py` to regenerate the table."""
+    """Run `python tests/simulation/mutants/clauses.py` to regenerate the table."""
     assert rendered(README) == README
 
 

@@ -27,7 +27,7 @@ from support import messages as said
 from support.disks import CLUSTER, MEMBERS, OTHER_CLUSTER, Owner, configuration, record
 from support.refusals import names, raises
 
-WRITER = Path(__file__).parents[1] / "support" / "acknowledging_writer.py"
+WRITER = Path(__file__).parents[2] / "support" / "acknowledging_writer.py"
 
 
 def _edit(directory: Path, statement: str, *values: object) -> None:

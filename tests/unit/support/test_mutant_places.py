@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from mutants.patches import Mutant
+from simulation.mutants.patches import Mutant
 
 OLD = "if a and (b, c):\n    refuse()"
 NEW = "if a:\n    pass\n    refuse()"

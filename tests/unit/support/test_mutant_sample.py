@@ -1,6 +1,6 @@
 """CI runs a sample of the mutants, and the same tree must have the same sample."""
 
-from mutants.run import select
+from simulation.mutants.run import select
 
 
 def test_sample_of_the_mutants_depends_only_on_its_seed() -> None:

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from mutants.patches import Mutant
-from mutants.run import verdict_of
-from mutants.stale import undefined_names
+from simulation.mutants.patches import Mutant
+from simulation.mutants.run import verdict_of
+from simulation.mutants.stale import undefined_names
 
 
 @pytest.mark.parametrize(

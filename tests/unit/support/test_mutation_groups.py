@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from mutants.changes import functions_of
-from mutants.groups import GROUPS, LEFT_OUT, TESTS_OF, selected
+from simulation.mutants.changes import functions_of
+from simulation.mutants.groups import GROUPS, LEFT_OUT, TESTS_OF, selected
 
-TESTS = Path(__file__).parent.parent
+TESTS = Path(__file__).parents[2]
 SIGNAL_CALLS = ("os.kill", "raise_signal", "pthread_kill", "send_signal", "subprocess")
 
 

@@ -6,13 +6,13 @@ from textwrap import indent
 
 import pytest
 
-from mutants.changes import Variant
-from mutants.edits import Kind
-from mutants.equivalence import RULES, rule_for
-from mutants.exemptions import EXEMPT, listed_name, parse
-from mutants.general import report, unsettled
-from mutants.groups import GROUPS, selected
-from mutants.trials import FAILED, SURVIVED, UNDECIDED
+from simulation.mutants.changes import Variant
+from simulation.mutants.edits import Kind
+from simulation.mutants.equivalence import RULES, rule_for
+from simulation.mutants.exemptions import EXEMPT, listed_name, parse
+from simulation.mutants.general import report, unsettled
+from simulation.mutants.groups import GROUPS, selected
+from simulation.mutants.trials import FAILED, SURVIVED, UNDECIDED
 
 ACCEPTED = {
     "wording": [

@@ -18,7 +18,7 @@ from leaderlease.ui.scenes.stage import CLIENTS, NODES
 from leaderlease.ui.scenes.views import Frame, MessageView
 from support.refusals import raises
 
-MANUAL = (Path(__file__).parents[2] / "docs" / "how-it-works.md").read_text()
+MANUAL = (Path(__file__).parents[3] / "docs" / "how-it-works.md").read_text()
 
 
 class Reader:

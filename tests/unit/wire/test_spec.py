@@ -20,7 +20,7 @@ from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.spec import EXTRA_FIELDS, LOCK_DELAY, MODE, RENEW_DEADLINE, RETRY_PERIOD, Spec, check_spec
 from support.refusals import refused
 
-CRD = yaml.safe_load((Path(__file__).parents[2] / "manifests/crd/leaderleases.yaml").read_text())
+CRD = yaml.safe_load((Path(__file__).parents[3] / "manifests/crd/leaderleases.yaml").read_text())
 FIELDS = (LOCK_DELAY, MODE, *EXTRA_FIELDS)
 TIMES = [pytest.param(field, id=field.name) for field in FIELDS if isinstance(field, TimeField)]
 CHOICES = [pytest.param(field, id=field.name) for field in FIELDS if isinstance(field, ChoiceField)]

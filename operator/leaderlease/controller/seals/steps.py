@@ -2,7 +2,7 @@
 
 A round begins with ``START`` and ends with a ``Rest``. Each state holds one request, and :func:`advance` takes its
 answer. At most one side can elect, although several operators may run rounds at once, stop at any step, and have stale
-views. ``tests/controller/seals/test_interleavings.py`` explores that.
+views. ``tests/simulation/test_seal_orders.py`` explores that.
 
 Rule 1: a round reads the Lease first and the declaration second, and each write is conditional on what it has read.
         So of an opening and an unsealing that overlap, one fails: In has changed the Lease, or Out the declaration.

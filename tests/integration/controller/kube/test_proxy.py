@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from controller.kube.test_connection import kubeconfig
-from controller.test_secrets import SECRET, answering
+from integration.controller.kube.test_connection import kubeconfig
+from integration.controller.test_secrets import SECRET, answering
 from leaderlease.controller.kube.apiserver import Api, load_configuration
 from leaderlease.controller.kube.proxy import proxy_for
 from leaderlease.controller.kube.watches import session

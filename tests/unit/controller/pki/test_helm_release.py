@@ -1,4 +1,4 @@
-"""The rules for Secrets that Helm and the CronJob share. tests/chart/test_renewal.py runs them with Helm."""
+"""The rules for Secrets that Helm and the CronJob share. tests/kubernetes/chart/test_renewal.py runs them with Helm."""
 
 import datetime
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from controller.quorums.test_nodes import NOW_S, body, node, nodes, view
 from leaderlease.controller.quorums.nodes import NOT_A_MEMBER, NodePod, Restart, next_restart, node_set_of
 from leaderlease.controller.quorums.placement import claims_of
+from unit.controller.quorums.test_nodes import NOW_S, body, node, nodes, view
 
 
 def with_crashed_exporter(ordinal: int, revision: str = "old", key: str = "containerStatuses") -> NodePod:

@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from controller.quorums.test_nodes import node, view
 from leaderlease.controller.actions import PatchStatus, Post
 from leaderlease.controller.kube.conditions import find
 from leaderlease.controller.kube.resource import Json, QuorumSpec
@@ -17,6 +16,7 @@ from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.quorums.resize import Step, plan_resize, plan_restore
 from leaderlease.wire.session.members import MemberInfo, Members
 from support.observations import LATER, NOW
+from unit.controller.quorums.test_nodes import node, view
 
 FIVE = tuple(pod_names("node", 5))
 

@@ -32,13 +32,23 @@ from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT, NODE
 from leaderlease.wire.session.members import MembersRequest
 from leaderlease.wire.standing import VOTING, WAITING, Inquiry, Permit, Standing
-from node.engine.requests.test_auth import ISSUER, KEY, NOW_S, OTHER, Secured, hello, jwks, leaderlease_value, token
-from node.engine.requests.test_permissions import ALICE, REQUESTS, send
 from support import messages as said
 from support.caller import Caller, call
 from support.nodes import NAME, Cluster
 from support.refusals import raises
 from support.waiting import PATIENCE_S, until_async
+from unit.node.engine.requests.test_auth import (
+    ISSUER,
+    KEY,
+    NOW_S,
+    OTHER,
+    Secured,
+    hello,
+    jwks,
+    leaderlease_value,
+    token,
+)
+from unit.node.engine.requests.test_permissions import ALICE, REQUESTS, send
 
 ACCOUNTS = Accounts(viewer="system/viewer", administrator="system/administrator")
 VIEWER = Principal(is_admin=False, namespace="system", service_account="viewer", is_viewer=True)
