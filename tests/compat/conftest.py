@@ -8,7 +8,6 @@ import pytest
 
 from compat.shell import Shell
 from leaderlease.local.quorum import LocalQuorum
-from support.levels import REQUIRE_VARIABLE
 
 
 @pytest.fixture(scope="session")
@@ -35,5 +34,5 @@ def shell(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Shell]:
 def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hide this machine's ``LEADERLEASE_*`` settings from the SDK and from in-process commands."""
     for variable in list(os.environ):
-        if variable.startswith("LEADERLEASE_") and variable != REQUIRE_VARIABLE:
+        if variable.startswith("LEADERLEASE_"):
             monkeypatch.delenv(variable)

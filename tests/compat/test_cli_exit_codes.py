@@ -14,8 +14,6 @@ from support.releases import CURRENT
 from support.waiting import PATIENCE_S, until
 from support.wrappers import children
 
-pytestmark = pytest.mark.compat
-
 CASES = {
     "status with a majority": (0, "status"),
     "get of an unknown lease": (1, "get code/nobody"),

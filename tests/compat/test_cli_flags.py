@@ -14,8 +14,6 @@ from leaderlease.cli import main, root
 from leaderlease.plugin import commands as plugin
 from leaderlease.plugin.settings import Settings
 
-pytestmark = pytest.mark.compat
-
 PROGRAMS = {"cli": ("leaderlease", root), "plugin": ("kubectl leaderlease", plugin.root)}
 """The name and the root command of the program that each area records."""
 

@@ -19,8 +19,6 @@ from support.program import Program
 from support.sidecars import ask
 from support.waiting import PATIENCE_S, until
 
-pytestmark = pytest.mark.compat
-
 
 def make_transitions(endpoints: str, name: str) -> None:
     """Acquire, transfer and release a lease. Then acquire it as a permanent lock and revoke it."""

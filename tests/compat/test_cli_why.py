@@ -1,7 +1,6 @@
 """``leaderlease why`` has the keys, reasons and exit codes that it had in each release."""
 
 import click
-import pytest
 
 from compat.promises import PROMISES, changed
 from compat.shell import Shell
@@ -11,8 +10,6 @@ from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.explanation import Explanation
 from support.program import free_ports
 from support.waiting import until
-
-pytestmark = pytest.mark.compat
 
 
 def exit_code(reason: str) -> int:

@@ -14,8 +14,6 @@ from leaderlease import blocking
 from support.releases import RELEASES
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.compat
-
 
 class Opened(NamedTuple):
     """A quorum of the current version running on recorded disks.

@@ -18,8 +18,6 @@ from leaderlease import blocking
 from support.releases import V0_1_0
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.compat
-
 STORED = stored(V0_1_0)
 HOLDERS = STORED["holders"]
 ENDPOINTS = [f"127.0.0.1:{port}" for port in PORTS_0_1_0]

@@ -21,8 +21,6 @@ from support.disks import Owner
 from support.releases import CURRENT, V0_1_0, V0_1_1, V0_10_0, Release, extract, unpack
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.compat
-
 SAMPLES = Path(__file__).with_name("samples") / "format-3.tar.xz"
 FORMATS = {"plain": 1, "compacted": 2}
 
@@ -54,7 +52,7 @@ def test_opening_a_disk_in_an_older_format_does_not_change_its_format(tmp_path: 
     assert after.registers == before.registers
 
 
-@pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.nightly), V0_1_1], ids=str)
+@pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.slow), V0_1_1], ids=str)
 def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: Path, release: Release) -> None:
     code = unpack(release)
     with MixedQuorum(tmp_path, settings_of=release) as quorum:

@@ -9,10 +9,8 @@ from leaderlease.client.blocking.client import connect
 from leaderlease.storage.inspect import inspect
 from support.releases import CURRENT, V0_1_1, unpack
 
-pytestmark = pytest.mark.compat
 
-
-@pytest.mark.parametrize("earlier", [0, pytest.param(1, marks=pytest.mark.nightly)], ids=["survivor", "blank"])
+@pytest.mark.parametrize("earlier", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["survivor", "blank"])
 def test_mixed_version_nodes_agree_on_membership_during_disk_loss_recovery(tmp_path: Path, earlier: int) -> None:
     """The node that runs the older release must wait until the nodes that run the current version are ready.
 

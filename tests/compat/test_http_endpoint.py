@@ -17,8 +17,6 @@ from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, lease_path
 from support.releases import RELEASES, V0_10_0, Release, unpack
 from support.sidecars import ask
 
-pytestmark = pytest.mark.compat
-
 DURATION_S = 600
 LEASE = lease_path("shop/lock")
 CLAIM = {"holderIdentity": "alice", "leaseDurationSeconds": DURATION_S}

@@ -10,8 +10,6 @@ from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support.sidecars import ask
 
-pytestmark = pytest.mark.compat
-
 ROUTES = [
     ("GET", "/", 200),
     ("GET", "/livez", 200),

@@ -19,8 +19,6 @@ from support.program import free_ports
 from support.sidecars import Sidecar, ask
 from support.waiting import PATIENCE_S, until
 
-pytestmark = pytest.mark.compat
-
 DURATION_MS = 10_000
 ROUTES = [
     ("leader", "GET", "/", 200),

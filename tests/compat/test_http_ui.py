@@ -7,8 +7,6 @@ import pytest
 from leaderlease.local.quorum import LocalQuorum
 from support.ui import Ui
 
-pytestmark = pytest.mark.compat
-
 ROUTES = [
     ("GET", "/", 200, "text/html"),
     ("HEAD", "/", 200, "text/html"),

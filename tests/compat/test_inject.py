@@ -12,8 +12,6 @@ import yaml
 from compat.promises import PROMISES, Problems, changed, flat
 from compat.shell import Shell
 
-pytestmark = pytest.mark.compat
-
 ANNOTATIONS = (
     "lease=reports,mail",
     "quorum=second",

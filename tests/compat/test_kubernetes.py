@@ -13,8 +13,6 @@ from compat import metrics, schemas
 from compat.promises import PROMISES, changed, flat, missing
 from support.releases import ROOT
 
-pytestmark = pytest.mark.compat
-
 CHART = ROOT / "charts" / "leaderlease"
 OTHER_PAGES = ("design", "protocol", "testing", "how-it-works", "sdk")
 """Names on these pages are not part of the operator's public interface."""

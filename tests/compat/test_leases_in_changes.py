@@ -13,8 +13,6 @@ from support.releases import CURRENT, V0_1_1, unpack
 from support.stored import until_stored
 from support.waiting import PATIENCE_S, until
 
-pytestmark = pytest.mark.compat
-
 DURATION_S, LOCK_DELAY_S = 600.0, 300.0
 SHORT_S = 3.0
 ROUNDING_S = 0.1
@@ -64,7 +62,7 @@ def test_leases_are_unaffected_by_adding_a_member_or_compacting(tmp_path: Path) 
         assert client.try_acquire("jobs/expired", "bob")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_lease_of_a_dead_holder_expires_despite_frequent_compactions(tmp_path: Path) -> None:
     with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints) as client:
         client.declare("jobs/dead", duration="6s", lock_delay="4s")
@@ -84,7 +82,7 @@ def test_lease_of_a_dead_holder_expires_despite_frequent_compactions(tmp_path: P
         live.check()
 
 
-@pytest.mark.parametrize("earlier", [pytest.param(1, marks=pytest.mark.nightly), 2])
+@pytest.mark.parametrize("earlier", [pytest.param(1, marks=pytest.mark.slow), 2])
 def test_adding_member_to_mixed_version_quorum_does_not_shorten_leases(tmp_path: Path, earlier: int) -> None:
     versions = [CURRENT] * (3 - earlier) + [unpack(V0_1_1)] * earlier
     with MixedQuorum(tmp_path, versions) as quorum, blocking.connect(quorum.endpoints[:1]) as client:

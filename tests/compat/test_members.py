@@ -17,8 +17,6 @@ from leaderlease import blocking
 from support.sidecars import ask
 from support.waiting import PATIENCE_S, until
 
-pytestmark = pytest.mark.compat
-
 ERA = 1 << 40
 """The terms of era n are above n times this."""
 

@@ -16,8 +16,6 @@ from leaderlease.wire.session import GetRequest
 from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Release, unpack
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.compat
-
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_older_sdk_and_cli_work_with_current_nodes(release: Release, quorum: LocalQuorum, shell: Shell) -> None:

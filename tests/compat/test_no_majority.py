@@ -13,8 +13,6 @@ from leaderlease.local.quorum import LocalNode, LocalQuorum
 from support.sidecars import ask
 from support.waiting import until
 
-pytestmark = pytest.mark.compat
-
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalNode]:

@@ -9,10 +9,8 @@ import pytest
 
 from compat.promises import FROZEN, Promises, changed
 from compat.record import refusal
-from support.levels import require
+from support.prerequisites import require
 from support.releases import RELEASES, V0_1_0, V0_1_1
-
-pytestmark = pytest.mark.compat
 
 
 def freeze(folder: Path, area: str, content: Any, *, may_go: str = "") -> Promises:
@@ -64,5 +62,5 @@ def test_compatibility_snapshot_of_released_version_cannot_be_overwritten() -> N
 
 
 def test_snapshot_of_a_release_cannot_be_taken_from_a_newer_working_tree(tmp_path: Path) -> None:
-    require("compat", shutil.which("git"), "no git")
+    require(shutil.which("git"), "no git")
     assert "is not release 0.1.0" in refusal(V0_1_0, tmp_path)

@@ -7,10 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from support.levels import REQUIRE_VARIABLE
 from support.releases import CURRENT, RELEASES, ROOT, Code, Release, unpack
-
-pytestmark = pytest.mark.compat
 
 LIST_MODULES = """
 import json, sys
@@ -56,13 +53,6 @@ def test_concurrent_unpack_calls_share_one_directory(tmp_path: Path) -> None:
     assert (code.package / "__main__.py").exists()
 
 
-def test_missing_release_commit_causes_the_test_to_be_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv(REQUIRE_VARIABLE, raising=False)
-    with pytest.raises(pytest.skip.Exception, match=r"compat: no (commit 9999999|git)"):
-        unpack(ABSENT)
-
-
-def test_missing_release_commit_is_a_failure_when_compat_tests_are_required(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(REQUIRE_VARIABLE, "compat")
+def test_missing_release_commit_is_a_failure() -> None:
     with pytest.raises(pytest.fail.Exception, match="git fetch --unshallow"):
         unpack(ABSENT)

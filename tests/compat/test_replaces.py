@@ -13,8 +13,6 @@ from leaderlease.errors import LeaseRefused
 from leaderlease.wire.session import REPLACES_LEVEL, Spec
 from support.releases import CURRENT, V0_1_1, unpack
 
-pytestmark = pytest.mark.compat
-
 NAME = "shop/controller"
 CLOSED = Spec(16_000, identities=("alice",))
 OPEN = Spec(16_000, identities=("alice",), replaces="kube-system/my.controller")

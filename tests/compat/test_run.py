@@ -10,8 +10,6 @@ from compat.shell import Shell, boottime_ms
 from support.waiting import until
 from support.wrappers import is_alive
 
-pytestmark = pytest.mark.compat
-
 SHOW = 'env | grep ^LEASE_; until [ -s "$LEASE_STATUS_FILE" ]; do sleep 0.02; done; cat "$LEASE_STATUS_FILE"'
 
 

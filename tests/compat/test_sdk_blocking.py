@@ -14,8 +14,6 @@ from compat.sdk import KEYS, lease_fields
 from leaderlease import LeaseLost, LeaseRefused, NotHolder, blocking
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.compat
-
 
 @pytest.fixture
 def client(endpoints: str) -> Iterator[blocking.Client]:

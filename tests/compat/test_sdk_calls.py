@@ -16,8 +16,6 @@ from leaderlease import Client
 from support.program import free_ports
 from support.waiting import PATIENCE_S, until_async, until_candidate
 
-pytestmark = pytest.mark.compat
-
 
 @pytest.fixture
 async def client(endpoints: str) -> AsyncIterator[Client]:

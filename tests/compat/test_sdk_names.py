@@ -13,8 +13,6 @@ from compat.promises import PROMISES
 from leaderlease import blocking
 from leaderlease.client.blocking.client import ClientOptions
 
-pytestmark = pytest.mark.compat
-
 MODULES = {"leaderlease": leaderlease, "leaderlease.blocking": blocking}
 
 

@@ -13,8 +13,6 @@ from compat.shell import Shell
 from leaderlease.local.quorum import LocalQuorum
 from support.releases import RELEASES, V0_1_0, Release
 
-pytestmark = pytest.mark.compat
-
 RACES = ("hand_over_and_operate", "watch", "watch_and_verify")
 """The output of these programs depends on which task is faster. Only their exit code is checked."""
 PROGRAMS = [

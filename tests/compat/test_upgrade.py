@@ -12,8 +12,6 @@ from leaderlease import __version__
 from leaderlease.local.quorum import LocalNode
 from support.releases import CURRENT, RELEASES, V0_1_1, Code, Release, unpack
 
-pytestmark = pytest.mark.compat
-
 LOCK = ("--namespace", "mixed", "--lease", "lock", "--duration", "never")
 
 

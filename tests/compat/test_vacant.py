@@ -16,8 +16,6 @@ from leaderlease.paxos.unloaded import VACANT_KEPT
 from support.releases import CURRENT, V0_1_1, unpack
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.compat
-
 COUNT = VACANT_KEPT + 1_500
 NAMES = sorted(f"dead/job-{number}" for number in range(COUNT))
 ON_DISK = NAMES[VACANT_KEPT:]
@@ -55,7 +53,7 @@ def test_clients_see_every_lease_and_the_operator_only_those_in_memory(quorum: M
         assert client.acquire(ON_DISK[2], "bob", timeout=PATIENCE_S).term > 2
 
 
-@pytest.mark.parametrize("is_earlier", [pytest.param(False, marks=pytest.mark.nightly), True])
+@pytest.mark.parametrize("is_earlier", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_new_member_gets_the_leases_that_the_others_have_only_on_disk(quorum: MixedQuorum, is_earlier: bool) -> None:
     quorum._versions[quorum.spare] = unpack(V0_1_1) if is_earlier else CURRENT
     quorum.join(quorum.spare)

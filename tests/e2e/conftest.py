@@ -25,8 +25,8 @@ from e2e.harness.reigns import following
 from e2e.harness.report import Report
 from e2e.harness.turns import Turn, once
 from e2e.harness.work import Work
-from support.levels import require
 from support.losses import Losses
+from support.prerequisites import require
 
 SCENARIO_TIMEOUT_S = 300
 ERROR_LINES_MAX = 20
@@ -103,7 +103,7 @@ def report() -> Report:
 def cluster() -> None:
     """Require a cluster on which destructive tests are allowed."""
     lacking = kube.missing() or kube.refusal()
-    require("e2e", not lacking, lacking)
+    require(not lacking, lacking)
 
 
 @pytest.fixture(scope="session")
@@ -213,7 +213,7 @@ def manager(space: str, tmp_path: Path) -> Iterator[stock.Start]:
     """Yield a function that deploys a stock controller, and check at teardown that it never had two leaders."""
     if not stock.can_seal():
         pytest.xfail("the Lease endpoint needs Kubernetes 1.30")
-    require("e2e", not audit.missing(), audit.missing())
+    require(not audit.missing(), audit.missing())
     stock.restrict(space)
     with contextlib.ExitStack() as stack:
 

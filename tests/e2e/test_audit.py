@@ -22,7 +22,7 @@ from leaderlease.controller.actions import Apply
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.quorums.record import Member, Record
 from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, LABEL_RECORD_OF, plan_store
-from support.levels import require
+from support.prerequisites import require
 
 pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit"), pytest.mark.timeout(600)]
 
@@ -57,7 +57,7 @@ class Audit:
 def log(images: None) -> None:
     """Require the API server's audit log."""
     lacking = audit_log.missing()
-    require("e2e", not lacking, lacking)
+    require(not lacking, lacking)
 
 
 @pytest.fixture(scope="module")

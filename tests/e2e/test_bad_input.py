@@ -1,9 +1,9 @@
 """User mistakes on a real cluster, and the error messages shown where users look first.
 
-Covered elsewhere: invalid chart values (tests/kubernetes/chart/test_render.py), invalid labels and annotations and an expired
-webhook certificate (tests/kubernetes/apiserver/test_inject.py), LeaderLeases that the schema rejects
-(tests/kubernetes/apiserver/test_crd.py), and expired tokens, which a cluster does not issue
-(tests/unit/node/engine/requests/test_auth.py).
+Covered elsewhere: invalid chart values (tests/chart/test_render.py), invalid labels and annotations and an expired
+webhook certificate (tests/apiserver/test_inject.py), LeaderLeases that the schema rejects
+(tests/apiserver/test_crd.py), and expired tokens, which a cluster does not issue
+(tests/node/engine/requests/test_auth.py).
 """
 
 import json

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.alone]
 TOLD_S = 5.0
 ALERT = 'ALERTS{alertname="LeaderLeaseQuorumLost",alertstate="firing"}'
 ALERT_AFTER = "5s"
-"""A shortened alert delay. The chart's own delays are tested in tests/integration/observability/test_rules.py."""
+"""A shortened alert delay. The chart's own delays are tested in tests/observability/test_rules.py."""
 AVAILABLE = "count(leaderlease_quorum_available == 1) == 3"
 WINDOW_S = 10
 RECOVERY_S = 60.0

@@ -14,7 +14,7 @@ from e2e.harness import kube, stock
 from e2e.harness.reigns import following
 from e2e.harness.report import Report
 from e2e.harness.stock import Controller
-from support.levels import require
+from support.prerequisites import require
 
 pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.alone, pytest.mark.timeout(900)]
 
@@ -44,7 +44,7 @@ def roll_out(controller: Controller, **values: object) -> None:
 
 @pytest.fixture
 def cert_manager(space: str, tmp_path: Path) -> Iterator[Controller]:
-    require("e2e", (BUILT / "pinned").exists(), "no cert-manager: run tests/kubernetes/certmanager/build-controller")
+    require((BUILT / "pinned").exists(), "no cert-manager: run tests/certmanager/build-controller")
     stock.restrict(space)
     with following(space, NAME, "--leader-election-namespace") as reigns:
         controller = Controller(space, NAME, LEASE, reigns)

@@ -12,7 +12,6 @@ import pytest
 
 from faults.keepers import TIMING, Keeper, watched
 from support.keeper import DURATION_MS, Plan, Report
-from support.levels import NOT_PROVED
 from support.losses import ROUND_TRIP_MS, WRITE_MS, Cover, longest_pause_ms, lost_at_ms, weigh
 from support.network import Network
 from support.processes import Quorum, boot_ms
@@ -116,7 +115,7 @@ class Row:
         for one in instants.values():
             assert not cover.includes(one, one.until_ms), f"a healthy holder lost {one.lease}: {figures}"
         if lost or len(tried) < self._leases():
-            why = f"{NOT_PROVED}, because pauses excuse every loss; repeat it on a quiet machine: {figures}"
+            why = f"pauses excuse every loss; repeat it on a quiet machine: {figures}"
             assert not self.is_full, why
             pytest.xfail(why)
 
@@ -165,5 +164,5 @@ def row_of(request: pytest.FixtureRequest, folder: Path, nodes: int) -> Iterator
         network = Network(nodes + 1)
         stack.callback(network.close)
         quorum = Quorum(folder, network.places[:nodes], network.own)
-        is_full = request.node.get_closest_marker("nightly") is not None
+        is_full = request.node.get_closest_marker("slow") is not None
         yield Row(request.node.name.removeprefix("test_"), is_full, network, quorum, stack)

@@ -34,8 +34,6 @@ from support.losses import Losses
 from support.plot import Span
 from support.waiting import until
 
-pytestmark = pytest.mark.process
-
 CI_SEED, DAILY_S = 43466, 45
 """The seed and duration of the default run. Its schedule has three nodes and every kind of fault."""
 SECONDS = float(os.environ.get("CHAOS_SECONDS") or 60 * float(os.environ.get("CHAOS_MINUTES") or 0) or DAILY_S)
@@ -125,7 +123,7 @@ def test_chaos(tmp_path: Path) -> None:
     check(plan(SEED, SECONDS), tmp_path)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_guarantees_hold_under_one_fault_at_a_time(tmp_path: Path) -> None:
     """Overlapping faults usually leave no majority, so single faults test the availability guarantee better."""

@@ -13,10 +13,8 @@ from support.breaking import WallClock
 from support.checkers.belief import check_belief
 from support.checkers.history import Kind
 from support.checkers.terms import check_tokens
-from support.levels import require
+from support.prerequisites import require
 from support.processes import Quorum, boot_ms
-
-pytestmark = pytest.mark.process
 
 STEPS = {"+400d": 400, "-400d": -400, "+0": 0}
 """Maps each wall clock offset in libfaketime syntax to the same offset in days."""
@@ -88,10 +86,10 @@ def shifted(shift_s: int) -> tuple[str, ...]:
 @pytest.mark.parametrize("is_later", [True, False], ids=["later", "earlier"])
 def test_leases_stay_safe_when_nodes_restart_with_shifted_monotonic_clocks(own_quorum: Quorum, is_later: bool) -> None:
     """A reboot resets the monotonic clocks, so every timer must restart with its full duration (R5)."""
-    require("process", os.geteuid() == 0, "not root")
-    require("process", shutil.which("unshare"), "no unshare")
+    require(os.geteuid() == 0, "not root")
+    require(shutil.which("unshare"), "no unshare")
     probe = subprocess.run([*shifted(1), "true"], capture_output=True)
-    require("process", probe.returncode == 0, "time namespaces are not allowed")
+    require(probe.returncode == 0, "time namespaces are not allowed")
     own_quorum.start()
     lock = own_quorum.hold("clock/lock", "--duration", "never", at=1)
     kept = lock.wait(Kind.BELIEVE)

@@ -17,10 +17,8 @@ import pytest
 
 from cluster import cgroups, control_plane, ledger
 from cluster.shell import ClusterError, run, system_path
-from support.levels import require
+from support.prerequisites import require
 from support.waiting import PATIENCE_S, until
-
-pytestmark = pytest.mark.e2e
 
 DRIVER = """
 import sys
@@ -72,10 +70,10 @@ DAEMONS = ("etcd", "kube-apiserver")
 
 @pytest.fixture
 def machine(tmp_path: Path) -> Iterator[Machine]:
-    require("e2e", os.geteuid() == 0, "not root")
+    require(os.geteuid() == 0, "not root")
     for program in ("ip", "nsenter", "openssl"):
-        require("e2e", shutil.which(program, path=system_path()), f"no {program}")
-    require("e2e", (cgroups.ROOT / cgroups.TRACKER).exists(), "no cgroup v1")
+        require(shutil.which(program, path=system_path()), f"no {program}")
+    require((cgroups.ROOT / cgroups.TRACKER).exists(), "no cgroup v1")
     for name in DAEMONS:
         (tmp_path / name).write_text('#!/bin/sh\necho $$ >"$0.pid"\nexec sleep infinity\n')
         (tmp_path / name).chmod(0o755)

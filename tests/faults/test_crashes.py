@@ -2,8 +2,6 @@
 
 import time
 
-import pytest
-
 import leaderlease
 from leaderlease.client.core.session import HELLO_TIMEOUT_MS
 from leaderlease.node.server import SILENCE_MAX_S
@@ -13,8 +11,6 @@ from support.checkers.terms import check_durability, check_fence, check_tokens
 from support.fence import FencedResource
 from support.processes import Holder, Quorum, boot_ms
 from support.waiting import PATIENCE_S, until
-
-pytestmark = pytest.mark.process
 
 NOISE_S = 3.0
 """The slack added to time limits to allow for a busy machine."""

@@ -15,8 +15,6 @@ from support.processes import Node, Quorum, boot_ms
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
-pytestmark = pytest.mark.process
-
 
 def _status(quorum: Quorum) -> str:
     command = [sys.executable, "-m", "leaderlease", "status", "--endpoints", quorum.endpoints()]
@@ -28,7 +26,7 @@ def _stalled_s(node: Node) -> float:
     return float(found[1]) if found else 0.0
 
 
-@pytest.mark.parametrize("stall_s", [6, pytest.param(20, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("stall_s", [6, pytest.param(20, marks=pytest.mark.slow)])
 def test_two_remaining_nodes_keep_renewing_leases_while_their_disks_stall(own_quorum: Quorum, stall_s: int) -> None:
     quorum, left = own_quorum, own_quorum.nodes[:2]
     quorum.start()
@@ -88,7 +86,7 @@ def _rebooted(folder: Path) -> tuple[str, ...]:
     return ("unshare", "--mount", "sh", "-c", script, str(boot_id))
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize(("options", "wait_s"), [((), 50.5), (("--disk-timeout", "5s"), 10.5)])
 def test_nodes_pass_liveness_checks_while_waiting_to_start_after_a_power_loss(
     own_quorum: Quorum, options: tuple[str, ...], wait_s: float

@@ -3,8 +3,6 @@
 import shutil
 from pathlib import Path
 
-import pytest
-
 import leaderlease
 from leaderlease.errors import DiskFailed, WrongDirectory
 from support import messages as said
@@ -13,8 +11,6 @@ from support.checkers.history import Kind
 from support.checkers.terms import check_durability
 from support.processes import Node, Quorum, boot_ms
 from support.waiting import until
-
-pytestmark = pytest.mark.process
 
 
 def write_until_it_ends(quorum: Quorum, node: Node) -> None:

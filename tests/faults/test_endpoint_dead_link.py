@@ -9,7 +9,7 @@ from leaderlease.endpoint.http.pass_through import PassThrough
 from support.network import Network
 from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, point_at, request
 
-pytestmark = [pytest.mark.process, pytest.mark.nightly]
+pytestmark = pytest.mark.slow
 
 DEAD_MAX_S = 45
 PODS = request("GET", "/api/v1/pods")

@@ -20,9 +20,9 @@ from support.processes import boot_ms
 from support.promise import CATCH_UP_RENEWALS, LEASES_PER_RENEWAL
 from support.waiting import until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
-FULL = pytest.mark.nightly
+FULL = pytest.mark.slow
 PAUSE_MS = 1_100
 LOOKUP_MS = 5_000
 ORDERS_OF_THREE = list(itertools.permutations(range(3)))

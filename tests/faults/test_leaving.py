@@ -3,13 +3,9 @@
 import re
 import signal
 
-import pytest
-
 from support.checkers.history import Kind
 from support.processes import Node, Quorum
 from support.waiting import until
-
-pytestmark = pytest.mark.process
 
 RENEWED = re.compile(r"^leaderlease_renewals_total (\S+)$", re.MULTILINE)
 

@@ -20,8 +20,6 @@ from support.processes import Holder, Node, Place, boot_ms
 from support.refusals import names, refused
 from support.waiting import until
 
-pytestmark = pytest.mark.process
-
 LEASE = "shop/billing"
 ERA = 1 << 40
 DURATION = "3s"
@@ -67,7 +65,7 @@ def check_still_leads(holder: Holder) -> None:
 
 
 @pytest.mark.parametrize(
-    ("flag", "state"), [("--join", "learning"), pytest.param("--bootstrap", "waiting", marks=pytest.mark.nightly)]
+    ("flag", "state"), [("--join", "learning"), pytest.param("--bootstrap", "waiting", marks=pytest.mark.slow)]
 )
 def test_documented_recovery_works_after_losing_two_of_three_disks(site: Site, flag: str, state: str) -> None:
     nodes = site.nodes[:3]
@@ -95,7 +93,7 @@ def test_documented_recovery_works_after_losing_two_of_three_disks(site: Site, f
     until("status no longer warns", lambda: site.status(nodes)["quorum"]["warnings"] == [])
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", ["is removed", "loses its disk"])
 def test_node_with_leftover_bootstrap_flag_rejoins_instead_of_creating_second_quorum(site: Site, fate: str) -> None:
     nodes, flags = site.nodes[:3], ("--join", "--replace-damaged")
@@ -119,7 +117,7 @@ def test_node_with_leftover_bootstrap_flag_rejoins_instead_of_creating_second_qu
     check_still_leads(holder)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_bootstrap_warning_disappears_when_the_node_restarts_with_the_join_flag(site: Site) -> None:
     nodes = site.nodes[:2]
     found(site, nodes[:1])
@@ -132,7 +130,7 @@ def test_bootstrap_warning_disappears_when_the_node_restarts_with_the_join_flag(
     assert "warning" not in site.wait_for("2 of 2 nodes work", nodes).out
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_status_fails_if_second_quorum_was_bootstrapped_in_isolation(site: Site) -> None:
     """This scenario is the first one listed under "Never" in docs/disks.md.
 
@@ -148,7 +146,7 @@ def test_status_fails_if_second_quorum_was_bootstrapped_in_isolation(site: Site)
     site.succeed("leaderlease status", [*nodes, *second])
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_old_nodes_that_return_after_recovery_do_not_vote(site: Site) -> None:
     old, new, returning = site.nodes[:3], site.nodes[2:], site.nodes[:2]
     found(site, old)
@@ -168,7 +166,7 @@ def test_old_nodes_that_return_after_recovery_do_not_vote(site: Site) -> None:
     site.wait_for_state("learning", returning)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_two_nodes_restored_from_snapshots_do_not_vote_until_the_quorum_is_recovered(site: Site) -> None:
     nodes = site.nodes[:3]
     holder = found(site, nodes)
@@ -192,7 +190,7 @@ def test_two_nodes_restored_from_snapshots_do_not_vote_until_the_quorum_is_recov
     wait_for_era(site, 1)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_recovery_works_when_all_disks_are_restored_twice_from_same_snapshot(site: Site) -> None:
     """After the second restore, the disks have no record of the first recovery.
 
@@ -213,7 +211,7 @@ def test_recovery_works_when_all_disks_are_restored_twice_from_same_snapshot(sit
         wait_for_era(site, era)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_recovered_quorum_can_be_restarted_and_then_recovered_again(site: Site) -> None:
     nodes = site.nodes[:3]
     holder = found(site, nodes)

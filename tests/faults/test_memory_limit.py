@@ -19,7 +19,7 @@ from leaderlease.open_files import raise_limit
 from leaderlease.wire import tls
 from support.waiting import until_async
 
-pytestmark = [pytest.mark.process, pytest.mark.nightly]
+pytestmark = pytest.mark.slow
 
 LIMIT_MIB = 32
 """Counts only what the node allocates after it has entered the group."""

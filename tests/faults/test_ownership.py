@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 from leaderlease.errors import DiskFailed
 from leaderlease.storage.opening import NAME
 from support import messages as said
@@ -15,7 +13,6 @@ from support.waiting import until
 SHORT = {"LEADERLEASE_DISK_TIMEOUT": "5s"}
 
 
-@pytest.mark.process
 def test_node_exits_when_its_disk_hangs(own_quorum: Quorum) -> None:
     """The volume may already be in use elsewhere. The node detects the hang even if no client causes a write."""
     quorum, node = own_quorum, own_quorum.nodes[2]

@@ -1,6 +1,5 @@
 """Tests for network partitions, simulated with network namespaces and iptables."""
 
-import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from support.checkers.belief import check_belief
@@ -10,8 +9,6 @@ from support.checkers.terms import check_tokens
 from support.network import Network
 from support.processes import Holder, Quorum, boot_ms
 from support.waiting import until
-
-pytestmark = pytest.mark.process
 
 PINGS = "leaderlease_peer_round_trip_seconds_count"
 SHORT_MS = 1000.0

@@ -6,20 +6,18 @@ import socket
 import subprocess
 from pathlib import Path
 
-import pytest
 import yaml
 
-from support.levels import require
 from support.manual import block
+from support.prerequisites import require
 from support.recipes import Recipes
 from support.waiting import until
 
 ALONE = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc")
 
-pytestmark = pytest.mark.process
 
-require("process", shutil.which("systemd-socket-activate"), "no systemd-socket-activate")
-require("process", not subprocess.run([*ALONE, "true"], capture_output=True).returncode, "no process namespaces")
+require(shutil.which("systemd-socket-activate"), "no systemd-socket-activate")
+require(not subprocess.run([*ALONE, "true"], capture_output=True).returncode, "no process namespaces")
 
 
 def test_systemd_recipe_passes_activation_socket_to_command(recipes: Recipes, tmp_path: Path) -> None:

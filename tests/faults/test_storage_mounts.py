@@ -11,10 +11,8 @@ import pytest
 
 from leaderlease.storage.inspect import inspect
 from support import messages as said
-from support.levels import require
+from support.prerequisites import require
 from support.refusals import names
-
-pytestmark = pytest.mark.process
 
 WRITER = Path(__file__).parents[1] / "support" / "acknowledging_writer.py"
 UNSHARE = ["unshare", "--mount", "--propagation", "private"]
@@ -22,10 +20,10 @@ UNSHARE = ["unshare", "--mount", "--propagation", "private"]
 
 @pytest.fixture
 def mount_point(tmp_path: Path) -> Path:
-    require("process", os.geteuid() == 0, "not root")
-    require("process", shutil.which("unshare"), "no unshare")
+    require(os.geteuid() == 0, "not root")
+    require(shutil.which("unshare"), "no unshare")
     probe = subprocess.run([*UNSHARE, "mount", "-t", "tmpfs", "tmpfs", str(tmp_path)], capture_output=True)
-    require("process", probe.returncode == 0, "mounting is not allowed")
+    require(probe.returncode == 0, "mounting is not allowed")
     point = tmp_path / "disk"
     point.mkdir()
     return point

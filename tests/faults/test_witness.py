@@ -13,8 +13,6 @@ from support.promise import Pause
 from support.waiting import until
 from support.witness import Witness
 
-pytestmark = pytest.mark.process
-
 ONE_PROCESSOR = f"import os, time; os.sched_setaffinity(0, [{min(os.sched_getaffinity(0))}])"
 
 

@@ -128,7 +128,7 @@ def test_turn_that_cannot_start_fails_each_of_its_scenarios(
     assert all(reason in outcome.result for outcome in outcomes)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_leaderlease_fills_every_row_on_loopback(tmp_path: Path) -> None:
     path = tmp_path / "peers.json"
     done = subprocess.run(

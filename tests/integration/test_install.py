@@ -14,7 +14,7 @@ import pytest
 from leaderlease import __version__
 from support.releases import RELEASES, ROOT, SETTINGS, Release
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 CLONE = f"git+{ROOT.as_uri()}"
 

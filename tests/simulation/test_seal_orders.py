@@ -7,7 +7,7 @@ from leaderlease.controller.seals.steps import Step
 from leaderlease.controller.seals.values import Endpoints
 from support.migration import Exploration, Omit, Scope, settle
 
-LONG = [pytest.mark.nightly, pytest.mark.timeout(900)]
+LONG = [pytest.mark.slow, pytest.mark.timeout(900)]
 PAIRS = (("edits", "eras"), ("edits", "ghosts"), ("eras", "ghosts"))
 """All three together would need gigabytes."""
 
@@ -27,7 +27,7 @@ def test_l22_l23_two_operators_never_let_both_sides_elect(explored: Exploration)
 @pytest.mark.parametrize(
     "scope",
     [
-        *(pytest.param(Scope(**{one: True}), id=one, marks=pytest.mark.thorough) for one in ("edits", "eras")),
+        *(pytest.param(Scope(**{one: True}), id=one, marks=pytest.mark.slow) for one in ("edits", "eras")),
         *(pytest.param(Scope(**dict.fromkeys(pair, True)), id="-".join(pair), marks=LONG) for pair in PAIRS),
         pytest.param(Scope(meddling=True), id="meddling", marks=LONG),
     ],
@@ -45,13 +45,13 @@ NEEDS = {
 }
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("omit", [one for one in Omit if one not in (Omit.NOTHING, Omit.IN_2_CLOSING)])
 def test_both_sides_can_elect_if_a_step_is_left_out(omit: Omit) -> None:
     assert Exploration(NEEDS.get(omit, Scope())._replace(omit=omit)).violation
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_safety_does_not_depend_on_the_write_of_step_2() -> None:
     """In needs a generation from before the seal, and the round has read one. The write is for a new era (L21)."""
     assert Exploration(Scope(omit=Omit.IN_2_CLOSING)).violation == []

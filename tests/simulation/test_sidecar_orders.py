@@ -281,7 +281,7 @@ def test_h23_no_order_of_events_releases_the_lease_before_the_published_deadline
     assert explore(rules, uses_lock=uses_lock) > 0
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rules", [Rules(limits=(1, math.inf)), Rules(is_down_at_grant=True)], ids=["another limit", "down at the grant"]
 )

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from support.levels import require
+from support.prerequisites import require
 from support.processes import Node
 from support.program import Program
 from support.vanishing import contents, of_threads
@@ -20,10 +20,10 @@ CHUNK = b"\0" * (1 << 20)
 @contextlib.contextmanager
 def tmpfs(point: Path, size: str) -> Iterator[None]:
     """Mount a tmpfs file system of the given size."""
-    require("process", os.geteuid() == 0, "not root")
+    require(os.geteuid() == 0, "not root")
     point.mkdir()
     mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", str(point)], capture_output=True)
-    require("process", mounted.returncode == 0, "mounting is not allowed")
+    require(mounted.returncode == 0, "mounting is not allowed")
     try:
         yield
     finally:
@@ -33,14 +33,14 @@ def tmpfs(point: Path, size: str) -> Iterator[None]:
 @contextlib.contextmanager
 def ext4(point: Path, size: str) -> Iterator[None]:
     """Create and mount an ext4 file system that can be frozen, backed by a file next to the mount point."""
-    require("process", os.geteuid() == 0, "not root")
-    require("process", shutil.which("mkfs.ext4"), "no mkfs.ext4 (Debian: e2fsprogs)")
+    require(os.geteuid() == 0, "not root")
+    require(shutil.which("mkfs.ext4"), "no mkfs.ext4 (Debian: e2fsprogs)")
     point.mkdir()
     image = point.with_suffix(".ext4")
     subprocess.run(["mkfs.ext4", "-q", str(image), size], check=True, capture_output=True)
     mounted = subprocess.run(["mount", "-o", "loop", str(image), str(point)], capture_output=True)
     image.unlink()
-    require("process", mounted.returncode == 0, "mounting a loop device is not allowed")
+    require(mounted.returncode == 0, "mounting a loop device is not allowed")
     try:
         yield
     finally:
@@ -85,8 +85,8 @@ class Tracer:
     """
 
     def __init__(self, node: Node, calls: str, injection: str, log: Path) -> None:
-        require("process", os.geteuid() == 0, "not root")
-        require("process", shutil.which("strace"), "no strace")
+        require(os.geteuid() == 0, "not root")
+        require(shutil.which("strace"), "no strace")
         self._log = log
         self._tasks = _wait_for_disk_threads(node)
         options = [option for task in self._tasks for option in ("-p", task.name)]
@@ -166,5 +166,5 @@ def clock_rate(ppm: int) -> dict[str, str]:
 
 def _libfaketime() -> str:
     library = next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
-    require("process", library, "no libfaketime (Debian: faketime)")
+    require(library, "no libfaketime (Debian: faketime)")
     return str(library)

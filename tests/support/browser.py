@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Locator, Page, Request, expect, sync_playwright
 
-from support.levels import require
+from support.prerequisites import require
 from support.waiting import PATIENCE_S
 
 AXE = Path(__file__).parents[2] / "build" / "axe.min.js"
@@ -29,7 +29,7 @@ NARROW = {"width": 360, "height": 720}
 @contextlib.contextmanager
 def chromium() -> Iterator[Browser]:
     """Run the machine's own Chromium."""
-    require("browser", CHROMIUM, "no Chromium")
+    require(CHROMIUM, "no Chromium")
     expect.set_options(timeout=PATIENCE_S * 1000)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=list(FLAGS))
@@ -66,7 +66,7 @@ def record_problems(context: BrowserContext) -> list[str]:
 
 def assert_accessible(page: Page) -> None:
     """Check what the page shows now with all default rules of axe-core, in light and in dark."""
-    require("browser", AXE.exists(), "no axe-core")
+    require(AXE.exists(), "no axe-core")
     if not page.evaluate("'axe' in window"):
         page.evaluate(AXE.read_text())
     for scheme in ("dark", "light"):

@@ -1,7 +1,7 @@
 """Schemas for the cert-manager v1 fields that the chart uses. All other fields are rejected.
 
-They are modelled on cert-manager's CRDs and webhook checks. The tests in tests/kubernetes/certmanager use the real CRDs and
-controllers, and need Go.
+They are modelled on cert-manager's CRDs and webhook checks. The tests in tests/kubernetes/certmanager use the real
+CRDs and controllers, and need Go.
 """
 
 from typing import Any

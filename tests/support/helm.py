@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from support.apiserver import ApiServer, binary
-from support.levels import require
+from support.prerequisites import require
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts" / "leaderlease"
@@ -214,7 +214,7 @@ class Helm:
 @pytest.fixture(scope="session")
 def helm(tmp_path_factory: pytest.TempPathFactory) -> Helm:
     """A Helm runner. The test is skipped if Helm is not installed."""
-    require("apiserver", shutil.which("helm"), "no helm")
+    require(shutil.which("helm"), "no helm")
     return Helm(tmp_path_factory.mktemp("helm"))
 
 

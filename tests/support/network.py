@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
 
-from support.levels import require
+from support.prerequisites import require
 from support.processes import Place, enter_network
 
 STEM = "leaderlease.test"
@@ -155,13 +155,13 @@ class Network:
 
 def require_network() -> None:
     """Skip the test if network namespaces cannot be created."""
-    require("process", os.geteuid() == 0, "not root")
+    require(os.geteuid() == 0, "not root")
     for tool in ("ip", "tc", "iptables-restore", "iptables-save"):
-        require("process", shutil.which(tool), f"no {tool}")
+        require(shutil.which(tool), f"no {tool}")
     name = f"{STEM}-{os.getpid()}-probe"
     probe = subprocess.run(["ip", "netns", "add", name], capture_output=True)
     subprocess.run(["ip", "netns", "del", name], capture_output=True)
-    require("process", probe.returncode == 0, "network namespaces are not allowed")
+    require(probe.returncode == 0, "network namespaces are not allowed")
 
 
 def _pairs(sources: Sequence[int], targets: Sequence[int]) -> list[tuple[int, int]]:

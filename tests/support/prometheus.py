@@ -14,7 +14,7 @@ from typing import Any, TypeVar, cast
 
 import yaml
 
-from support.levels import require
+from support.prerequisites import require
 from support.program import Program, free_ports
 from support.waiting import PATIENCE_S, until
 
@@ -41,7 +41,7 @@ class Prometheus(Program):
         rules: Path,
         jobs: Sequence[Mapping[str, Any]] = (),
     ) -> None:
-        require("process", shutil.which("prometheus"), "no prometheus (Debian: prometheus)")
+        require(shutil.which("prometheus"), "no prometheus (Debian: prometheus)")
         (self.port,) = free_ports(1)
         config = folder / "prometheus.yaml"
         static = [

@@ -10,7 +10,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.levels import require
+from support.prerequisites import require
 
 ROOT = Path(__file__).parents[2]
 CACHE = ROOT / "build" / "releases"
@@ -83,12 +83,12 @@ def unpack(release: Release, cache: Path = CACHE) -> Code:
     """Return the source tree of an earlier version, unpacking it on first use.
 
     Several processes may call this function concurrently. If the commit is unavailable, as in a shallow clone or an
-    sdist, the calling test is skipped. Under ``make compat``, it fails instead.
+    sdist, the calling test fails.
     """
     tree = cache / release.commit
     if not tree.exists():
-        require("compat", shutil.which("git"), "no git")
-        require("compat", _has_commit(release), f"no commit {release.commit[:7]} (release {release}) in this clone")
+        require(shutil.which("git"), "no git")
+        require(_has_commit(release), f"no commit {release.commit[:7]} ({release}): run git fetch --unshallow")
         _extract(release, tree)
     return Code(tree)
 

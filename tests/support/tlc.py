@@ -1,6 +1,6 @@
 """Runs TLC, the TLA+ model checker, on the modules in ``spec/``.
 
-To run one check from ``tests/simulation/model/configurations.py`` manually, use ``python tests/simulation/model/by_hand.py NAME``.
+To run one check from ``tests/simulation/model/configurations.py`` manually, use ``by_hand.py NAME`` beside it.
 """
 
 import os

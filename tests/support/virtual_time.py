@@ -6,6 +6,7 @@ Connections use socket pairs, which deliver data immediately. With TCP, the cloc
 import asyncio
 import socket
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -21,6 +22,7 @@ from support.waiting import PATIENCE_S
 
 START_S = 1_000.0
 TEST_MAX_S = 600.0
+FIRST_PORT = 7400
 TURN_S = 1e-7
 """The time that each loop iteration takes, so that rounding cannot keep a deadline from passing."""
 
@@ -75,7 +77,7 @@ class VirtualTime:
         monkeypatch.setattr(Worker, "submit", lambda worker, *job: (self._workers.add(worker), submit(worker, *job)))
         loop: Any = asyncio.get_running_loop()
         self._select, loop._selector.select = loop._selector.select, self._jump
-        self._create_server, loop.create_server = loop.create_server, self._listen
+        loop.create_server = self._listen
         monkeypatch.setattr(names, "start_connection", self._connect)
         loop.time = lambda: self.now_s
         loop.set_exception_handler(lambda _, context: self.errors.append(context))
@@ -92,9 +94,10 @@ class VirtualTime:
         return ready
 
     async def _listen(self, protocol: Callable[[], asyncio.Protocol], host: str, port: int, **options: Any) -> Any:
-        server = await self._create_server(protocol, host, port, **options)
-        self._servers[server.sockets[0].getsockname()[1]] = protocol
-        return server
+        port = port or FIRST_PORT + len(self._servers)
+        self._servers[port] = protocol
+        # As much of a server as a fake node uses.
+        return SimpleNamespace(sockets=[SimpleNamespace(getsockname=lambda: (host, port))], close=lambda: None)
 
     async def _connect(self, addresses: Addresses, **options: Any) -> socket.socket:
         ours, theirs = socket.socketpair()

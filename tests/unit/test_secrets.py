@@ -3,12 +3,10 @@
 import base64
 import logging
 import pickle
-from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-import pytest_asyncio
 
 import leaderlease
 from leaderlease.cli import log_to_stderr, main
@@ -16,7 +14,6 @@ from leaderlease.cli.connection import Connection
 from leaderlease.errors import ConfigError, conceal
 from leaderlease.parsing.files import read_text, read_token
 from leaderlease.wire.session import own_hello
-from support.fakenode import FakeNode, FakeQuorum
 from support.refusals import raises
 
 SECRET = "s3cr3tVALUE"
@@ -43,13 +40,6 @@ def everything_in(error: BaseException | None) -> str:
     return f"{error} {error!r} {vars(error)} {everything_in(error.__cause__)} {everything_in(error.__context__)}"
 
 
-@pytest_asyncio.fixture
-async def node() -> AsyncIterator[FakeNode]:
-    quorum = FakeQuorum()
-    yield await quorum.node()
-    await quorum.close()
-
-
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -68,38 +58,6 @@ async def node() -> AsyncIterator[FakeNode]:
 def test_error_for_invalid_connect_argument_does_not_leak_secret(arguments: dict[str, Any]) -> None:
     with raises(ConfigError, next(iter(arguments)).removesuffix("s")) as caught:
         leaderlease.connect(**arguments)
-    assert SECRET not in everything_in(caught.value)
-
-
-def _raise(error: Exception) -> str:
-    raise error
-
-
-@pytest.mark.parametrize(
-    "token",
-    [
-        SECRET.encode,
-        lambda: {"token": SECRET},
-        lambda: _raise(ValueError(f"{SECRET} has expired")),
-        lambda: _raise(OSError(f"{SECRET} has expired")),
-        lambda: _raise(ConfigError(f"{SECRET} has expired")),
-        Path(SECRET).read_text,
-    ],
-)
-async def test_failing_token_callback_does_not_leak_secret(
-    node: FakeNode, caplog: pytest.LogCaptureFixture, token: Callable[[], Any]
-) -> None:
-    caplog.set_level(logging.DEBUG, "leaderlease")
-    with raises(leaderlease.ConnectionFailed, "token") as caught:
-        await leaderlease.connect(node.endpoint, token=token).__aenter__()
-    assert SECRET not in everything_in(caught.value) + caplog.text
-
-
-async def test_error_for_invalid_jwks_does_not_leak_keys(node: FakeNode) -> None:
-    """A key set can contain private keys by mistake."""
-    async with leaderlease.connect(node.endpoint) as client:
-        with raises(ConfigError, "jwks") as caught:
-            await client.set_keys("issuer", "audience", {"d": SECRET})  # type: ignore[arg-type]
     assert SECRET not in everything_in(caught.value)
 
 

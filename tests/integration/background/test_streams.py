@@ -64,7 +64,7 @@ def test_lines_are_dropped_and_counted_when_the_log_queue_is_full(python: Python
     assert pipe.lines() == [*map(str, range(LINES_MAX)), notice, "after"]
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize(("ending", "code"), [("sys.exit(3)", 3), ("1 / 0", 1)])
 def test_process_exits_with_correct_code_when_stderr_pipe_is_full(
     python: Python, pipe: Pipe, ending: str, code: int

@@ -1,14 +1,14 @@
 """Fixtures for the CLI tests: a shared quorum of real nodes, and an in-process command runner."""
 
-import os
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from leaderlease.cli import main
 from leaderlease.local.quorum import LocalQuorum
-from support.commands import Cli, Ran
+from support.cli_fixtures import cli, no_settings, run_inject
+from support.commands import Cli
+
+__all__ = ["cli", "no_settings", "run_inject"]
 
 
 @pytest.fixture(scope="session")
@@ -24,40 +24,8 @@ def endpoints(quorum: LocalQuorum) -> str:
     return ",".join(quorum.endpoints)
 
 
-@pytest.fixture(autouse=True)
-def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Remove all inherited ``LEADERLEASE_`` environment variables."""
-    for variable in list(os.environ):
-        if variable.startswith("LEADERLEASE_"):
-            monkeypatch.delenv(variable)
-
-
-@pytest.fixture
-def cli(capsys: pytest.CaptureFixture[str]) -> Cli:
-    """Run a command in this process, discarding any earlier output."""
-
-    def run(*arguments: str | Path) -> Ran:
-        capsys.readouterr()
-        code = main([str(argument) for argument in arguments])
-        return Ran(code, *capsys.readouterr())
-
-    return run
-
-
 @pytest.fixture
 def ask(cli: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch) -> Cli:
     """Run a command against the shared quorum."""
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
     return cli
-
-
-@pytest.fixture
-def run_inject(cli: Cli, tmp_path: Path) -> Cli:
-    """A function that runs ``leaderlease inject`` on a manifest given as a string or as bytes."""
-
-    def inject(text: str | bytes, *options: str) -> Ran:
-        file = tmp_path / "in.yaml"
-        file.write_bytes(text.encode() if isinstance(text, str) else text)
-        return cli("inject", "-f", file, "--endpoints", "node:7400", *options)
-
-    return inject

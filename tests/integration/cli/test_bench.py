@@ -17,7 +17,7 @@ def _bench(*arguments: str) -> "subprocess.CompletedProcess[str]":
     )
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_quick_run_reports_every_measurement_without_failures(tmp_path: Path) -> None:
     path = tmp_path / "bench.json"
     ran = _bench("--quick", "--json", str(path))
@@ -43,7 +43,7 @@ def test_only_the_named_scenario_runs() -> None:
     assert {row["scenario"] for row in json.loads(ran.stdout)["rows"]} == {"acquire"}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["sessions", "vacant"])
 def test_scenario_for_large_sizes_reports_all_its_rows(scenario: str) -> None:
     ran = _bench("--quick", scenario, "-o", "json")

@@ -85,7 +85,7 @@ def test_unknown_format_is_refused(cli: Cli, name: str) -> None:
     refused(cli(name, "--log-format", "yaml"), 2, ("--log-format", "'yaml'"))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [
@@ -103,13 +103,13 @@ def test_mistake_before_the_flag_is_reported_as_json(line: str) -> None:
     assert line.split()[1] in record["msg"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_format_is_read_from_a_piped_configuration() -> None:
     (record,) = records(_run("node", "--config", "/dev/stdin", stdin="log-format = 'json'").err)
     assert "--name" in record["msg"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_local_quorum_and_other_commands_ignore_the_variable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(VARIABLE, "json")
     with LocalQuorum(tmp_path, 1) as quorum:
@@ -118,7 +118,7 @@ def test_local_quorum_and_other_commands_ignore_the_variable(tmp_path: Path, mon
     assert is_one_sentence(_run("status", "--nope").err)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_node_logs_grants_and_lost_peers_with_fields(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path, 3, options=(*JSON, "--log-level", "debug")) as quorum:
         first, _, last = quorum.nodes
@@ -150,7 +150,7 @@ def test_run_logs_json_and_leaves_the_output_of_its_command_untouched(endpoints:
     assert having(records(ran.err.replace("token=err\n", "")), level="info", lease="json/run", term=1, holder="bob")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_last_error_of_run_names_the_other_holder(endpoints: str) -> None:
     with Candidate(endpoints, "json/taken", "alice", "60s") as alice:
         alice.wait()
@@ -159,14 +159,14 @@ def test_last_error_of_run_names_the_other_holder(endpoints: str) -> None:
     assert having(records(ran.err), level="error", lease="json/taken", term=1, holder="alice")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_long_record_of_run_fits_one_pipe_write(endpoints: str) -> None:
     ran = _run("run", *JSON, "--endpoints", endpoints, "--lease", "json/long", "x" * 9_000)
     assert having(records(ran.err), level="error", lease="json/long")
     assert len(ran.err) <= select.PIPE_BUF
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_watchdog_logs_json_after_the_wrapper_is_killed(start: Start, tmp_path: Path) -> None:
     began = tmp_path / "began"
     with LocalQuorum(tmp_path / "quorum", 1) as quorum:

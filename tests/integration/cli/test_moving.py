@@ -87,7 +87,7 @@ def replace_each(hosts: Hosts, members: list[Host]) -> list[Host]:
 
 
 @pytest.mark.parametrize(
-    "hosts", [pytest.param(False, marks=pytest.mark.nightly), True], ids=["plain", "TLS"], indirect=True
+    "hosts", [pytest.param(False, marks=pytest.mark.slow), True], ids=["plain", "TLS"], indirect=True
 )
 async def test_holders_keep_their_leases_while_all_members_move_to_new_hosts(hosts: Hosts, tmp_path: Path) -> None:
     members, logs = hosts.found("abc"), [tmp_path / "alice.jsonl", tmp_path / "bob.jsonl"]
@@ -144,7 +144,7 @@ def test_quorum_works_after_members_swap_or_change_addresses(hosts: Hosts) -> No
     assert shown == {one.name: f"127.0.0.1:{one.peer_port}" for one in members}
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_moved_member_reconnects_although_peers_have_its_old_address(hosts: Hosts) -> None:
     members = hosts.found("abc")
     members[2].kill()
@@ -153,14 +153,14 @@ def test_moved_member_reconnects_although_peers_have_its_old_address(hosts: Host
     hosts.until_healthy(members)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_removing_a_member_succeeds_when_client_can_reach_only_that_member(hosts: Hosts) -> None:
     members = hosts.found("abc")
     with Relay(hosts.endpoints(members[0])) as relay, blocking.connect(relay.endpoints) as client:
         assert sorted(node.name for node in client.quorum.remove("a").nodes) == ["b", "c"]
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_watchdog_can_release_the_lease_after_the_quorum_moves_to_a_new_host(hosts: Hosts, tmp_path: Path) -> None:
     members = hosts.found("a")
     wrapper = start_wrapper(hosts, tmp_path, members, "--duration", "10m", "--release-on-death")
@@ -174,7 +174,7 @@ def test_watchdog_can_release_the_lease_after_the_quorum_moves_to_a_new_host(hos
         assert client.acquire("shop/wrapper", "bob", timeout=PATIENCE_S).term == 2
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 async def test_two_new_nodes_can_replace_the_only_member_in_one_membership_change(hosts: Hosts) -> None:
     """The two joining nodes do not list each other in ``--peers``. Node b listens on 0.0.0.0 with an ephemeral port."""
     (first,) = hosts.found("a")
@@ -190,7 +190,7 @@ async def test_two_new_nodes_can_replace_the_only_member_in_one_membership_chang
         assert ((await client.status()).name, lease.lost.is_set()) == ("b", False)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 async def test_status_request_for_a_specific_node_does_not_fail_over(hosts: Hosts) -> None:
     members = hosts.found("abc")
     endpoints = hosts.endpoints(members[0])
@@ -204,7 +204,7 @@ async def test_status_request_for_a_specific_node_does_not_fail_over(hosts: Host
     assert hosts.cli(members[0], "status").returncode == 69
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 async def test_running_clients_switch_to_recovered_quorum_and_reject_the_old_quorum(
     hosts: Hosts, tmp_path: Path
 ) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import trustme
 
+from integration.node.test_auth import Secured
 from leaderlease import LeaseRefused, blocking
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
@@ -24,7 +25,7 @@ from support.endpoints import LeaseEndpoints, declare
 from support.refusals import refused
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until
-from unit.node.engine.requests.test_auth import ISSUER, KEY, Secured, jwks, token
+from unit.node.engine.requests.test_auth import ISSUER, KEY, jwks, token
 
 
 @pytest.fixture(scope="module")

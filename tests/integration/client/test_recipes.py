@@ -22,7 +22,7 @@ from leaderlease.local.quorum import LocalQuorum
 from support.program import Program
 from support.waiting import PATIENCE_S, until, until_async
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 RECIPES = ROOT / "examples" / "python"
@@ -230,7 +230,7 @@ def test_documented_programs_pass_strict_mypy(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_documented_programs_pass_pyright(tmp_path: Path) -> None:
     """Users see Pyright's diagnostics in their editors. Pyright bundles Node.js, so only this test installs it."""
     place, programs = tmp_path / "pyright", tmp_path / "programs"

@@ -196,7 +196,7 @@ def test_ordinary_refusal_of_a_standby_is_no_obstacle(stage: Stage) -> None:
         assert (answer.reason, [one.reason for one in answer.candidates]) == ("Held", ["Held", "Waiting"])
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_endpoint_without_a_connection_has_the_reasons_of_a_sidecar(stage: Stage, tmp_path: Path) -> None:
     def expect(node: str, reason: str, *options: str) -> None:
         stage.endpoints.endpoints = node

@@ -17,12 +17,10 @@ from leaderlease.cli.dev import REPLACES
 from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate
 from support.documented import printed, type_in
-from support.levels import require
 from support.manual import DOCS, block
+from support.prerequisites import require
 from support.program import Program, free_ports
 from support.waiting import PATIENCE_S, until
-
-pytestmark = pytest.mark.process
 
 LEADERLEASE = (sys.executable, "-m", "leaderlease")
 
@@ -109,7 +107,7 @@ def test_documented_run_examples_pass_term_and_arguments_to_command(quorum: Loca
 
 def test_sidecar_response_has_documented_fields(quorum: LocalQuorum, tmp_path: Path) -> None:
     """The test runs the documented command with only the port changed."""
-    require("process", shutil.which("curl"), "no curl")
+    require(shutil.which("curl"), "no curl")
     (port,) = free_ports(1)
     sidecar = Program("sidecar", tmp_path / "log")
     environment = {**os.environ, "LEADERLEASE_LISTEN": f"127.0.0.1:{port}"}

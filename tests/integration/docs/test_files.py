@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from support.levels import require
 from support.manual import ROOT, block, blocks
+from support.prerequisites import require
 
 POSTGRES = sorted(Path("/usr/lib/postgresql").glob("*/bin"))
 NOBODY = 65534
@@ -47,8 +47,8 @@ def test_fencing_sql_rejects_former_leaders_on_sqlite() -> None:
 @pytest.fixture
 def postgres(tmp_path: Path) -> Iterator[list[str]]:
     """Run a PostgreSQL server that listens only on a Unix socket, and yield the psql command for it."""
-    require("process", POSTGRES, "no PostgreSQL (Debian: postgresql)")
-    require("process", os.geteuid() == 0, "not root")
+    require(POSTGRES, "no PostgreSQL (Debian: postgresql)")
+    require(os.geteuid() == 0, "not root")
     folder = Path(shutil.copytree(tmp_path, f"/tmp/{tmp_path.name}-{os.getpid()}"))
     os.chown(folder, NOBODY, NOBODY)
 
@@ -76,7 +76,6 @@ def postgres(tmp_path: Path) -> Iterator[list[str]]:
         shutil.rmtree(folder)
 
 
-@pytest.mark.process
 def test_fencing_sql_rejects_former_leaders_on_postgresql(postgres: list[str]) -> None:
     """The test runs every SQL recipe with large terms, because INTEGER has only 32 bits in PostgreSQL."""
     table, statement = blocks("fencing.md", "sql")
@@ -98,10 +97,9 @@ def test_fencing_sql_rejects_former_leaders_on_postgresql(postgres: list[str]) -
         ask("DROP TABLE till")
 
 
-@pytest.mark.process
 def test_documented_prometheus_config_and_rules_are_valid(tmp_path: Path) -> None:
     """The test removes the Kubernetes service discovery settings, because some promtool builds lack that feature."""
-    require("process", shutil.which("promtool"), "no promtool (Debian: prometheus)")
+    require(shutil.which("promtool"), "no promtool (Debian: prometheus)")
     configuration = yaml.safe_load(block("monitoring.md", "yaml", "scrape_configs"))
     for job in configuration["scrape_configs"]:
         assert job.pop("kubernetes_sd_configs") == [{"role": "pod"}]
@@ -118,10 +116,9 @@ def test_documented_prometheus_config_and_rules_are_valid(tmp_path: Path) -> Non
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.chart
 def test_documented_kustomization_overrides_every_image(tmp_path: Path) -> None:
     """The sidecar image is set in an environment variable, which kustomize's ``images`` field does not change."""
-    require("chart", shutil.which("kubectl"), "no kubectl")
+    require(shutil.which("kubectl"), "no kubectl")
     shutil.copytree(ROOT / "manifests", tmp_path / "manifests")
     (tmp_path / "kustomization.yaml").write_text(block("install.md", "yaml", "newName"))
     done = subprocess.run(["kubectl", "kustomize", str(tmp_path)], capture_output=True, text=True, check=True)

@@ -85,7 +85,7 @@ def test_dev_command_and_its_nodes_survive_sighup(command: Start, first_port: in
     assert dev.end() == 0
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_dev_exits_when_its_terminal_closes(tmp_path: Path, first_port: int) -> None:
     """If ``leaderlease dev`` kept running, it would occupy its ports in the background."""
     window, terminal = os.openpty()
@@ -100,7 +100,7 @@ def test_dev_exits_when_its_terminal_closes(tmp_path: Path, first_port: int) -> 
             dev.kill()
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_dev_command_keeps_working_when_its_output_pipe_is_full(tmp_path: Path, first_port: int) -> None:
     with contextlib.closing(Pipe()) as pipe:
         words = [*DEV, str(first_port), "--data", str(tmp_path)]

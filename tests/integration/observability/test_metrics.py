@@ -26,8 +26,8 @@ from leaderlease.wire import tls
 from leaderlease.wire.reload import Reloader
 from leaderlease.wire.session.members import MembersRequest
 from support.certificates import issue_files
-from support.levels import require
 from support.nodes import NAME, Client, Cluster
+from support.prerequisites import require
 
 ROOT = Path(__file__).parents[3]
 ROW = re.compile(r"^\| `(\w+)` \| (\w+) \| (.*?) \| (.+) \|$", re.MULTILINE)
@@ -84,7 +84,6 @@ def _holder(number: int) -> Holder:
     return Holder(f"app-{number}", "", f"{number:032x}")
 
 
-@pytest.mark.process
 def test_documented_metrics_match_those_exported_by_node_and_sidecar(plant: Any) -> None:
     """Names, types and labels are compared. The certificate metrics need TLS and have a separate test."""
     page = _page()
@@ -108,10 +107,9 @@ def test_documented_metrics_match_those_exported_by_the_operator() -> None:
     assert not _disagreements(_page()["Operator"], _scraped(generate_latest(metrics.registry).decode()), set())
 
 
-@pytest.mark.process
 def test_metrics_pass_promtool_check(plant: Any) -> None:
     """Names, units and help texts follow the Prometheus conventions, except for ``MISNAMED``."""
-    require("process", shutil.which("promtool"), "no promtool (Debian: prometheus)")
+    require(shutil.which("promtool"), "no promtool (Debian: prometheus)")
     for text in (plant.node, plant.sidecar, plant.endpoint):
         command = ["promtool", "check", "metrics"]
         done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=30, check=False)

@@ -34,13 +34,11 @@ def _needs_data(expression: str) -> bool:
     return not _why_empty(dashboard.metrics_of(expression))
 
 
-@pytest.mark.process
 def test_variables_offer_the_quorums_namespaces_and_leases(plant: Any) -> None:
     offered = panels.select_every_value(plant.prometheus)
     assert offered == {"quorum": ["default"], "namespace": ["other", "test"], "lease": ["billing"]}
 
 
-@pytest.mark.process
 @pytest.mark.parametrize(
     "selection",
     [{}, {"quorum": ["default"], "namespace": ["test"], "lease": ["billing"]}],
@@ -50,14 +48,12 @@ def test_every_panel_has_data_and_distinct_legends(plant: Any, selection: dashbo
     assert panels.faults(plant.prometheus, selection, _needs_data) == []
 
 
-@pytest.mark.process
 def test_every_rule_query_succeeds_and_recording_rules_return_data(plant: Any) -> None:
     for rule in dashboard.rules():
         series = plant.prometheus.query_range(rule["expr"])
         assert series or "alert" in rule, rule["record"]
 
 
-@pytest.mark.process
 def test_every_queried_metric_exists(plant: Any) -> None:
     """Alert queries are empty on a healthy system, so a misspelled metric name would otherwise go unnoticed."""
     asked = {metric for _, expression in _expressions() for metric in dashboard.metrics_of(expression)}
@@ -68,7 +64,6 @@ def test_every_queried_metric_exists(plant: Any) -> None:
     assert excused <= {RARE}, "WITHOUT_DATA lists a metric that has data"
 
 
-@pytest.mark.process
 def test_rules_evaluate_without_errors(plant: Any) -> None:
     """The test also checks that a single failover does not fire a critical alert."""
     rules = [rule for group in plant.prometheus.ask("rules")["groups"] for rule in group["rules"]]
@@ -77,7 +72,6 @@ def test_rules_evaluate_without_errors(plant: Any) -> None:
     assert not plant.prometheus.query('ALERTS{alertstate="firing", severity="critical"}')
 
 
-@pytest.mark.process
 def test_metrics_record_failover(plant: Any) -> None:
     """The metrics show the new leader, its term, and the expiry of the previous holder's lease."""
     query = plant.prometheus.query
@@ -90,7 +84,6 @@ def test_metrics_record_failover(plant: Any) -> None:
     assert query("sum(leaderlease_candidates_waiting) == 0")
 
 
-@pytest.mark.process
 def test_labels_used_in_alert_test_cases_exist_in_the_real_metrics(plant: Any) -> None:
     for series in {series for case in CASES for series in case.series}:
         name, labels = series.split("{", 1)

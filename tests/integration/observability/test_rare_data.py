@@ -24,7 +24,7 @@ AUDIENCE = "leaderlease"
 PATIENCE_S = 180
 """The timeout for clock rates, which take over a minute, and for the alert, which takes over 30 seconds."""
 
-pytestmark = [pytest.mark.process, pytest.mark.nightly, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 async def _declare_as_a_pod(endpoints: list[str], cert: str, key: str, ca: str) -> None:

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from support.alerts import CASES, Case, Series
-from support.levels import require
+from support.prerequisites import require
 
 ROOT = Path(__file__).parents[3]
 RULES = ROOT / "charts/leaderlease/files/rules.yaml"
@@ -28,7 +28,7 @@ NAMES = sorted({rule["alert"].removeprefix(PREFIX) for rule in ALERTS})
 
 
 def _promtool(*arguments: str) -> None:
-    require("process", shutil.which("promtool"), "no promtool (Debian: prometheus)")
+    require(shutil.which("promtool"), "no promtool (Debian: prometheus)")
     done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, timeout=240, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -51,13 +51,11 @@ def _unit_test(case: Case, series: Series, expected: list[dict[str, Any]], name:
     }
 
 
-@pytest.mark.process
 def test_promtool_accepts_the_rules() -> None:
     """Every expression parses, and no rule is duplicated."""
     _promtool("check", "rules", str(RULES))
 
 
-@pytest.mark.process
 def test_every_alert_fires_only_for_expected_series(tmp_path: Path) -> None:
     """promtool checks the expressions, ``for`` durations, labels and annotations against ``CASES``."""
     tests = []

@@ -14,6 +14,7 @@ import pytest
 
 from leaderlease.cli import main
 from leaderlease.run import processes as tree
+from support.prerequisites import require
 from support.waiting import until
 from support.wrappers import Runs, children, descendants, end, is_alive, next_line, prioritize, signal_nodes, worked
 
@@ -34,8 +35,7 @@ def traced(pid: int) -> Iterator[None]:
     libc = ctypes.CDLL(None, use_errno=True)
     libc.ptrace.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p)
     for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
-        if libc.ptrace(request, pid, None, None) != 0:
-            pytest.skip(f"ptrace is not allowed here: {os.strerror(ctypes.get_errno())}")
+        require(libc.ptrace(request, pid, None, None) == 0, f"no ptrace: {os.strerror(ctypes.get_errno())}")
     until("a traced watchdog", lambda: Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "t")
     try:
         yield

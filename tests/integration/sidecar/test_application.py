@@ -17,6 +17,7 @@ from leaderlease.parsing.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.sidecar.signs import is_listening
 from support import messages as said
 from support.application import Application
+from support.prerequisites import require
 from support.sidecars import Sidecar, Sidecars
 from support.vanishing import contents, open_files
 from support.waiting import until
@@ -218,8 +219,8 @@ def test_only_listening_socket_counts_as_open_port(applications: Callable[..., A
         assert not is_listening(application.port)
 
 
-@pytest.mark.skipif(not Path("/proc/net/if_inet6").exists(), reason="needs IPv6")
 def test_ipv6_listener_counts_as_open_port(applications: Callable[..., Application]) -> None:
+    require(Path("/proc/net/if_inet6").exists(), "no IPv6")
     assert is_listening(applications("::").start().port)
 
 

@@ -21,8 +21,8 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.parsing.sidecar import FILE_TERMINATING
 from support.application import Application
 from support.hanging import HangingFile
-from support.levels import require
 from support.pipes import Pipe
+from support.prerequisites import require
 from support.processes import boot_ms
 from support.program import Program, free_ports
 from support.sidecars import Sidecar, Sidecars, ask
@@ -97,7 +97,7 @@ def test_h23_lease_is_not_released_on_shutdown_while_leader_file_still_reports_l
     assert _is_held(nodes, "test/exit")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
 ) -> None:
@@ -149,11 +149,11 @@ def test_h18_release_request_is_not_sent_until_it_is_recorded_on_disk(
     until("it is released", lambda: not _is_held(nodes, f"test/{lease}"))
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_sidecar_keeps_renewing_the_lease_while_file_reads_hang(
     sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
 ) -> None:
-    require("process", os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
+    require(os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
     (port,), lock = free_ports(1), tmp_path / "app.lock"
     options = ("--lock-file", str(lock), "--app-port", str(port), "--drain", f"tcp://127.0.0.1:{port}")
     sidecar = _lead(sidecars, "polls", *SHORT, *options)
@@ -170,7 +170,7 @@ def test_sidecar_keeps_renewing_the_lease_while_file_reads_hang(
         tracer.kill()
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_sidecar_imports_no_modules_while_leading(sidecars: Sidecars) -> None:
     """An import would block the event loop on disk I/O."""
     sidecar = sidecars.make("pod-a", "imports", *LONG, "--health", "exec:true")
@@ -186,7 +186,7 @@ def test_sidecar_imports_no_modules_while_leading(sidecars: Sidecars) -> None:
 # --- the wrapper -------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_h23_hung_write_of_status_file_delays_lease_release_but_not_renewals(
     runs: Runs, hang: Hang, tmp_path: Path
 ) -> None:

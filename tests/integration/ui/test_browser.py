@@ -18,8 +18,6 @@ from support.commands import Candidate
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.browser
-
 
 @pytest.fixture(scope="module")
 def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:

@@ -14,8 +14,6 @@ from support.browser import assert_accessible, row_of
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.browser
-
 NAME = "shop/billing"
 
 

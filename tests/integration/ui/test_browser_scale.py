@@ -16,7 +16,7 @@ from leaderlease.local.quorum import LocalQuorum
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
-pytestmark = [pytest.mark.browser, pytest.mark.nightly]
+pytestmark = pytest.mark.slow
 
 NAMES = [f"team-{number % 100}/job-{number}" for number in range(10_000)]
 HANDOVERS_PER_S = 100

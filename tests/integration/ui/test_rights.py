@@ -6,11 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from integration.node.test_auth import Secured
 from leaderlease import blocking
 from support import messages as said
 from support.ui import Tab, Ui
 from support.waiting import PATIENCE_S, until
-from unit.node.engine.requests.test_auth import ISSUER, KEY, OTHER, Secured, jwks, token
+from unit.node.engine.requests.test_auth import ISSUER, KEY, OTHER, jwks, token
 
 
 @pytest.fixture(scope="module")

@@ -12,9 +12,9 @@ from leaderlease.controller.kube.cache import WATCHED
 from leaderlease.local.quorum import LocalQuorum
 from support.apiproxy import ApiProxy
 from support.apiserver import ApiServer, binary
-from support.levels import require
 from support.mirror import QUORUM, World, serving, start
 from support.operators import Replica
+from support.prerequisites import require
 from support.seals import enforcing
 from support.waiting import until
 
@@ -27,7 +27,7 @@ _numbers = count(1)
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """A running API server with the CRDs installed."""
     missing = [name for name in ("kube-apiserver", "etcd") if binary(name) is None]
-    require("apiserver", not missing, f"no {' and no '.join(missing)}")
+    require(not missing, f"no {' and no '.join(missing)}")
     server = ApiServer(tmp_path_factory.mktemp("apiserver"))
     try:
         server.start()

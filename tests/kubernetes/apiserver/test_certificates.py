@@ -14,7 +14,7 @@ from support.apiserver import ApiServer
 OVERLAP_S = 168 * 3600
 MERGE = "application/merge-patch+json"
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 class Secrets:

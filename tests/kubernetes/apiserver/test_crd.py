@@ -8,10 +8,8 @@ from typing import Any
 import pytest
 
 from support.apiserver import TABLE, ApiError, ApiServer, binary
-from support.levels import require
+from support.prerequisites import require
 from support.refusals import refused
-
-pytestmark = pytest.mark.apiserver
 
 GROUP = "/apis/leaderlease.dev/v1alpha1"
 QUORUMS = f"{GROUP}/leaderquorums"
@@ -363,7 +361,7 @@ def test_crds_have_short_names_and_belong_to_the_leadership_category(api: ApiSer
 )
 def test_kubectl_explain_prints_field_description(api: ApiServer, field: str, text: str) -> None:
     kubectl = binary("kubectl")
-    require("apiserver", kubectl, "no kubectl")
+    require(kubectl, "no kubectl")
     assert kubectl is not None
     environment = {**os.environ, "KUBECONFIG": str(api.kubeconfig), "HOME": str(api.home)}
     result = subprocess.run([kubectl, "explain", field], capture_output=True, text=True, env=environment, timeout=60)

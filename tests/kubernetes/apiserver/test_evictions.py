@@ -23,7 +23,7 @@ QUORUM = "evictions"
 WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 MERGE = "application/merge-patch+json"
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 def configuration(port: int, authority: trustme.CA) -> dict[str, Any]:
@@ -158,7 +158,7 @@ def test_pod_is_not_evicted_until_webhook_selects_its_namespace(shop: Shop) -> N
     until("it is evicted", lambda: not shop.names())
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_pod_is_not_evicted_while_api_server_cannot_call_webhook(shop: Shop, webhook: dict[str, Any]) -> None:
     shop.select()
     shop.apply()
@@ -174,7 +174,7 @@ def test_pod_is_not_evicted_while_api_server_cannot_call_webhook(shop: Shop, web
     until("it is evicted", lambda: not shop.names())
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_pod_of_another_installation_is_not_evicted(shop: Shop) -> None:
     metadata = {"name": "theirs", "labels": {"leaderlease.dev/operator": "elsewhere"}}
     body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderQuorum", "metadata": metadata}
@@ -186,7 +186,7 @@ def test_pod_of_another_installation_is_not_evicted(shop: Shop) -> None:
     assert (shop.names(), shop.notes("EvictionSkipped")) == ({"web-0"}, {})
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_evictions_continue_as_long_as_replacement_pods_get_a_sidecar(shop: Shop) -> None:
     shop.apply()
     for _ in range(4):
@@ -200,7 +200,7 @@ def test_evictions_continue_as_long_as_replacement_pods_get_a_sidecar(shop: Shop
         shop.api.request("DELETE", f"{shop.path}/web-1")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_evictions_stop_if_replacement_pods_never_get_a_sidecar(shop: Shop) -> None:
     """The test creates replacement pods without a sidecar, as if another webhook had undone the injection."""
     shop.apply()

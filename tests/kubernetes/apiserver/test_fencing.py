@@ -4,17 +4,13 @@ import os
 import shutil
 import subprocess
 
-import pytest
-
 from support.apiserver import ApiServer
-from support.levels import require
 from support.manual import block
-
-pytestmark = pytest.mark.apiserver
+from support.prerequisites import require
 
 
 def test_documented_fencing_function_rejects_writes_with_stale_term(api: ApiServer, namespace: str) -> None:
-    require("apiserver", shutil.which("kubectl"), "no kubectl")
+    require(shutil.which("kubectl"), "no kubectl")
     function = block("fencing.md", "sh", "resourceVersion").replace("kubectl", f"kubectl -n {namespace}")
     environment = {**os.environ, "KUBECONFIG": str(api.kubeconfig)}
 

@@ -12,7 +12,7 @@ from support.mirror import SERVICE, SLICES, World, declared, holder, start
 from support.operators import Replica
 from support.waiting import until
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 SELECTED = {"podSelector": {"matchLabels": {"app": "billing"}}}
 INJECT = "leaderlease.dev/inject"

@@ -35,7 +35,7 @@ POD_RESOURCES_SINCE = (1, 34)
 TAKEN_S = 30.0
 """The longest wait for the API server to apply new configuration, or for the operator to load a new certificate."""
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 _numbers = count()
 
 

@@ -11,13 +11,13 @@ from apiserver.test_inject import Injector, create, declare, injector, pod
 from leaderlease.controller.injection.inject import inject
 from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
 from support.apiserver import ApiError, ApiServer, binary
-from support.levels import require
 from support.pods import INJECTION
+from support.prerequisites import require
 from support.waiting import until
 
 __all__ = ["injector"]
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 SHOP = "shop"
 DRY = "?dryRun=All"
@@ -26,7 +26,7 @@ DRY = "?dryRun=All"
 @pytest.fixture(scope="module")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """An API server with the admission plugin for service accounts."""
-    require("apiserver", binary("kube-apiserver") and binary("etcd"), "no kube-apiserver or no etcd")
+    require(binary("kube-apiserver") and binary("etcd"), "no kube-apiserver or no etcd")
     server = ApiServer(tmp_path_factory.mktemp("accounts"), mounts_accounts=True)
     try:
         server.start()

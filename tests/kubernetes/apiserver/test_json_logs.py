@@ -10,7 +10,7 @@ from support.mirror import World, declared, start
 from support.operators import Replica
 from support.waiting import until
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 
 def test_operator_and_its_libraries_log_only_json(

@@ -16,7 +16,7 @@ from support.waiting import until
 
 QUORUM = "restarted"
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture

@@ -32,7 +32,7 @@ LOOKS = 3
 """The minimum number of reconciles per lease in each measured interval."""
 STRETCH_MAX_S = 90.0
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 
 def test_kubernetes_objects_are_updated_when_lease_is_acquired_and_released(

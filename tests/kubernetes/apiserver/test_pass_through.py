@@ -15,8 +15,6 @@ from support.apiserver import ApiServer
 from support.endpoints import LeaseEndpoint, LeaseEndpoints
 from support.waiting import until
 
-pytestmark = pytest.mark.apiserver
-
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 ANY_VERSION = "0"
 """A watch from the latest version fails if the API server's cache has not yet seen that version."""

@@ -17,10 +17,8 @@ from leaderlease.plugin.kubectl import Kubectl, Unavailable
 from leaderlease.plugin.quorums import choose_quorum
 from support.apiserver import ApiServer, binary
 from support.commands import Cli, Ran
-from support.levels import require
+from support.prerequisites import require
 from support.refusals import raises, refused
-
-pytestmark = pytest.mark.apiserver
 
 API = "/apis/leaderlease.dev/v1alpha1"
 
@@ -29,7 +27,7 @@ API = "/apis/leaderlease.dev/v1alpha1"
 def kubeconfig(api: ApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """An administrator's kubeconfig, which kubectl uses. The cluster has no LeaderQuorum."""
     kubectl = binary("kubectl")
-    require("apiserver", kubectl, "no kubectl")
+    require(kubectl, "no kubectl")
     path = api.write_kubeconfig(tmp_path / "kubeconfig", "boss", "system:masters")
     monkeypatch.setenv("PATH", f"{Path(str(kubectl)).parent}:{os.environ['PATH']}")
     monkeypatch.setenv("KUBECONFIG", str(path))

@@ -15,7 +15,7 @@ from support.waiting import until
 QUORUM = "anew"
 TERMS = 3
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 
 @pytest.mark.parametrize("is_watching", [True, False], ids=["the operator sees it", "the operator was down"])

@@ -18,8 +18,6 @@ from support.seals import MERGE, Migrating, enforcing, set_policy
 from support.waiting import until
 from support.writes import POLICY, SEALS, meeting
 
-pytestmark = pytest.mark.apiserver
-
 
 @pytest.fixture(scope="module", autouse=True)
 def policy(api: ApiServer) -> Iterator[None]:
@@ -109,7 +107,7 @@ def test_election_moves_to_the_quorum_and_back_after_the_leaderlease_is_deleted(
     assert world.reasons().count("LeaderElected") == 1
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_lease_is_sealed_after_its_holder_has_not_renewed_it_for_its_duration(
     app: Migrating, operator: Replica, client: Client
 ) -> None:
@@ -120,7 +118,7 @@ def test_lease_is_sealed_after_its_holder_has_not_renewed_it_for_its_duration(
     assert (app.lease()["spec"]["holderIdentity"], "ownerReferences" in app.lease()["metadata"]) == ("", False)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_program_that_creates_the_lease_just_before_the_seal_keeps_it(
     app: Migrating, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
@@ -131,7 +129,7 @@ def test_program_that_creates_the_lease_just_before_the_seal_keeps_it(
     assert (app.is_sealed, is_open(client, app), app.lease()["spec"]["holderIdentity"]) == (False, False, "old")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_paused_lease_rolls_back_and_in_again_without_a_false_leader(
     app: Migrating, operator: Replica, client: Client
 ) -> None:
@@ -147,7 +145,7 @@ def test_paused_lease_rolls_back_and_in_again_without_a_false_leader(
     assert [one for one in app.world.reasons() if one.startswith("Leader")] == []
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_new_pod_does_not_wait_for_an_unsealing_that_waits_for_the_holder(
     app: Migrating, operator: Replica, client: Client
 ) -> None:
@@ -160,7 +158,7 @@ def test_new_pod_does_not_wait_for_an_unsealing_that_waits_for_the_holder(
     assert "Unsealed" not in app.world.reasons()
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_seal_that_is_removed_or_deleted_is_restored_with_a_warning(app: Migrating, operator: Replica) -> None:
     migrate(app)
     app.api.request("PATCH", app.path, {"metadata": {"labels": {LABEL_SEALED: None}}}, content=MERGE)
@@ -171,7 +169,7 @@ def test_seal_that_is_removed_or_deleted_is_restored_with_a_warning(app: Migrati
     assert not app.elect("old")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_seal_stays_without_its_leaderlease_until_a_new_one_takes_over(
     app: Migrating, operator: Replica, client: Client
 ) -> None:
@@ -188,7 +186,7 @@ def test_seal_stays_without_its_leaderlease_until_a_new_one_takes_over(
     assert is_open(client, app)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_finalizer_does_not_delay_the_deletion_of_a_namespace(app: Migrating, operator: Replica) -> None:
     """The test deletes the content itself, in place of the namespace controller."""
     migrate(app)
@@ -200,7 +198,7 @@ def test_finalizer_does_not_delay_the_deletion_of_a_namespace(app: Migrating, op
     assert not app.lease()
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_lease_in_another_namespace_needs_the_allow_list_except_to_go_back(
     api: ApiServer, app: Migrating, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
@@ -225,7 +223,7 @@ def test_lease_in_another_namespace_needs_the_allow_list_except_to_go_back(
     assert app.elect("old")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_lease_that_another_leaderlease_mirrors_or_seals_is_refused(app: Migrating, operator: Replica) -> None:
     world = app.world
     migrate(app)
@@ -238,7 +236,7 @@ def test_lease_that_another_leaderlease_mirrors_or_seals_is_refused(app: Migrati
     assert app.lease()["metadata"]["annotations"][ANNOTATION_SEALED_BY] == app.name
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_former_mirror_of_the_same_name_becomes_the_seal(app: Migrating, operator: Replica) -> None:
     """No garbage collector runs here, so the mirror outlives its LeaderLease."""
     world = app.world
@@ -251,7 +249,7 @@ def test_former_mirror_of_the_same_name_becomes_the_seal(app: Migrating, operato
     assert (LABEL_LEASE in metadata["labels"], "ownerReferences" in metadata) == (False, False)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_old_election_returns_if_the_policy_is_removed(app: Migrating, operator: Replica, client: Client) -> None:
     migrate(app)
     set_policy(app.api, is_wanted=False)
@@ -263,7 +261,7 @@ def test_old_election_returns_if_the_policy_is_removed(app: Migrating, operator:
     assert (is_open(client, app), app.is_sealed, app.lease()["spec"]["holderIdentity"]) == (False, False, "old")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [*meeting(SEALS, POLICY), "changed seal"])
 def test_write_that_another_policy_obstructs_is_reported_and_opens_nothing(
     app: Migrating, operator: Replica, client: Client, write: str
@@ -283,7 +281,7 @@ def test_write_that_another_policy_obstructs_is_reported_and_opens_nothing(
     app.wait_for("QuorumElects")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_outage_of_the_api_server_and_a_new_operator_leave_the_declaration_alone(
     api: ApiServer, app: Migrating, operator: Replica, replicas: list[Replica], tmp_path: Path, client: Client
@@ -311,7 +309,7 @@ def nth(method: str, path: str, number: int) -> Callable[[str, str], bool]:
     return lambda *request: request == (method, path) and next(numbers) == number
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_operator_killed_at_each_step_leaves_at_most_one_side_electing(
     api: ApiServer, app: Migrating, replicas: list[Replica], proxy: ApiProxy, tmp_path: Path, client: Client

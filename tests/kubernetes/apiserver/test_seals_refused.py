@@ -7,7 +7,7 @@ from support.mirror import World
 from support.operators import Replica
 from support.seals import Migrating
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.nightly]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("exists", [True, False])

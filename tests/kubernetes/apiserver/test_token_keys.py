@@ -15,7 +15,7 @@ from support.waiting import until
 QUORUM = "keys"
 RECEIVED = "received the token signing keys"
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 def test_operator_resends_token_verification_keys_when_the_quorum_is_recreated(api: ApiServer, tmp_path: Path) -> None:

@@ -26,14 +26,12 @@ from leaderlease.plugin.kubectl import Kubectl
 from leaderlease.plugin.why import explain_in_cluster
 from support.apiserver import binary
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, lease_path
-from support.levels import require
 from support.mirror import World
 from support.operators import Replica
+from support.prerequisites import require
 from support.program import free_ports
 from support.seals import MERGE, Migrating
 from support.waiting import PATIENCE_S, until
-
-pytestmark = pytest.mark.apiserver
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/{}"
 VIEW = [
@@ -119,7 +117,7 @@ class Readers:
 @pytest.fixture
 def readers(world: World, quorum: LocalQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Readers]:
     kubectl = binary("kubectl")
-    require("apiserver", kubectl, "no kubectl")
+    require(kubectl, "no kubectl")
     monkeypatch.setenv("PATH", f"{Path(str(kubectl)).parent}:{os.environ['PATH']}")
     monkeypatch.setenv("KUBECACHEDIR", str(tmp_path / "cache"))
     made = Readers(Migrating(world), quorum, tmp_path)
@@ -150,7 +148,7 @@ def test_each_stage_of_a_migration_is_explained(policy: None, readers: Readers, 
     until("the LeaderLease is gone", lambda: not app.world.lease())
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_faults_of_the_program_and_a_missing_operator_are_explained(
     policy: None, readers: Readers, operator: Replica
 ) -> None:
@@ -173,7 +171,7 @@ def test_faults_of_the_program_and_a_missing_operator_are_explained(
         assert (answer["reason"], "operator is running" in answer["advice"]) == ("NotSealed", True)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_program_that_elects_on_another_lease_through_the_endpoint_is_explained(
     policy: None, readers: Readers, operator: Replica, tmp_path: Path
 ) -> None:
@@ -206,7 +204,7 @@ def test_program_that_elects_on_another_lease_through_the_endpoint_is_explained(
     readers.expect("OtherLease", "still elects at the API server")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_refusals_of_the_operator_are_explained(readers: Readers, operator: Replica) -> None:
     app = readers.app
     app.apply()

@@ -17,7 +17,7 @@ from support.apiserver import ApiServer, binary
 from support.helm import NAMESPACE, ROOT, Helm, kubectl
 from support.injected import InjectedPod
 from support.installation import Installation, can_have_hosts
-from support.levels import require
+from support.prerequisites import require
 from support.program import Program
 from support.waiting import until
 
@@ -29,7 +29,7 @@ CERTIFICATES = f"/apis/cert-manager.io/v1/namespaces/{NAMESPACE}/certificates"
 LEASE = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases/billing"
 VALUES = {"operator": {"replicas": 1, "logLevel": "debug"}, "tls": {"mode": "certManager"}}
 
-pytestmark = [pytest.mark.certmanager, pytest.mark.nightly, pytest.mark.timeout(500)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(500)]
 
 
 class CertManager(Program):
@@ -66,10 +66,10 @@ class CertManager(Program):
 @pytest.fixture
 def api(tmp_path: Path) -> Iterator[ApiServer]:
     """A real API server with the LeaderLease and cert-manager CRDs."""
-    require("certmanager", (BUILT / "pinned").exists(), "no controllers")
+    require((BUILT / "pinned").exists(), "no controllers")
     missing = [name for name in ("kube-apiserver", "etcd", "kubectl") if binary(name) is None]
-    require("certmanager", not missing, f"no {' and no '.join(missing)}")
-    require("certmanager", can_have_hosts(), "no mount namespaces")
+    require(not missing, f"no {' and no '.join(missing)}")
+    require(can_have_hosts(), "no mount namespaces")
     home = tmp_path / "apiserver"
     home.mkdir()
     server = ApiServer(home)

@@ -9,7 +9,7 @@ import yaml
 from support import certmanager
 from support.apiserver import ApiServer, binary
 from support.helm import NAMESPACE, ROOT, helm, kubectl
-from support.levels import require
+from support.prerequisites import require
 
 __all__ = ["api", "helm"]
 
@@ -44,7 +44,7 @@ def _others(one: tuple[str, str]) -> dict[str, Any]:
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """A real API server with the LeaderLease CRDs and stand-ins for the third-party CRDs."""
     missing = [name for name in ("kube-apiserver", "etcd", "kubectl") if binary(name) is None]
-    require("apiserver", not missing, f"no {' and no '.join(missing)}")
+    require(not missing, f"no {' and no '.join(missing)}")
     server = ApiServer(tmp_path_factory.mktemp("apiserver"))
     try:
         server.start()

@@ -35,7 +35,6 @@ def named_to_nodes(objects: list[dict[str, Any]]) -> list[str]:
     return [one["value"] for one in variables if one["name"].endswith("_ACCOUNT")]
 
 
-@pytest.mark.chart
 @pytest.mark.parametrize("title", VALUES)
 def test_nodes_accept_the_two_accounts_which_no_pod_or_binding_uses(helm: Helm, title: str) -> None:
     objects = helm.objects(title)
@@ -52,7 +51,6 @@ def test_nodes_accept_the_two_accounts_which_no_pod_or_binding_uses(helm: Helm, 
     assert used.isdisjoint(names)
 
 
-@pytest.mark.chart
 @pytest.mark.parametrize(("has_accounts", "kinds"), [(True, ["ServiceAccount"] * 2), (False, [])])
 def test_without_rbac_the_accounts_follow_that_of_the_nodes(helm: Helm, has_accounts: bool, kinds: list[str]) -> None:
     values = {"rbac": {"create": False}, "node": {"serviceAccount": {"create": has_accounts, "name": "mine"}}}
@@ -61,7 +59,6 @@ def test_without_rbac_the_accounts_follow_that_of_the_nodes(helm: Helm, has_acco
     assert named_to_nodes(objects) == [f"{NAMESPACE}/{VIEWER}", f"{NAMESPACE}/{ADMINISTRATOR}"]
 
 
-@pytest.mark.apiserver
 def test_roles_allow_their_tokens_and_the_ports_of_the_nodes_only(helm: Helm, api: ApiServer) -> None:
     def may(user: str, verb: str, resource: str, name: str = "", namespace: str = NAMESPACE) -> bool:
         resource, _, subresource = resource.partition("/")
@@ -85,7 +82,6 @@ def test_roles_allow_their_tokens_and_the_ports_of_the_nodes_only(helm: Helm, ap
         assert not may(role, "list", "pods", namespace="shop")
 
 
-@pytest.mark.apiserver
 @pytest.mark.timeout(500)
 def test_access_in_the_status_leads_to_the_nodes_and_follows_their_ca(
     helm: Helm, api: ApiServer, tmp_path: Path

@@ -9,8 +9,6 @@ from chart.test_render import pods
 from support.apiserver import ApiError, ApiServer
 from support.helm import NAMESPACE, ROOT, VALUES, Helm, kubectl, pick, read
 
-pytestmark = pytest.mark.apiserver
-
 
 @pytest.mark.parametrize("title", VALUES)
 def test_rendered_objects_pass_server_side_dry_run_without_warnings(helm: Helm, api: ApiServer, title: str) -> None:

@@ -1,6 +1,7 @@
 """The chart's workloads running with `tls.mode: existingSecret`, including CA rotation while a lease is held.
 
-The Secrets contain the certificates that mode `certManager` requests. tests/kubernetes/certmanager runs cert-manager itself.
+The Secrets contain the certificates that mode `certManager` requests.
+tests/kubernetes/certmanager runs cert-manager itself.
 """
 
 import base64
@@ -18,7 +19,7 @@ from support.helm import NAMESPACE, Helm, pick
 from support.injected import InjectedPod
 from support.installation import Installation, can_have_hosts
 from support.issuer import Authority, secret
-from support.levels import require
+from support.prerequisites import require
 from support.waiting import until
 
 SPACE = "shop"
@@ -28,7 +29,7 @@ EXPIRES_SOON = "CertificateExpiresSoon"
 LEAVES = ("node", "operator", "webhook")
 LEASES = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases"
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(500)]
+pytestmark = pytest.mark.timeout(500)
 
 
 def asked(helm: Helm) -> dict[str, dict[str, Any]]:
@@ -43,7 +44,7 @@ class Site:
     """An installation whose certificates come from externally managed Secrets."""
 
     def __init__(self, helm: Helm, api: ApiServer, home: Path) -> None:
-        require("apiserver", can_have_hosts(), "no mount namespaces")
+        require(can_have_hosts(), "no mount namespaces")
         self.api, self.home = api, home
         self.specs = asked(helm)
         self.nodes, self.hook = Authority("corporate nodes"), Authority("corporate webhooks")

@@ -8,8 +8,6 @@ import pytest
 from leaderlease.storage.proof import PROOF_MAX_S, PROOF_MIN_S, PROOF_S, heir_wait_s
 from support.helm import CHART, ROOT, Helm, pick, read
 
-pytestmark = pytest.mark.chart
-
 HELM_TIMEOUT_S = 300
 """The default of ``helm --timeout``."""
 START_S = 60

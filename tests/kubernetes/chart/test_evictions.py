@@ -4,8 +4,6 @@ import pytest
 
 from support.helm import Helm, pick, read
 
-pytestmark = pytest.mark.chart
-
 
 @pytest.mark.parametrize("is_on", [True, False], ids=["by default", "turned off"])
 def test_operator_may_evict_pods_without_a_sidecar_only_if_the_feature_is_enabled(helm: Helm, is_on: bool) -> None:

@@ -69,7 +69,6 @@ def test_manual_lists_the_flags_that_users_can_set(part: str) -> None:
     assert set(re.findall(r"`--([a-z-]+)`", row)) == flags
 
 
-@pytest.mark.chart
 @pytest.mark.parametrize(
     ("part", "flag", "instead"),
     [
@@ -109,7 +108,6 @@ def mounts(*paths: str) -> list[dict[str, str]]:
 FROM_POD = {"valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
 
 
-@pytest.mark.chart
 @pytest.mark.parametrize(
     ("field", "items", "expected"),
     [
@@ -160,7 +158,6 @@ def test_invalid_addition_is_refused_with_its_field(helm: Helm, field: str, item
     assert SECRET not in error
 
 
-@pytest.mark.chart
 @BOTH
 def test_extra_env_from_cannot_change_a_reserved_setting(helm: Helm, part: str) -> None:
     source = dict.fromkeys([*map(variable_of, SETTINGS[part]["reserved"]), *SETTINGS[part]["variables"]], "1")
@@ -168,7 +165,6 @@ def test_extra_env_from_cannot_change_a_reserved_setting(helm: Helm, part: str) 
     assert parsed(helm, part, values, source) == parsed(helm, part, {}, {})
 
 
-@pytest.mark.chart
 def test_harmless_settings_take_effect(helm: Helm) -> None:
     values = {
         "extraArgs": ["--disk-timeout", 40, "--replace-after=2m"],
@@ -179,7 +175,6 @@ def test_harmless_settings_take_effect(helm: Helm) -> None:
     assert parsed(helm, "node", values, {"LEADERLEASE_AUTO_DECLARE": "true"}) == parsed(helm, "node", {}, {}) | changes
 
 
-@pytest.mark.chart
 @BOTH
 def test_chart_settings_expand_no_variable_that_users_could_set(helm: Helm, part: str) -> None:
     assert "$(" not in str(pick(helm.objects("defaults"), KINDS[part]))

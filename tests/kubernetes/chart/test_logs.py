@@ -11,8 +11,6 @@ import pytest
 from chart.test_render import pods
 from support.helm import Helm, read
 
-pytestmark = pytest.mark.chart
-
 
 def containers(helm: Helm, values: dict[str, Any]) -> dict[str, Any]:
     """Return the chart's containers and init containers by name."""

@@ -1,14 +1,13 @@
 """Compatibility with the oldest supported Kubernetes version, listen addresses and NetworkPolicies."""
 
-import pytest
+from pathlib import Path
+
 import yaml
 
-from support.helm import CHART, NAMESPACE, ROOT, VALUES, Helm, pick
+from support.helm import CHART, NAMESPACE, VALUES, Helm, pick
 from support.kubernetes_fields import load, problems
 
-OLDEST = load(ROOT / "tests" / "chart" / "kubernetes-1.29.json")
-
-pytestmark = pytest.mark.chart
+OLDEST = load(Path(__file__).with_name("kubernetes-1.29.json"))
 
 
 def test_selectable_fields_are_omitted_before_kubernetes_1_30(helm: Helm) -> None:

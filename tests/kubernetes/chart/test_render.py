@@ -14,8 +14,6 @@ import yaml
 
 from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, pick, read
 
-pytestmark = pytest.mark.chart
-
 _spec = importlib.util.spec_from_file_location("charts_render", ROOT / "charts" / "render.py")
 assert _spec is not None
 assert _spec.loader is not None

@@ -28,7 +28,7 @@ WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 DAY_S = 86_400
 _numbers = itertools.count()
 
-pytestmark = [pytest.mark.apiserver, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 
 class Site:
@@ -170,7 +170,7 @@ def test_renewed_certificates_survive_an_upgrade_and_a_rollback(site: Site, webh
     assert site.data() == renewed
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["job job job", "helm job helm", "job helm helm"], ids=str)
 def test_helm_and_the_cronjob_can_both_advance_a_ca_rotation(site: Site, webhook: tuple[str, bytes], by: str) -> None:
     site.upgrade()
@@ -198,7 +198,7 @@ def test_helm_and_the_cronjob_can_both_advance_a_ca_rotation(site: Site, webhook
     assert site.data() == replaced
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize("writer", ["job", "helm"])
 def test_expired_ca_is_replaced_in_one_step(site: Site, writer: str) -> None:
     site.upgrade()
@@ -210,7 +210,7 @@ def test_expired_ca_is_replaced_in_one_step(site: Site, writer: str) -> None:
     site.assert_valid()
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_reinstall_reuses_ca_written_by_cronjob(site: Site, api: ApiServer) -> None:
     site.upgrade()
     kubectl(api, "delete", "secret", "leaderlease-node-ca", "leaderlease-operator-tls", "-n", site.namespace)
@@ -226,7 +226,7 @@ def test_reinstall_reuses_ca_written_by_cronjob(site: Site, api: ApiServer) -> N
     site.assert_valid()
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_rollback_to_earlier_chart_keeps_renewed_certificates(
     site: Site, webhook: tuple[str, bytes], release: Release

@@ -6,8 +6,6 @@ import pytest
 
 from support.helm import Helm, pick, read
 
-pytestmark = pytest.mark.chart
-
 MARK = "leaderlease.dev/update-from"
 
 

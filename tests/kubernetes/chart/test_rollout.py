@@ -8,8 +8,6 @@ import yaml
 
 from support.helm import CHART, ROOT, Helm, pick, read
 
-pytestmark = pytest.mark.chart
-
 MARK = "leaderlease.dev/rollout"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 

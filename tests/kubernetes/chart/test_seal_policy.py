@@ -30,7 +30,6 @@ def policies(objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(found, key=lambda one: (one["kind"], one["metadata"]["name"]))
 
 
-@pytest.mark.chart
 def test_chart_has_the_policies_of_the_manifests_and_keeps_them_with_the_definitions(helm: Helm) -> None:
     rendered = policies(helm.objects("defaults"))
     assert [one["spec"] for one in rendered] == [one["spec"] for one in policies(read(POLICIES.read_text()))]
@@ -38,13 +37,11 @@ def test_chart_has_the_policies_of_the_manifests_and_keeps_them_with_the_definit
     assert ["annotations" in one["metadata"] for one in policies(helm.objects("definitions go"))] == [False] * 4
 
 
-@pytest.mark.chart
 def test_policies_stay_without_an_operator_and_need_no_more_rights_than_the_definitions(helm: Helm) -> None:
     assert policies(helm.objects("nodes only"))
     assert not policies(helm.objects("open, without definitions"))
 
 
-@pytest.mark.chart
 def test_policies_are_left_out_where_kubernetes_lacks_them(helm: Helm) -> None:
     assert not policies(read(helm.text({}, "--kube-version", "1.29.9")))
     assert not policies(read((ROOT / "manifests" / "install.yaml").read_text()))
@@ -53,7 +50,6 @@ def test_policies_are_left_out_where_kubernetes_lacks_them(helm: Helm) -> None:
     assert policies(read(helm.text({}, "--kube-version", "1.29.0", "--api-versions", served)))
 
 
-@pytest.mark.chart
 def test_allowed_leases_reach_the_operator_and_get_rights_only_where_it_has_none(helm: Helm) -> None:
     def seal_roles(objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
         return [one for one in objects if one["metadata"]["name"].endswith("-seal")]
@@ -72,7 +68,6 @@ def test_allowed_leases_reach_the_operator_and_get_rights_only_where_it_has_none
     assert not seal_roles(read(helm.text(values)))
 
 
-@pytest.mark.chart
 @pytest.mark.parametrize(
     ("entry", "told"),
     [
@@ -156,7 +151,6 @@ WRITES = {
 }
 
 
-@pytest.mark.apiserver
 @pytest.mark.parametrize("write", WRITES)
 def test_l20_sealed_lease_gets_no_holder_until_the_label_is_removed(guarded: ApiServer, write: str) -> None:
     lease = Lease(guarded)
@@ -170,7 +164,6 @@ def test_l20_sealed_lease_gets_no_holder_until_the_label_is_removed(guarded: Api
     assert lease.put("pod")["spec"]["holderIdentity"] == "pod"
 
 
-@pytest.mark.apiserver
 def test_l20_lease_cannot_be_sealed_with_a_holder(guarded: ApiServer) -> None:
     lease = Lease(guarded)
     with pytest.raises(ApiError, match="is sealed"):
@@ -181,7 +174,6 @@ def test_l20_lease_cannot_be_sealed_with_a_holder(guarded: ApiServer) -> None:
     assert lease.merge({"metadata": SEAL, "spec": None})["spec"] == {}
 
 
-@pytest.mark.apiserver
 @pytest.mark.usefixtures("guarded")
 def test_l20_holder_from_before_the_policy_cannot_renew_but_its_label_can_be_removed(held: Lease) -> None:
     renewal = {"spec": {"renewTime": "2030-01-01T00:00:00.000000Z"}}
@@ -191,14 +183,12 @@ def test_l20_holder_from_before_the_policy_cannot_renew_but_its_label_can_be_rem
     assert "labels" not in held.merge({"metadata": {"labels": None}})["metadata"]
 
 
-@pytest.mark.apiserver
 def test_l20_other_leases_and_heartbeats_are_not_affected(guarded: ApiServer) -> None:
     for lease, metadata in ((Lease(guarded), {}), (Lease(guarded, "kube-node-lease"), SEAL)):
         lease.create("one", **metadata)
         assert lease.put("two", **metadata)["spec"]["holderIdentity"] == "two"
 
 
-@pytest.mark.apiserver
 def test_deletion_that_waits_for_the_operator_says_so(guarded: ApiServer) -> None:
     def deletion(spec: dict[str, str]) -> str:
         metadata = {"name": f"web-{next(_numbers)}", "namespace": "shop", "finalizers": ["leaderlease.dev/unseal"]}
@@ -215,7 +205,6 @@ def test_deletion_that_waits_for_the_operator_says_so(guarded: ApiServer) -> Non
     assert "Warning" not in deletion({})
 
 
-@pytest.mark.apiserver
 def test_l20_seal_outlasts_helm_uninstall(helm: Helm, tmp_path_factory: pytest.TempPathFactory) -> None:
     """On Kubernetes 1.29, the chart installs without the policies and says that the value has no effect."""
     api = ApiServer(tmp_path_factory.mktemp("uninstall"))

@@ -9,8 +9,6 @@ import yaml
 from support.apiserver import ApiError, ApiServer
 from support.helm import CHART, NAMESPACE, Helm, kubectl, pick, read
 
-pytestmark = pytest.mark.apiserver
-
 NAME = "kept"
 VALUES: dict[str, Any] = {"crds": {"enabled": False}, "quorum": {"name": NAME}, "tests": {"enabled": False}}
 

@@ -15,10 +15,8 @@ from cyclonedx.schema import SchemaVersion
 
 from leaderlease import __version__
 from support.helm import KUBE_VERSION
-from support.levels import require
 from support.make import make
-
-pytestmark = pytest.mark.chart
+from support.prerequisites import require
 
 REGISTRY = "registry.example.com:5000/leaderlease"
 VERSION = "9.8.7-rc.1"
@@ -37,7 +35,7 @@ def images_in(text: str) -> set[str]:
 
 @pytest.fixture(scope="module")
 def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    require("chart", shutil.which("helm"), "no helm")
+    require(shutil.which("helm"), "no helm")
     folder = tmp_path_factory.mktemp("release") / "with a space"
     folder.mkdir()
     (folder / "leaderlease-0.1.0.tar.gz").touch()

@@ -26,13 +26,13 @@ from release.images import EMULATORS, MACHINES, Recipe, build, new_index, scan
 from release.locks import locked
 from release.names import TARGETS, Release, ReleaseError
 from support.certificates import issue_files
-from support.levels import require
 from support.make import make
 from support.manual import ROOT
+from support.prerequisites import require
 from support.program import Program, free_ports
 from support.waiting import until
 
-pytestmark = [pytest.mark.nightly, pytest.mark.timeout(2_400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2_400)]
 
 USER, PASSWORD = "tester", "only-for-this-test"
 PASSWORD_HASH = "$2b$04$7v4oy9e4e8nK10u0hFl8lOikpa71leYe7NG1WN3DhPhDvNOKfmu/q"
@@ -71,8 +71,8 @@ class Registry:
 
 @pytest.fixture(scope="module")
 def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
-    require("nightly", os.geteuid() == 0 and shutil.which("helm"), "not root, or no helm")
-    require("nightly", any(EMULATORS.glob("qemu-*")), "no emulator (make image-tools)")
+    require(os.geteuid() == 0 and shutil.which("helm"), "not root, or no helm")
+    require(any(EMULATORS.glob("qemu-*")), "no emulator (make image-tools)")
     programs.install_system_packages()
     folder = tmp_path_factory.mktemp("registry")
     host = f"127.0.0.1:{free_ports(1)[0]}"

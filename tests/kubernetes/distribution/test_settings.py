@@ -65,7 +65,6 @@ def test_the_release_of_another_project_is_not_deleted(tmp_path: Path) -> None:
         files.require_replaceable(tmp_path)
 
 
-@pytest.mark.skipif(not shutil.which("git"), reason="no git")
 def test_a_file_that_git_does_not_track_is_not_released(tmp_path: Path) -> None:
     checkout = tmp_path / "checkout"
     checkout.mkdir()

@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from electors.beliefs import Entry, read_entries
-from support.levels import require
 from support.manual import ROOT
+from support.prerequisites import require
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
@@ -29,13 +29,13 @@ def command_of(library: str) -> list[str]:
     if library == PYTHON:
         return [sys.executable, str(Path(__file__).parent / "programs" / "elector.py")]
     path = ROOT / "build" / "electors" / library
-    require("electors", path.exists(), f"no build/electors/{library}")
+    require(path.exists(), f"no build/electors/{library}")
     return [str(path)]
 
 
 def each(*libraries: str, in_ci: Sequence[str] = ()) -> Any:
     """Run a test with each of ``libraries``, by default all. Those that are not ``in_ci`` run nightly."""
-    cases = [pytest.param(one, marks=() if one in in_ci else pytest.mark.nightly) for one in libraries or ALL]
+    cases = [pytest.param(one, marks=() if one in in_ci else pytest.mark.slow) for one in libraries or ALL]
     return pytest.mark.parametrize("library", cases)
 
 

@@ -15,12 +15,10 @@ from leaderlease.paxos.membership import ERA_BITS
 from support.sidecars import Reply
 from support.waiting import until
 
-pytestmark = pytest.mark.electors
-
 
 @each(CLIENT_GO, RUNTIME, FABRIC8, RUST, in_ci=[CLIENT_GO])
 @pytest.mark.parametrize(
-    "how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.nightly)], ids=lambda one: one.name
+    "how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.slow)], ids=lambda one: one.name
 )
 def test_l8_leader_keeps_its_term_when_the_endpoint_restarts(world: World, library: str, how: signal.Signals) -> None:
     """Python's library ends at the first refused connection: see ``test_libraries.py``."""
@@ -38,7 +36,7 @@ def test_l8_leader_keeps_its_term_when_the_endpoint_restarts(world: World, libra
 
 @each(in_ci=[RUNTIME])
 @pytest.mark.parametrize(
-    "how", [signal.SIGSTOP, pytest.param(signal.SIGKILL, marks=pytest.mark.nightly)], ids=lambda one: one.name
+    "how", [signal.SIGSTOP, pytest.param(signal.SIGKILL, marks=pytest.mark.slow)], ids=lambda one: one.name
 )
 def test_l3_leader_keeps_its_term_when_its_node_fails(world: World, library: str, how: signal.Signals) -> None:
     first, second = world.leader_and_standby(library, SHORT)
@@ -162,7 +160,7 @@ def test_l10_libraries_elect_in_a_new_era(world: World, library: str) -> None:
 
 @pytest.mark.parametrize(
     ("libraries", "end"),
-    [(IN_CI, "delete"), *(pytest.param(ALL, end, marks=pytest.mark.nightly) for end in ("delete", "kill"))],
+    [(IN_CI, "delete"), *(pytest.param(ALL, end, marks=pytest.mark.slow) for end in ("delete", "kill"))],
     ids=["three-delete", "five-delete", "five-kill"],
 )
 def test_different_libraries_lead_one_after_the_other(world: World, libraries: tuple[str, ...], end: str) -> None:

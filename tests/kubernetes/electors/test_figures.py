@@ -10,8 +10,6 @@ from electors.tap import failure
 from electors.world import Pod, World
 from support.waiting import until
 
-pytestmark = pytest.mark.electors
-
 TRIALS = 3
 PYTHON_EXAMPLE = Times(lease=17, renew=15, retry=5, granted=26)
 ENDS: dict[str, Callable[[Pod], None]] = {

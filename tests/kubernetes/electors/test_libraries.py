@@ -11,8 +11,6 @@ from support.checkers.history import Violation
 from support.sidecars import Reply
 from support.waiting import until
 
-pytestmark = pytest.mark.electors
-
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 MERGE_PATCH = "application/merge-patch+json"
 WRITES = {

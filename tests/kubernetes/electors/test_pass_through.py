@@ -12,10 +12,10 @@ from electors.libraries import DEFAULT, ENDLESS, IN_CI, RUNTIME, each
 from electors.world import Account, Pod, World
 from support.apiserver import ApiServer, binary
 from support.installation import can_have_hosts
-from support.levels import require
+from support.prerequisites import require
 from support.waiting import until
 
-pytestmark = [pytest.mark.electors, pytest.mark.xdist_group("API server")]
+pytestmark = pytest.mark.xdist_group("API server")
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 UNTRUSTED = re.compile(r"x509|CERTIFICATE_VERIFY_FAILED|PKIX|InvalidCertificate")
@@ -24,8 +24,8 @@ _numbers = count(1)
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    require("electors", binary("kube-apiserver") and binary("etcd"), "no kube-apiserver or no etcd")
-    require("electors", can_have_hosts(), "no mount namespaces")
+    require(binary("kube-apiserver") and binary("etcd"), "no kube-apiserver or no etcd")
+    require(can_have_hosts(), "no mount namespaces")
     server = ApiServer(tmp_path_factory.mktemp("apiserver"))
     try:
         server.start()
@@ -109,7 +109,7 @@ def test_l16_library_trusts_the_endpoint_with_its_in_cluster_configuration(
     assert not stranger.logged("started")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_l18_managers_keep_their_roles_and_watch_again_after_the_endpoints_restart(
     world: World, account: Account
 ) -> None:
@@ -127,7 +127,7 @@ def test_l18_managers_keep_their_roles_and_watch_again_after_the_endpoints_resta
     second.elector.until("seen", "after")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_l18_manager_leads_and_is_replaced_without_the_api_server(world: World, account: Account) -> None:
     world.declare(DEFAULT)
     first, second = leader_and_warm_standby(world, account)

@@ -19,21 +19,21 @@ def test_invariants_hold_for_every_event_order_without_faults() -> None:
     assert (found.problem, found.is_complete) == ("", True), found.events
 
 
-@pytest.mark.parametrize("kind", ["connection", pytest.param("restart", marks=pytest.mark.thorough), "release"])
+@pytest.mark.parametrize("kind", ["connection", pytest.param("restart", marks=pytest.mark.slow), "release"])
 def test_invariants_hold_with_one_fault_at_any_point(kind: str) -> None:
     """The fault is a lost connection, a node restart, or a release by a third party."""
     found = explore(faults=1, kinds=(kind,), has_slow_disks=True)
     assert (found.problem, found.is_complete) == ("", True), found.events
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_invariants_hold_with_one_fault_while_time_passes() -> None:
     """This test covers only the shortest schedules. The nightly run searches deeper."""
     found = explore(faults=1, steps=1, states_max=60_000)
     assert found.problem == "", found.events
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize(
     "bounds",

@@ -13,10 +13,8 @@ import pytest
 
 from simulation.model.configurations import CHECKS, LIVENESS, MUTANTS, QUICK, RULES, SPARE, Check
 from support import tlc
-from support.levels import require
+from support.prerequisites import require
 from support.tlc import Result
-
-pytestmark = pytest.mark.model
 
 TIMEOUT_S = 600
 """The timeout for one check. The longest takes half a minute on an idle core."""
@@ -25,7 +23,7 @@ AT_ONCE = min(4, os.cpu_count() or 1)
 
 
 def _nightly_unless_quick(names: Iterable[str]) -> list[object]:
-    return [pytest.param(name, marks=() if name in QUICK else pytest.mark.nightly) for name in names]
+    return [pytest.param(name, marks=() if name in QUICK else pytest.mark.slow) for name in names]
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +31,7 @@ def results(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[dict[str, Future[Result]]]:
     """Run the checks that the selected tests need, a few at a time, in test order."""
-    require("model", not (lack := tlc.missing()), lack)
+    require(not (lack := tlc.missing()), lack)
     mine = [item for item in request.session.items if item.path == request.path]
     wanted = dict.fromkeys(item.callspec.params["name"] for item in mine if hasattr(item, "callspec"))
 
@@ -54,7 +52,7 @@ def test_safety_invariants_hold_in_every_reachable_state(name: str, results: dic
     _holds(name, results[name].result())
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", LIVENESS)
 def test_candidate_eventually_acquires_lease_after_holder_stops(name: str, results: dict[str, Future[Result]]) -> None:
@@ -71,7 +69,7 @@ def test_tlc_finds_expected_violation_when_rule_is_disabled(name: str, results: 
     assert result.violated == violated, result.report
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(2 * TIMEOUT_S)
 @pytest.mark.parametrize("name", SPARE)
 def test_safety_invariants_still_hold_when_a_nonessential_rule_is_disabled(

@@ -19,9 +19,7 @@ from simulation.sim.interruptions import STEPS
 from simulation.sim.plan import CHANGES, Cut, Plan, make_plan, plan_of_changes
 from simulation.sim.world import World
 from support import tlc
-from support.levels import require
-
-pytestmark = pytest.mark.model
+from support.prerequisites import require
 
 TIMEOUT_S = 400
 SEEDS = (*range(30), 35, 41, 79)
@@ -70,7 +68,7 @@ CASES = _cases()
 
 @pytest.fixture(scope="module", autouse=True)
 def _tools() -> None:
-    require("model", not (lack := tlc.missing()), lack)
+    require(not (lack := tlc.missing()), lack)
 
 
 def _plan(seed: int) -> Plan:
@@ -170,7 +168,7 @@ def test_traces_of_simulated_nodes_conform_to_tla_model(
     assert not [verdict.refused for verdict in verdicts[seed] if not verdict.is_allowed]
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(2 * TIMEOUT_S)
 def test_traces_of_mixed_membership_changes_conform_to_tla_model(tmp_path: Path) -> None:
     """The membership changes occur in any order and are interrupted by crashes and partitions."""

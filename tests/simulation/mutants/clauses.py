@@ -1,4 +1,4 @@
-"""Update the mutants listed for each protocol rule in ``rules/README.md``: ``python tests/simulation/mutants/clauses.py``."""
+"""Update the mutants listed for each protocol rule in ``rules/README.md``: ``python clauses.py``."""
 
 import re
 import sys

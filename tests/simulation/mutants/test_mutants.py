@@ -8,7 +8,7 @@ import pytest
 
 from simulation.mutants.run import ALL_TIMEOUT_S, TIMEOUT_S
 
-pytestmark = [pytest.mark.mutants, pytest.mark.timeout(ALL_TIMEOUT_S + 10 * TIMEOUT_S)]
+pytestmark = pytest.mark.timeout(ALL_TIMEOUT_S + 10 * TIMEOUT_S)
 RUN = Path(__file__).with_name("run.py")
 
 

@@ -19,12 +19,12 @@ def _runs() -> Iterator[Result]:
     return (World(plan).run() for plan in plans if plan.has_ambushes)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_ambush_at_each_step_violates_no_invariant() -> None:
     assert_reaches(_runs(), {f"ambush: {step}" for step in BEGINNINGS})
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_checker_detects_a_late_grant_that_is_confirmed_under_an_earlier_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "_may_confirm", lambda context, candidate: context.remaining_ms != 0)
     assert any(result.violation.startswith("belief") for result in _runs())

@@ -14,7 +14,7 @@ from simulation.sim.plan import CHANGES, plan_of_changes
 from simulation.sim.reaching import assert_reaches
 from simulation.sim.world import Result, World
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.slow
 
 SEEDS_MAX = 200
 """A test runs up to this many seeds until it sees the expected events, so it depends on no particular seed."""
@@ -41,7 +41,7 @@ def test_each_kind_of_membership_change_completes_without_violations(kind: str) 
     assert_reaches(_runs(kind), WANTED[kind])
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_membership_change_survives_crash_or_partition_at_every_step() -> None:
     """The change must complete once the faults stop."""
     wanted = {f"a node {how} when it {step}" for step in STEPS for how in ("crashed", "was cut off")}

@@ -33,7 +33,7 @@ def _runs(storm: str) -> Iterator[Result]:
         yield World(plan).run()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("storm", STORMS)
 def test_holders_keep_leases_under_each_fault_combination(storm: str) -> None:
     counts = Counter[str]()
@@ -44,7 +44,7 @@ def test_holders_keep_leases_under_each_fault_combination(storm: str) -> None:
     assert counts[COVERED] > COVERED_SHARE_MIN * counts[HELD] > 0
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(1_200)
 def test_holders_keep_leases_under_combined_faults_across_many_seeds() -> None:
     tally = Tally()
@@ -56,14 +56,14 @@ def test_holders_keep_leases_under_combined_faults_across_many_seeds() -> None:
     assert tally.counts[COVERED] > COVERED_SHARE_MIN * tally.counts[HELD] > 0
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_checker_detects_that_a_hung_node_blocks_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Renewals, "_is_decided", lambda renewals, round_: False)
     monkeypatch.setattr(Renewals, "_expire", lambda renewals, attempt: None)
     assert any(result.violation.startswith("kept") for result in _runs("minority"))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_checker_detects_that_a_stalled_disk_blocks_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
     """The injected bug rejects every renewal, so each one needs a new ballot and a disk write."""
 

@@ -58,8 +58,7 @@ def test_first_few_seeds_violate_no_invariant(few: list[Result]) -> None:
 
 
 @WITHOUT_LIMIT
-@pytest.mark.thorough
-@pytest.mark.longer
+@pytest.mark.slow
 def test_fixed_seeds_violate_no_invariant(fixed: Tally) -> None:
     """The invariants cover mutual exclusion, fencing tokens, agreement, Paxos promises and durability.
 
@@ -69,7 +68,7 @@ def test_fixed_seeds_violate_no_invariant(fixed: Tally) -> None:
 
 
 @WITHOUT_LIMIT
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_new_random_seeds_violate_no_invariant() -> None:
     """A failing run is printed, shrunk and saved."""
     new = Tally()
@@ -80,8 +79,7 @@ def test_new_random_seeds_violate_no_invariant() -> None:
 
 
 @WITHOUT_LIMIT
-@pytest.mark.thorough
-@pytest.mark.longer
+@pytest.mark.slow
 def test_fixed_seeds_trigger_every_expected_event(fixed: Tally) -> None:
     """The simulator tests only the states that at least one seed reaches."""
     assert len(EVENTS) >= 40
@@ -90,8 +88,7 @@ def test_fixed_seeds_trigger_every_expected_event(fixed: Tally) -> None:
 
 
 @WITHOUT_LIMIT
-@pytest.mark.thorough
-@pytest.mark.longer
+@pytest.mark.slow
 def test_every_kind_of_fault_is_injected(fixed: Tally) -> None:
     """Without this check, renaming a fault could silently disable it."""
     assert not [fault for fault in FAULTS if not fixed.counts[f"fault: {fault}"]]

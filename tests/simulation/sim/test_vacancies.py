@@ -40,33 +40,33 @@ def _runs(*kinds: str, interruptions: float = 0.03) -> Iterator[Result]:
     return (World(plan_of_vacancies(seed, kinds, interruptions)).run() for seed in range(SEEDS_MAX))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_members_change_while_vacant_leases_are_only_on_disk() -> None:
     kept = unloaded.VACANT_KEPT
     assert_reaches(_runs("compact", "move"), COMMON)
     assert kept == unloaded.VACANT_KEPT
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_vacant_leases_on_disk_survive_all_kinds_of_faults() -> None:
     plans = map(make_plan, range(SHELVING_FROM, SHELVING_FROM + 10 * SEEDS_MAX))
     assert_reaches((World(plan).run() for plan in plans if plan.shelving), COMMON | RARE)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_checker_detects_a_promise_that_is_not_written_with_its_lease(monkeypatch: pytest.MonkeyPatch) -> None:
     record_of = partial._record_of
     monkeypatch.setattr(partial, "_record_of", lambda key, one: replace(record_of(key, one), promised=one.accepted))
     assert any("had promised" in result.violation for result in _runs("move"))
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_checker_detects_an_epoch_that_opens_with_an_unconfirmed_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Copy, "is_confirmed", lambda copy, own, limit=None: True)
     assert any("its sources had" in result.violation for result in _runs("move"))
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_checker_detects_members_that_repair_only_their_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(CatchUp, "_on_compared", lambda catchup, origin, is_equal: None)
     plans = map(make_plan, range(SHELVING_FROM, SHELVING_FROM + 10 * SEEDS_MAX))

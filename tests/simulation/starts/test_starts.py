@@ -31,7 +31,7 @@ def test_short_sequences_of_admin_actions_cause_no_undocumented_safety_violation
     assert set(harms) <= set(scenario.harms), harms
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_long_sequences_of_admin_actions_cause_exactly_the_documented_safety_violations(name: str) -> None:

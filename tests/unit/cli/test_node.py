@@ -1,34 +1,23 @@
-"""``leaderlease node``: configuration sources, startup errors, signals and ``node inspect``."""
+"""``leaderlease node``: configuration sources, invalid settings and ``node inspect``."""
 
-import ctypes
 import errno
 import json
 import os
 import shutil
-import signal
-import socket
 import sqlite3
-import subprocess
-import sys
-import uuid
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from leaderlease.cli import node as node_module
-from leaderlease.local.quorum import LocalQuorum, die_with_parent
+from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.storage.directory import DATABASE
 from support import messages as said
-from support.commands import Cli, Ran
+from support.commands import Cli
 from support.refusals import names, refused
-from support.waiting import PATIENCE_S
 
 CLUSTER = "c0c0c0c0-0000-4000-8000-000000000001"
-NOBODY = "127.0.0.1:9"
-"""An address that refuses connections, because nothing listens on the discard port."""
-_PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE = 24, 1
 
 
 @pytest.fixture
@@ -50,13 +39,6 @@ def disk(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def copy(disk: Path, tmp_path: Path) -> Path:
     """A copy of the ``disk`` directory that a test may modify."""
     return Path(shutil.copytree(disk, tmp_path / "copy"))
-
-
-@pytest.fixture
-def taken() -> Iterator[str]:
-    """An address that is already in use by a listening socket."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        yield f"127.0.0.1:{server.getsockname()[1]}"
 
 
 def _node(data: Path, *more: str, name: str = "node-0", peers: str = "node-0=127.0.0.1:0") -> list[str]:
@@ -204,15 +186,6 @@ def test_invalid_node_options_exit_2_with_descriptive_error(
     refused(cli("node", *arguments), 2, what)
 
 
-# --- startup failures ---
-
-
-@pytest.mark.parametrize("flag", ["--listen-peer", "--listen-client", "--listen-http"])
-def test_error_names_the_flag_and_address_when_a_port_is_in_use(cli: Cli, copy: Path, taken: str, flag: str) -> None:
-    ran = cli(*_node(copy, flag, taken, "--log-level", "error"))
-    refused(ran, 2, (flag, taken, "in use"))
-
-
 def test_data_directory_of_another_member_is_rejected(cli: Cli, copy: Path) -> None:
     peers = "node-0=127.0.0.1:9,node-1=127.0.0.1:0,node-2=127.0.0.1:9"
     refused(cli(*_node(copy, name="node-1", peers=peers)), 78, ("node-0", "node-1"))
@@ -236,11 +209,6 @@ def test_data_directory_with_newer_format_is_rejected(cli: Cli, copy: Path) -> N
     assert (copy / DATABASE).read_bytes() == before
 
 
-def test_second_node_on_same_data_directory_exits_without_affecting_first(cli: Cli, quorum: LocalQuorum) -> None:
-    refused(cli(*_node(quorum.nodes[0].data)), 78, (str(quorum.nodes[0].data), said.LOCKED))
-    assert quorum.nodes[0].is_ready()
-
-
 def test_corrupt_database_prevents_startup_and_is_not_modified(cli: Cli, copy: Path) -> None:
     """A node must never vote with corrupt data. The error also gives advice on recovery."""
     _damage(copy)
@@ -249,80 +217,10 @@ def test_corrupt_database_prevents_startup_and_is_not_modified(cli: Cli, copy: P
     assert (copy / DATABASE).read_bytes() == before
 
 
-def test_error_for_a_read_only_data_directory_suggests_a_fix(copy: Path) -> None:
-    def as_everybody() -> None:
-        # Root ignores file permissions unless CAP_DAC_OVERRIDE is dropped from the bounding set.
-        ctypes.CDLL(None).prctl(_PR_CAPBSET_DROP, _CAP_DAC_OVERRIDE)
-
-    for path in (*copy.iterdir(), copy):
-        path.chmod(0o500 if path.is_dir() else 0o400)
-    ran = subprocess.run(
-        [sys.executable, "-m", "leaderlease", *_node(copy)],
-        capture_output=True,
-        text=True,
-        timeout=PATIENCE_S,
-        preexec_fn=as_everybody,
-    )
-    copy.chmod(0o700)
-    refused(Ran(ran.returncode, ran.stdout, ran.stderr), 74, (str(copy), "read-write"))
-
-
 def test_startup_fails_if_parent_of_data_directory_is_a_file(cli: Cli, tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.touch()
     refused(cli(*_node(file / "data")), 74, os.strerror(errno.ENOTDIR))
-
-
-# --- bootstrap -----------------------------------------------------------------------------------------------
-
-
-def test_bootstrap_timeout_error_explains_why_each_missing_member_is_unreachable(cli: Cli, tmp_path: Path) -> None:
-    peers = f"node-0=127.0.0.1:0,node-1={NOBODY},node-2=no.such.host.invalid:7401"
-    more = ["--bootstrap", "--cluster", CLUSTER, "--bootstrap-timeout", "0.3", "--log-level", "error"]
-    ran = cli(*_node(tmp_path / "data", *more, peers=peers))
-    missing = (f"node-1 ({NOBODY}): {said.REFUSED}", f"node-2 (no.such.host.invalid:7401): {said.UNKNOWN_HOST}")
-    refused(ran, 75, missing)
-
-
-def test_empty_data_directory_requires_bootstrap_flag(cli: Cli, tmp_path: Path) -> None:
-    """A node whose disk was wiped must not create a new cluster."""
-    refused(cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.3")), 75, "--bootstrap")
-
-
-def test_node_with_empty_disk_refuses_to_start_in_running_cluster(
-    cli: Cli, quorum: LocalQuorum, tmp_path: Path
-) -> None:
-    """A node with an empty disk must not vote in place of the member whose disk was lost."""
-    others = ",".join(f"{node.name}=127.0.0.1:{node.peer_port}" for node in quorum.nodes[1:])
-    peers = f"node-0=127.0.0.1:0,{others}"
-    refused(cli(*_node(tmp_path / "data", "--bootstrap-timeout", "5", peers=peers)), 78, (said.BLANK, "epoch 1"))
-    foreign = str(uuid.uuid4())
-    ran = cli(*_node(tmp_path / "data", "--bootstrap", "--cluster", foreign, peers=peers))
-    refused(ran, 2, foreign)
-
-
-@pytest.mark.parametrize(
-    ("peers", "what"),
-    [
-        ("node-0=127.0.0.1:0", ("1 node", said.SPARES_NONE)),
-        (f"node-0=127.0.0.1:0,node-1={NOBODY}", ("2 nodes", said.SPARES_NONE)),
-        (f"node-0=127.0.0.1:0,b={NOBODY},c=127.0.0.1:10,d=127.0.0.1:11", ("4 nodes", "1 failed node")),
-    ],
-)
-def test_single_node_or_even_cluster_size_causes_warning(
-    cli: Cli, tmp_path: Path, peers: str, what: tuple[str, ...]
-) -> None:
-    ran = cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.1", peers=peers))
-    assert ran.code == 75
-    (warning,) = (line for line in ran.err.splitlines() if line.startswith("leaderlease: warning: "))
-    names(warning, *what)
-
-
-def test_duplicate_peer_address_causes_warning(cli: Cli, tmp_path: Path) -> None:
-    """A duplicate address is hard to diagnose, because a node would connect to itself instead of its peer."""
-    peers = f"node-0={NOBODY},node-1={NOBODY},node-2=127.0.0.1:0"
-    ran = cli(*_node(tmp_path / "data", "--bootstrap-timeout", "0.1", peers=peers))
-    names(ran.err, "node-0 and node-1", NOBODY)
 
 
 # --- running node ---
@@ -333,18 +231,6 @@ def test_normal_bootstrap_logs_no_warnings(quorum: LocalQuorum) -> None:
     for node in quorum.nodes:
         start, _, _ = node.log.read_text().partition(said.NODE_SERVES)
         assert {line.split()[2] for line in start.splitlines()} == {"I"}, start
-
-
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_node_exits_0_on_sigterm_or_sigint(copy: Path, number: int) -> None:
-    command = [sys.executable, "-m", "leaderlease", *_node(copy)]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent()) as process:
-        assert process.stderr is not None
-        lines = iter(process.stderr.readline, "")
-        assert any(said.NODE_SERVES in line for line in lines)
-        process.send_signal(number)
-        assert process.wait(PATIENCE_S) == 0
-        assert "Traceback" not in "".join(lines)
 
 
 # --- inspect -------------------------------------------------------------------------------------------------

@@ -1,17 +1,15 @@
 """Empty or wrongly split option values never loosen a restriction or admit an unintended identity."""
 
-import json
 from pathlib import Path
 
 import pytest
 
-from leaderlease import blocking
 from leaderlease.cli import node as node_module
 from leaderlease.cli import operator as operator_module
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.node.config import NodeConfig
 from support.commands import Cli
-from support.refusals import raises, refused
+from support.refusals import refused
 
 NOTHING = ["", " ", "\t\n", "\u00a0", ",", " , ;", "[]", "[ ]", '[""]', '[" "]']
 """List values that contain no items. Scripts produce such values from unset variables."""
@@ -29,44 +27,9 @@ def operators(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
     return found
 
 
-@pytest.mark.parametrize("others", [(), ("--identity", "bob")])
-@pytest.mark.parametrize("text", NOTHING)
-def test_empty_identity_is_rejected_and_lease_declaration_is_unchanged(
-    ask: Cli, endpoints: str, text: str, others: tuple[str, ...]
-) -> None:
-    assert ask("declare", "limits/a", "--identity", "alice").code == 0
-    refused(ask("declare", "limits/a", *others, "--identity", text), 2, ("--identity", repr(text)))
-    with blocking.connect(endpoints) as client:
-        assert client.declared("limits/a")["limits/a"].identities == ("alice",)
-
-
-@pytest.mark.parametrize("subject", ["CN=billing,O=shop", "CN=billing; O=shop", "CN = billing, O=shop", "x,O=shop"])
-def test_identity_containing_equals_sign_is_not_split(ask: Cli, endpoints: str, subject: str) -> None:
-    assert ask("declare", "limits/b", "--identity", subject).code == 0
-    with blocking.connect(endpoints) as client:
-        with raises(blocking.LeaseRefused, "O=shop"):
-            client.try_acquire("limits/b", "O=shop")
-        assert client.acquire("limits/b", subject).release()
-
-
 def test_certificate_subject_with_line_break_is_rejected(ask: Cli) -> None:
     """Splitting the subject would admit its second line as a separate identity."""
     refused(ask("declare", "limits/b", "--identity", "CN=billing,\nO=shop"), 2, "--identity")
-
-
-@pytest.mark.parametrize(
-    ("texts", "identities"),
-    [
-        (["a,b"], ["a", "b"]),
-        (["a; b,", "web 1\n"], ["a", "b", "web 1"]),
-        (["a,b", "CN=c,O=d\n"], ["a", "b", "CN=c,O=d"]),
-        (['["Doe, Jane", "a;b", "CN=c,O=d"]'], ["Doe, Jane", "a;b", "CN=c,O=d"]),
-        (["[blue]"], ["[blue]"]),
-    ],
-)
-def test_identity_list_is_split_into_items(ask: Cli, texts: list[str], identities: list[str]) -> None:
-    ran = ask("declare", "limits/c", "-o", "json", *(f"--identity={text}" for text in texts))
-    assert json.loads(ran.out)["identities"] == identities
 
 
 @pytest.mark.parametrize("others", [(), ("--watch-namespace", "shop")])

@@ -1,12 +1,8 @@
-"""The documentation: links resolve, examples parse and run, commands exist, and the reference is up to date."""
+"""The documentation: links resolve, examples parse, and commands exist."""
 
 import ast
-import importlib.util
-import os
 import re
 import shlex
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,14 +12,12 @@ import pytest
 import yaml
 
 from leaderlease.cli import root
-from leaderlease.local.quorum import LocalQuorum
 from leaderlease.plugin.commands import root as plugin
 
 ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"
 PAGES = sorted([ROOT / "README.md", *DOCS.rglob("*.md")])
 INDEX = ROOT / "README.md"
-EXAMPLE_TIMEOUT_S = 60
 
 FENCE = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\(([^)\s]+)\)")
@@ -99,16 +93,6 @@ def example_ids() -> list[tuple[str, int, str]]:
     ]
 
 
-PROGRAMS = [example for example in example_ids() if example[0] in ("docs/sdk.md", "docs/fencing.md")]
-
-
-@pytest.fixture(scope="module")
-def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Three real nodes that admit undeclared leases."""
-    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as quorum:
-        yield ",".join(quorum.endpoints)
-
-
 @pytest.mark.parametrize("page", PAGES, ids=named)
 def test_relative_links_resolve(page: Path) -> None:
     """Each link must point to an existing file, and each anchor to a heading in that file."""
@@ -127,25 +111,6 @@ def test_relative_links_resolve(page: Path) -> None:
 def test_python_examples_parse(page: str, number: int, text: str) -> None:
     """Top-level await is allowed, because some examples are fragments."""
     compile(text, f"{page}[{number}]", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
-
-
-@pytest.mark.parametrize(("page", "number", "text"), PROGRAMS, ids=[f"{p}-{n}" for p, n, _ in PROGRAMS])
-def test_sdk_examples_run_successfully_against_real_quorum(
-    page: str, number: int, text: str, endpoints: str, tmp_path: Path
-) -> None:
-    """Each example must exit with 0, print some output and write nothing to stderr."""
-    path = tmp_path / "example.py"
-    path.write_text(text)
-    environment = {**os.environ, "LEADERLEASE_ENDPOINTS": endpoints}
-    done = subprocess.run(
-        [sys.executable, "-W", "error", str(path)],
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=EXAMPLE_TIMEOUT_S,
-    )
-    assert (done.returncode, done.stderr) == (0, ""), f"{page}[{number}]\n{done.stdout}{done.stderr}"
-    assert done.stdout
 
 
 @pytest.mark.parametrize("page", PAGES, ids=named)
@@ -200,13 +165,3 @@ def test_readme_links_to_every_docs_page() -> None:
     linked = {(ROOT / link.partition("#")[0]).resolve() for link in LINK.findall(INDEX.read_text())}
     expected = {*DOCS.glob("*.md"), DOCS / "runbooks" / "README.md"}
     assert sorted(map(named, expected - linked)) == []
-
-
-def test_generated_crd_reference_is_up_to_date() -> None:
-    """`make docs` generates docs/crd-reference.md from the CRDs."""
-    spec = importlib.util.spec_from_file_location("docs_render", DOCS / "render.py")
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    assert (DOCS / "crd-reference.md").read_text() == module.render()

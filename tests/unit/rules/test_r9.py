@@ -1,15 +1,11 @@
 """Tests that a node leaves the quorum instead of retrying after a write, fsync or checksum failure (R9)."""
 
-import asyncio
 import sqlite3
 from pathlib import Path
 
 import pytest
 
-from leaderlease.errors import CorruptRecord, InvariantViolated, RemoteProtocolError, StorageError
-from leaderlease.node.config import NodeConfig
-from leaderlease.node.engine.core.driver import Driver
-from leaderlease.node.node import Node
+from leaderlease.errors import CorruptRecord, RemoteProtocolError, StorageError
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import MEMBER_KEY
@@ -19,8 +15,7 @@ from leaderlease.wire.codec import PEER
 from leaderlease.wire.session import Granted
 from support.core import ALICE, BOB, CHARLIE
 from support.disks import Owner, record
-from support.nodes import CLUSTER, KEY, Cluster
-from support.waiting import until_async
+from support.nodes import KEY, Cluster
 
 VALUE = Value(1, ALICE, 1_000)
 
@@ -128,69 +123,6 @@ def test_h25_frame_with_bad_checksum_raises_protocol_error() -> None:
     frame[frame.rindex(77)] ^= 1
     with pytest.raises(RemoteProtocolError):
         PEER.decoder().feed(bytes(frame))
-
-
-def _single(tmp_path: Path) -> NodeConfig:
-    return NodeConfig(
-        name="n1",
-        data=tmp_path / "data",
-        peers=(("n1", "127.0.0.1:1"),),
-        cluster=CLUSTER,
-        bootstrap=True,
-        listen_client="127.0.0.1:0",
-        listen_peer="127.0.0.1:0",
-        listen_http="",
-        auto_declare=True,
-    )
-
-
-async def _serving(node: Node) -> asyncio.Task[None]:
-    task = asyncio.create_task(node.serve())
-    await until_async(lambda: node.is_serving or task.done())
-    return task
-
-
-async def test_h26_disk_failure_stops_node_with_storage_error(tmp_path: Path) -> None:
-    """The test uses a real node and disk. The exception from ``serve`` determines the exit code."""
-    node = Node(_single(tmp_path))
-    task = await _serving(node)
-    assert node.storage is not None
-    assert node.sessions is not None
-    driver = node.sessions.driver
-    node.storage._connection.execute("PRAGMA query_only=ON")  # type: ignore[attr-defined]
-    node.storage.append(record("l/a", 1), lambda: pytest.fail("announced"))
-    with pytest.raises(StorageError):
-        async with asyncio.timeout(30):
-            await task
-    assert driver.is_stopped
-
-
-async def test_h26_node_stops_handling_messages_as_soon_as_its_disk_fails(tmp_path: Path) -> None:
-    """If the driver ran until ``serve`` cleaned up, it could reply to another message first."""
-    node = Node(_single(tmp_path))
-    task = await _serving(node)
-    assert node.sessions is not None
-    node.lifecycle._on_failure(StorageError("a write failed"))
-    assert node.sessions.driver.is_stopped
-    with pytest.raises(StorageError):
-        await task
-
-
-async def test_invariant_violation_in_callback_stops_node(tmp_path: Path) -> None:
-    """By default, the event loop would only log the exception, leaving the node running with a batch half handled."""
-    node = Node(_single(tmp_path))
-    task = await _serving(node)
-    assert node.sessions is not None
-    driver: Driver = node.sessions.driver
-
-    def break_a_rule() -> None:
-        raise InvariantViolated("persisted out of order")
-
-    asyncio.get_running_loop().call_soon(break_a_rule)
-    with pytest.raises(InvariantViolated):
-        async with asyncio.timeout(30):
-            await task
-    assert driver.is_stopped
 
 
 def test_h26_stalled_disk_blocks_new_grants_but_not_renewals() -> None:

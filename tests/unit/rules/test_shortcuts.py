@@ -214,7 +214,7 @@ def test_scene_takes_its_shortcut(shortcut: Callable[[Scene], Callable[[], objec
     assert shortcut is Scene.missed_value or any(program.believed() for program in scene.programs)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("event", EVENTS)
 @pytest.mark.parametrize("shortcut", SKIPS)
 def test_event_at_any_step_of_a_shortcut_leaves_one_believer_and_rising_terms(

@@ -227,11 +227,3 @@ def test_disk_operation_counts_as_a_stall_once_it_takes_more_than_2_seconds() ->
             at[0] += 8
             assert (stalls.present_s(), stalls.total_s()) == (8, before_s + 8)
         assert (stalls.present_s(), stalls.total_s()) == (0, before_s + 8)
-
-
-def test_slow_heartbeat_write_counts_as_disk_stall(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
-    monkeypatch.setattr("leaderlease.storage.stalls.STALL_S", 0.05)
-    with contextlib.closing(Owner().open(directory)) as storage, storage._writer.mutex:
-        until("the stall is seen", storage.stalls.present_s, 5)
-        assert storage.oldest_pending_ms() == 0

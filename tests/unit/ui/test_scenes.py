@@ -287,7 +287,7 @@ def test_no_interference_gives_two_holders_or_keeps_a_scene_from_ending(
     interfere(scene, moves)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(1_800)
 @settings(max_examples=5_000)
 @given(st.sampled_from(SCENES), _MOVES)

@@ -88,7 +88,7 @@ async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_differe
         assert named == ["", "a", ""]
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: LocalQuorum) -> None:
     async with following(nodes.endpoints) as (link, named):
         async with doomed(nodes, "3s"):
@@ -115,7 +115,7 @@ async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(n
         assert (link.history(NAME).term, named) == (1, [""])
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 async def test_reconnected_operator_clears_the_holder_of_a_lease_removed_by_compaction(nodes: LocalQuorum) -> None:
     with Relay(nodes.endpoints) as relay:
         async with following(relay.endpoints) as (link, named), leaderlease.connect(nodes.endpoints) as client:

@@ -105,7 +105,7 @@ DAMAGES: dict[str, Callable[[], bytes]] = {
 
 
 @pytest.mark.parametrize(
-    "damage", [name if at < 2 else pytest.param(name, marks=pytest.mark.nightly) for at, name in enumerate(DAMAGES)]
+    "damage", [name if at < 2 else pytest.param(name, marks=pytest.mark.slow) for at, name in enumerate(DAMAGES)]
 )
 def test_l16_unusable_key_file_is_replaced(
     stack: contextlib.ExitStack, tmp_path: Path, damage: str, caplog: pytest.LogCaptureFixture

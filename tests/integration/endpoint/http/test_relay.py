@@ -371,7 +371,7 @@ def test_l17_back_pressure_suspends_the_timeout_for_dead_connections(
     assert until("the timeout applies again", timeout_ms) == 600_000
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_l17_back_pressure_outlasts_the_timeout_for_dead_connections(
     served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -225,7 +225,7 @@ def test_l18_upstream_connection_has_keepalive_and_a_user_timeout(
     assert 0 < idle_s < timeout_ms / 1_000 < 45
 
 
-@pytest.mark.parametrize("most", [3, pytest.param(limits.UPSTREAM_MAX, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("most", [3, pytest.param(limits.UPSTREAM_MAX, marks=pytest.mark.slow)])
 def test_l18_beyond_the_limit_only_passed_requests_get_503(
     stack: contextlib.ExitStack,
     api: ScriptedApiServer,

@@ -83,7 +83,7 @@ def test_permanent_locks_stay_blocked_after_recovery_until_an_admin_unblocks_the
             assert client.try_acquire(DECLARED_LOCK, "carol")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_recovery_blocks_permanent_locks_even_if_all_disks_were_lost(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints, timeout=PATIENCE_S) as client:
         alice = client.acquire(LOCK, "alice", duration="never")
@@ -95,7 +95,7 @@ def test_recovery_blocks_permanent_locks_even_if_all_disks_were_lost(tmp_path: P
             assert client.try_acquire(LOCK, "bob", duration="never")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_flag_that_unblocks_permanent_locks_applies_to_only_one_recovery(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path) as old, connect(old.endpoints[2:], timeout=PATIENCE_S) as client:
         client.acquire(LOCK, "alice", duration="never")

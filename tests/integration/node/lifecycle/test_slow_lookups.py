@@ -18,7 +18,7 @@ def _named(three: Three) -> tuple[tuple[str, str], ...]:
     return tuple((name, address.replace("127.0.0.1", f"{name}.test")) for name, address in three.peers)
 
 
-@pytest.mark.parametrize("delay_s", [2.2, *(pytest.param(slow, marks=pytest.mark.nightly) for slow in (5, 10))])
+@pytest.mark.parametrize("delay_s", [2.2, *(pytest.param(slow, marks=pytest.mark.slow) for slow in (5, 10))])
 @running
 async def test_bootstrap_and_first_connection_succeed_with_slow_dns(
     three: Three, monkeypatch: pytest.MonkeyPatch, delay_s: float

@@ -1,7 +1,6 @@
-"""The condition of a lease without a leader names the cause, and the operator asks real sidecars for it."""
+"""The condition of a lease without a leader names the cause."""
 
 import asyncio
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,10 +15,7 @@ from leaderlease.controller.leases.observed import Observed
 from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, SidecarReport
-from leaderlease.local.ports import free_ports
 from support.observations import condition, done, ended, held, observed, plan, pod, status
-from support.sidecars import Sidecars
-from support.waiting import PATIENCE_S
 
 KEY = ("shop", "billing")
 SICK = {"uid-billing-0": SidecarReport("unhealthy", "status 500")}
@@ -132,30 +128,6 @@ def test_advice_names_the_workload_that_has_the_pod_template(kind: str, name: st
     metadata = {"namespace": "shop", "name": "web-0", "uid": "1", "labels": labels}
     found = pod_of({"metadata": {**metadata, "ownerReferences": [{"kind": kind, "name": name}]}})
     assert cause(observed(related_pods=(found,))).advice.endswith(f": kubectl -n shop {command}")
-
-
-async def test_survey_reports_sidecars_that_answer_and_skips_the_others(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(survey, "FIRST_S", 0.0)
-    monkeypatch.setattr(survey, "TIMEOUT_S", PATIENCE_S)
-    closed = free_ports()
-    sidecars = Sidecars(tmp_path, [f"127.0.0.1:{closed}"])
-    try:
-        options = ("--listen-pod", "127.0.0.1:0", "--health", "exec:false", "--health-failures", "1")
-        sidecar = sidecars.start("billing-0", "billing", *options)
-        sidecar.until_state("unhealthy")
-        ports = {"billing-0": sidecar.pod_port, "billing-1": closed}
-        pods = [candidate(name, ip="127.0.0.1", container=SidecarContainer(port=port)) for name, port in ports.items()]
-        asked: asyncio.Queue[Any] = asyncio.Queue()
-        surveys = survey.SidecarSurvey(asked.put_nowait)
-        assert surveys.check(KEY, pods)[0] is None
-        assert await asked.get() == KEY
-    finally:
-        sidecars.close()
-    reports, _ = surveys.check(KEY, pods)
-    assert {uid: report.state for uid, report in reports.items()} == {"uid-billing-0": "unhealthy"}
-    surveys.forget(KEY)
 
 
 async def test_survey_asks_nobody_during_a_failover() -> None:

@@ -240,8 +240,8 @@ ACTIONS = ["ask", "cancel", "disconnect", "speak_again", "redeclare", "refuse", 
     [
         (400, "Priority", False),
         (400, "None", True),
-        pytest.param(WAITERS_MAX, "NewestReplicaSet", False, marks=pytest.mark.nightly),
-        pytest.param(WAITERS_MAX, "Priority", True, marks=pytest.mark.nightly),
+        pytest.param(WAITERS_MAX, "NewestReplicaSet", False, marks=pytest.mark.slow),
+        pytest.param(WAITERS_MAX, "Priority", True, marks=pytest.mark.slow),
     ],
 )
 @pytest.mark.parametrize("action", ACTIONS)
