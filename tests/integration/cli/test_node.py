@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from integration.cli.test_node_data import CLUSTER, copy, disk
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
 from support import messages as said
 from support.commands import Cli, Ran
 from support.refusals import names, refused
 from support.waiting import PATIENCE_S
-from unit.cli.test_node import CLUSTER, _node, copy, disk
+from unit.cli.test_node import _node
 
 __all__ = ["copy", "disk"]
 NOBODY = "127.0.0.1:9"

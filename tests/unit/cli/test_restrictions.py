@@ -27,9 +27,11 @@ def operators(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
     return found
 
 
-def test_certificate_subject_with_line_break_is_rejected(ask: Cli) -> None:
+def test_certificate_subject_with_line_break_is_rejected(cli: Cli) -> None:
     """Splitting the subject would admit its second line as a separate identity."""
-    refused(ask("declare", "limits/b", "--identity", "CN=billing,\nO=shop"), 2, "--identity")
+    refused(
+        cli("declare", "limits/b", "--endpoints", "node:7400", "--identity", "CN=billing,\nO=shop"), 2, "--identity"
+    )
 
 
 @pytest.mark.parametrize("others", [(), ("--watch-namespace", "shop")])
