@@ -33,12 +33,13 @@ def inputs() -> dict[str, str]:
     """Return the text of each NAME.in. A lock comes after those that it extends."""
     settings = _read_project()
     extras, groups = settings["project"]["optional-dependencies"], settings["dependency-groups"]
-    development = [line for line in (*extras["dev"], *extras["mutation"]) if not line.startswith("leaderlease[")]
+    added = {name: [line for line in lines if not line.startswith("leaderlease[")] for name, lines in extras.items()}
     lines = {
         "build": [*settings["build-system"]["requires"], *groups["editable"]],
         "agent": settings["project"]["dependencies"],
-        "operator": [*_extend("agent"), *extras["operator"]],
-        "dev": [*_extend("build"), *_extend("operator"), *development],
+        "operator": [*_extend("agent"), *added["operator"]],
+        "test": [*_extend("build"), *_extend("operator"), *added["test"]],
+        "dev": [*_extend("test"), *added["dev"], *added["mutation"]],
         "tools": groups["tools"],
     }
     return {name: "\n".join([HEADER, *content, ""]) for name, content in lines.items()}

@@ -34,6 +34,7 @@ def test_a_lock_has_only_exact_versions_with_hashes_and_names_no_index(name: str
 
 @pytest.mark.parametrize("python", ["3.11.0", "3.13.0", "3.14.0"])
 def test_the_images_have_the_versions_that_the_tests_use(python: str) -> None:
-    build, agent, operator, dev = (versions(name, python).items() for name in ("build", "agent", "operator", "dev"))
-    assert agent < operator < dev
-    assert build < dev
+    names = ("build", "agent", "operator", "test", "dev")
+    build, agent, operator, test, dev = (versions(name, python).items() for name in names)
+    assert agent < operator < test < dev
+    assert build < test
