@@ -271,7 +271,7 @@ def explore(rules: Rules, *, uses_lock: bool) -> int:
     return releases
 
 
-@pytest.mark.parametrize("uses_lock", [False, True])
+@pytest.mark.parametrize("uses_lock", [False, pytest.param(True, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(
     "rules",
     [Rules(), Rules(limits=(1,)), Rules(has_lock_delay=True), Rules(is_permanent=True, limits=(1,))],

@@ -22,7 +22,7 @@ QUORUM = "blind"
 PATH = f"{GROUP}/leaderquorums/{QUORUM}"
 ELECTED = ("True", "LeaderElected")
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 class Scene:
@@ -94,8 +94,8 @@ def staged(api: ApiServer, namespace: str, home: Path, replicas: int) -> Iterato
     ("replicas", "blind", "claims"),
     [
         pytest.param(2, [1], 2, id="the standby"),
-        pytest.param(2, [0], 2, id="the active replica", marks=pytest.mark.slow),
-        pytest.param(3, [0, 2], 4, id="two of three, for a long time", marks=pytest.mark.slow),
+        pytest.param(2, [0], 2, id="the active replica"),
+        pytest.param(3, [0, 2], 4, id="two of three, for a long time"),
     ],
 )
 def test_partitioned_operator_replica_does_not_report_a_quorum_outage(
@@ -122,7 +122,6 @@ def test_partitioned_operator_replica_does_not_report_a_quorum_outage(
         assert condition(scene.world.lease(), "Ready") == ELECTED
 
 
-@pytest.mark.slow
 def test_another_operator_replica_reports_the_outage_when_the_reporting_replica_dies(
     api: ApiServer, namespace: str, tmp_path: Path
 ) -> None:
@@ -148,7 +147,6 @@ def test_another_operator_replica_reports_the_outage_when_the_reporting_replica_
         print(dict(scene.writes()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_object", [True, False], ids=["the annotation is refused", "there is no LeaderQuorum"])
 def test_operator_reports_an_outage_even_if_it_cannot_annotate_the_leaderquorum(
     api: ApiServer, namespace: str, tmp_path: Path, has_object: bool

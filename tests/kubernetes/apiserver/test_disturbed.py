@@ -41,7 +41,7 @@ THROTTLED = 20
 PAUSE_S = 2
 FOR_LONG = 1_000_000
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 def is_write(method: str, path: str) -> bool:

@@ -19,7 +19,7 @@ REFUSALS_MAX = 10
 The deletion, the lease declaration and events from the quorum can each trigger a reconcile.
 """
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def test_operator_stops_writing_to_terminating_namespace(

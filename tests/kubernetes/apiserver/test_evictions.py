@@ -150,6 +150,7 @@ def test_operator_evicts_eligible_pods_that_lack_a_sidecar_one_at_a_time(shop: S
     assert shop.names() == {"web-2", "job", "bare", "invalid"}
 
 
+@pytest.mark.slow
 def test_pod_is_not_evicted_until_webhook_selects_its_namespace(shop: Shop) -> None:
     shop.apply()
     shop.create("web-0")
@@ -241,6 +242,7 @@ def test_l15_controller_cannot_create_an_endpoint_pod_that_could_not_lead(policy
     assert refusal(**endpoint) == ""
 
 
+@pytest.mark.slow
 def test_pod_without_its_lease_endpoint_is_evicted_only_if_its_replacement_can_lead(policy: None, shop: Shop) -> None:
     app = Migrating(shop, "old")
     assert app.elect("right-a", duration_s=15)

@@ -45,6 +45,7 @@ def test_unready_holder_is_asked_to_hand_over_to_ready_pod(
         after.release()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("labels", "role"), [({"app": "quarantine"}, "standby"), ({INJECT: None}, "")], ids=str)
 def test_holder_is_asked_to_step_down_when_selector_no_longer_matches(
     world: World, operator: Replica, quorum: LocalQuorum, labels: Any, role: str
@@ -66,6 +67,7 @@ def test_holder_is_asked_to_step_down_when_selector_no_longer_matches(
         until("label and Service follow", lambda: (world.role("billing-0"), world.addresses()) == (role, []))
 
 
+@pytest.mark.slow
 def test_role_label_is_removed_when_pod_no_longer_belongs_to_a_lease(
     world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path
 ) -> None:
@@ -100,6 +102,7 @@ def test_role_label_is_removed_when_pod_no_longer_belongs_to_a_lease(
     until("the last one has lost it", lambda: not labelled())
 
 
+@pytest.mark.slow
 def test_service_endpoint_reflects_readiness_even_if_the_leader_pod_is_not_watched(
     world: World, operator: Replica, quorum: LocalQuorum
 ) -> None:

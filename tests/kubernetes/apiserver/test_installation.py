@@ -21,7 +21,7 @@ from support.waiting import until
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 WRITTEN = ("configmaps", "events", "pods/eviction", "statefulsets/scale", "statefulsets", "leaderquorums")
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 class Site:

@@ -18,7 +18,7 @@ from support.observations import SERVICE_SPEC, ended, held, observed, plan, pod
 SERVICES = "fd00:96::/112"
 LEADER = pod(ip="2001:db8::1", ips=("2001:db8::1", "10.0.0.1"))
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
 
 async def test_leader_service_gets_ipv6_endpoint_in_ipv6_cluster(api: ApiServer, tmp_path: Path) -> None:

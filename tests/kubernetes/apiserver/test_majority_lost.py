@@ -22,7 +22,7 @@ OBJECT = re.compile(r"/(leaderleases|leaderquorums|pods|events|endpointslices|se
 CLAIMS = "the annotation that names the reporter"
 NAMESPACE = re.compile(r"/namespaces/([^/?]+)/")
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def written(api: ApiServer, replicas: list[Replica], since: int, namespace: str) -> Counter[str]:

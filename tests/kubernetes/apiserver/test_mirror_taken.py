@@ -12,6 +12,8 @@ from support.operators import Replica, condition
 from support.seals import MERGE, now_text
 from support.waiting import until
 
+pytestmark = pytest.mark.slow
+
 RECORD = {"holderIdentity": "program", "leaseDurationSeconds": 15, "leaseTransitions": 7}
 MARKS = frozenset({"ownerReferences", "labels", "annotations"})
 
@@ -64,17 +66,12 @@ def assert_left_to_the_program(world: World) -> None:
     assert condition(world.lease(), "Ready") == ("True", "LeaderElected")
 
 
-def nightly(*values: object) -> Any:
-    """Return a test case for the nightly run."""
-    return pytest.param(*values, marks=pytest.mark.slow)
-
-
 @pytest.mark.parametrize(
     ("take", "is_stale"),
     [
         (put_keeping, True),
-        nightly(put_keeping, False),
-        *(nightly(take, is_stale) for take in (put_dropping, patch) for is_stale in (False, True)),
+        (put_keeping, False),
+        *((take, is_stale) for take in (put_dropping, patch) for is_stale in (False, True)),
     ],
 )
 def test_mirror_is_left_to_a_program_that_takes_it_over(
@@ -91,7 +88,6 @@ def test_mirror_is_left_to_a_program_that_takes_it_over(
         assert_left_to_the_program(world)
 
 
-@pytest.mark.slow
 def test_lease_is_left_to_a_program_that_creates_it_just_before_the_operator(
     world: World, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:
@@ -102,7 +98,6 @@ def test_lease_is_left_to_a_program_that_creates_it_just_before_the_operator(
         assert_left_to_the_program(world)
 
 
-@pytest.mark.slow
 def test_obsolete_mirror_is_not_deleted_if_a_program_takes_it_over_meanwhile(
     world: World, proxied: Replica, proxy: ApiProxy
 ) -> None:
@@ -120,7 +115,6 @@ def test_obsolete_mirror_is_not_deleted_if_a_program_takes_it_over_meanwhile(
     assert RECORD.items() <= world.mirror("earlier").items()
 
 
-@pytest.mark.slow
 def test_service_that_a_user_creates_just_before_the_operator_is_left_alone(
     world: World, proxied: Replica, proxy: ApiProxy
 ) -> None:

@@ -2,11 +2,15 @@
 
 from pathlib import Path
 
+import pytest
+
 from leaderlease.controller.injection.obstacle_reads import read_obstacle
 from leaderlease.controller.injection.parameters import Parameters
 from leaderlease.controller.kube.apiserver import Api, load_configuration
 from support.apiserver import ApiServer
 from support.waiting import until
+
+pytestmark = pytest.mark.slow
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 PATIENT_S = 60.0

@@ -20,7 +20,7 @@ from support.tenant import FOLLOW_S, MERGE, Tenant, write_failure
 from support.waiting import PATIENCE_S, until
 from support.writes import DELETION, MANAGER, MUTATION, POLICY, QUOTA, RESTORE, STRAYS, TENANT, meeting
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 CHILDREN = ("service", "slice", "mirror")
 KINDS = {"service": "Service", "slice": "EndpointSlice", "mirror": "Lease", "roles": "Pod", "events": "Event"}

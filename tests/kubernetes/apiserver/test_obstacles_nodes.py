@@ -26,7 +26,7 @@ from support.tenant import MERGE, Tenant, write_failure
 from support.waiting import PATIENCE_S, until
 from support.writes import DELETION, INSTALLATION, MANAGER, MUTATION, POLICY, QUOTA, RESTORE, meeting
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 NAME = "obstructed"
 """The name of the LeaderQuorum, the operator's namespace and its ClusterRole."""

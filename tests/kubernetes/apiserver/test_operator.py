@@ -116,6 +116,7 @@ def test_terms_keep_increasing_when_a_leaderlease_is_deleted_and_recreated(
     lease.release()
 
 
+@pytest.mark.slow
 def test_operator_does_not_withdraw_manually_declared_leases(
     world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
@@ -148,6 +149,7 @@ def test_operator_redeclares_a_lease_when_its_spec_or_its_pods_change(
     until("not admitted", lambda: client.declared(name)[name].pods == ())
 
 
+@pytest.mark.slow
 def test_existing_service_and_lease_with_same_name_are_not_overwritten(
     world: World, operator: Replica, client: Client
 ) -> None:
@@ -166,6 +168,7 @@ def test_existing_service_and_lease_with_same_name_are_not_overwritten(
     held.release()
 
 
+@pytest.mark.slow
 def test_operator_recreates_deleted_child_objects_and_removes_obsolete_ones(
     world: World, operator: Replica, client: Client
 ) -> None:
@@ -190,11 +193,13 @@ def test_operator_recreates_deleted_child_objects_and_removes_obsolete_ones(
     held.release()
 
 
+@pytest.mark.slow
 def test_lease_with_unknown_quorum_reports_quorum_not_found(world: World, operator: Replica) -> None:
     world.apply(quorum="elsewhere")
     until("stalled", lambda: condition(world.lease(), "Ready") == ("False", "QuorumNotFound"))
 
 
+@pytest.mark.slow
 def test_idle_operator_writes_nothing(
     world: World, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client, quorum: LocalQuorum
 ) -> None:
@@ -262,6 +267,7 @@ def test_standby_replica_takes_over_when_active_replica_is_killed(
     assert world.reasons() == ["LeaderElected", "LeaderStepDown"]
 
 
+@pytest.mark.slow
 def test_elections_during_api_server_outage_appear_in_status_afterwards(
     world: World, api: ApiServer, operator: Replica, client: Client
 ) -> None:
@@ -290,6 +296,7 @@ def test_elections_during_api_server_outage_appear_in_status_afterwards(
     held.release()
 
 
+@pytest.mark.slow
 def test_loss_and_recovery_of_majority_are_reported(
     world: World, api: ApiServer, operator: Replica, quorum: LocalQuorum, client: Client
 ) -> None:
@@ -318,6 +325,7 @@ def test_loss_and_recovery_of_majority_are_reported(
     until("it writes again", lambda: operator.is_active)
 
 
+@pytest.mark.slow
 def test_restarted_operator_does_not_rewrite_up_to_date_objects(
     world: World, api: ApiServer, operator: Replica, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:
@@ -346,6 +354,7 @@ def test_operator_serves_health_and_metrics_endpoints(operator: Replica) -> None
         assert f"leaderlease_{name}" in metrics
 
 
+@pytest.mark.slow
 def test_operator_exits_0_on_sigterm_and_standby_takes_over(
     api: ApiServer, operator: Replica, replicas: list[Replica], client: Client, tmp_path: Path
 ) -> None:

@@ -42,6 +42,8 @@ from support.apiserver import ApiServer
 from support.mirror import World
 from support.observations import HEALTHY, LATER, NOW, SERVICE_SPEC, WORLDS, ended, held, observed, plan, pod
 
+pytestmark = pytest.mark.slow
+
 PORTS = [
     {"name": "dns", "port": 53, "protocol": "UDP"},
     {"name": "dns-tcp", "port": 53, "targetPort": 5353},

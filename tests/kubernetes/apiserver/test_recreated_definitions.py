@@ -13,7 +13,7 @@ from support.waiting import until
 
 PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def test_operator_resumes_watching_after_crds_are_reinstalled(

@@ -8,7 +8,7 @@ from support.mirror import SERVICE, SLICES, World, declared
 from support.operators import Replica, condition
 from support.waiting import until
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
 
 def test_second_lease_with_same_service_name_reports_name_conflict(

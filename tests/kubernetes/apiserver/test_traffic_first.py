@@ -31,7 +31,7 @@ OVERLOADED_S = 180.0
 """The timeout for a status while the operator cannot keep up. It is not a performance limit."""
 POLL_S = 0.2
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 def test_endpoint_updates_take_priority_when_many_leases_change_holder(
@@ -70,7 +70,6 @@ def test_endpoint_updates_take_priority_when_many_leases_change_holder(
             lease.release()
 
 
-@pytest.mark.slow
 def test_status_is_written_while_other_leases_of_the_namespace_keep_changing_holder(
     world: World, own_operator: Replica, quorum: LocalQuorum
 ) -> None:

@@ -16,7 +16,7 @@ from support.mirror import GROUP, QUORUM, start
 from support.operators import Replica
 from support.waiting import until
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def warning(api: ApiServer, path: str, body: dict[str, Any]) -> str:

@@ -18,7 +18,7 @@ ROUNDS = 4
 ROUNDS_S = 0.25 + 0.5 + 1 + 2
 """The total backoff after ``ROUNDS`` consecutive failures."""
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 def watches(proxy: ApiProxy, path: str = "") -> int:
@@ -38,7 +38,6 @@ def test_watch_that_keeps_failing_backs_off_and_logs_once(world: World, proxied:
 
 
 @pytest.mark.parametrize("status", [400, 401, 410, 500])
-@pytest.mark.slow
 def test_operator_recovers_from_http_errors_on_watch_requests(
     world: World, proxied: Replica, proxy: ApiProxy, status: int
 ) -> None:
@@ -64,7 +63,6 @@ def test_deletion_while_watch_is_down_is_detected(
     until("withdrawn", lambda: not client.declared(f"{world.namespace}/billing"))
 
 
-@pytest.mark.slow
 def test_operator_reports_a_forbidden_watch_until_access_is_restored(
     api: ApiServer, proxied: Replica, proxy: ApiProxy
 ) -> None:
@@ -79,7 +77,6 @@ def test_operator_reports_a_forbidden_watch_until_access_is_restored(
     until("no longer reported", lambda: reported() == ("", ""))
 
 
-@pytest.mark.slow
 def test_kinds_missing_from_initial_discovery_are_still_watched(
     world: World, api: ApiServer, replicas: list[Replica], proxy: ApiProxy, tmp_path: Path
 ) -> None:

@@ -29,7 +29,7 @@ EXPIRES_SOON = "CertificateExpiresSoon"
 LEAVES = ("node", "operator", "webhook")
 LEASES = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases"
 
-pytestmark = pytest.mark.timeout(500)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(500)]
 
 
 def asked(helm: Helm) -> dict[str, dict[str, Any]]:

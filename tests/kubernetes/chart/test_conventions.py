@@ -13,6 +13,8 @@ from chart.test_render import pods
 from support.helm import CHART, KUBE_VERSION, NAMESPACE, Helm, pick, read
 from support.releases import RELEASES, Release, unpack
 
+pytestmark = pytest.mark.slow
+
 DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
 JOB = {"tls": {"mode": "job"}}
 """Values that make rendering deterministic. The default TLS mode generates new certificates on every render."""

@@ -14,6 +14,8 @@ from chart.test_rollout import awaited, pod_spec
 from support.helm import CHART, EXTRAS, NAMESPACE, ROOT, VALUES, Helm, pick, read
 from support.releases import RELEASES, unpack
 
+pytestmark = pytest.mark.slow
+
 TEXTS = ["", "no", "007", "1e3", "null", "a: b # c", "'\"\\", " x ", "$1 %s", "é<&>", "a\n---\nb\n", "last\n\n"]
 BY_KEY = {f"k{i:02}": text for i, text in enumerate(TEXTS)}
 CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "{{ .Release.Name }}-mine"}}

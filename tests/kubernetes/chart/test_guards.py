@@ -11,6 +11,8 @@ from leaderlease.cli.node import node
 from leaderlease.cli.operator import operator
 from support.helm import CHART, ROOT, Helm, pick, read
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = yaml.safe_load((CHART / "files" / "settings.yaml").read_text())
 COMMANDS: dict[str, click.Command] = {"node": node, "operator": operator}
 KINDS = {"node": "StatefulSet", "operator": "Deployment"}

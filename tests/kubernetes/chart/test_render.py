@@ -12,7 +12,7 @@ import pytest
 import trustme
 import yaml
 
-from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, pick, read
+from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, cases, pick, read
 
 _spec = importlib.util.spec_from_file_location("charts_render", ROOT / "charts" / "render.py")
 assert _spec is not None
@@ -39,7 +39,7 @@ def pods(objects: list[dict[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
     return found
 
 
-@EVERY
+@pytest.mark.parametrize("title", cases(VALUES))
 def test_strict_helm_lint_passes(helm: Helm, title: str) -> None:
     found = helm.run("lint", "--strict", str(CHART), "--kube-version", KUBE_VERSION, values=VALUES[title])
     assert found.returncode == 0, found.stdout
@@ -352,7 +352,7 @@ REFUSED: dict[str, tuple[dict[str, Any], str]] = {
 }
 
 
-@pytest.mark.parametrize("title", REFUSED)
+@pytest.mark.parametrize("title", cases(REFUSED))
 def test_invalid_values_are_rejected_with_error_naming_the_key(helm: Helm, title: str) -> None:
     values, told = REFUSED[title]
     assert told in helm.error(values)

@@ -18,7 +18,7 @@ NAMESPACE = "rotated"
 OVERLAP_S = 168 * 3600
 VALUES: dict[str, Any] = {"crds": {"enabled": False}, "quorum": {"name": "rotated"}}
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 class Release:

@@ -9,6 +9,8 @@ import yaml
 from support.apiserver import ApiError, ApiServer
 from support.helm import CHART, NAMESPACE, Helm, kubectl, pick, read
 
+pytestmark = pytest.mark.slow
+
 NAME = "kept"
 VALUES: dict[str, Any] = {"crds": {"enabled": False}, "quorum": {"name": NAME}, "tests": {"enabled": False}}
 

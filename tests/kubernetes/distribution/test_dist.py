@@ -18,6 +18,8 @@ from support.helm import KUBE_VERSION
 from support.make import make
 from support.prerequisites import require
 
+pytestmark = pytest.mark.slow
+
 REGISTRY = "registry.example.com:5000/leaderlease"
 VERSION = "9.8.7-rc.1"
 CHART = f"leaderlease-{VERSION}.tgz"

@@ -22,6 +22,7 @@ START_S = 120
 RUN = Path(__file__).with_name("run.py")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(SECONDS + START_S + HANG_S + 30)
 @pytest.mark.parametrize("target", TARGETS)
 def test_fuzzing_finds_no_crash_hang_or_wrong_result(target: str, tmp_path: Path) -> None:

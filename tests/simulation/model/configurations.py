@@ -201,13 +201,6 @@ LARGE = {
 }
 """Checks that take minutes to hours on an idle machine."""
 
-QUICK = frozenset(
-    {"three to one", "one to three", "compaction, one member", "a drop is lost", "nextanyrelease"}
-    | {"sealvotes", "copyone", "unopened", "notimercopy", "wholetimer", "dropany", "nofloor", "undropforgets"}
-    | {"a late grant, two changes", "a late grant, three to five", "confirmold", "seenold"}
-)
-"""Checks that take a second or two. ``make model`` runs these, and ``make nightly`` runs the others."""
-
 
 class Check(NamedTuple):
     """A TLC run, defined by a configuration and an optional rule to disable."""

@@ -1,17 +1,17 @@
-"""Test level 5: TLC finds no violation with all rules enabled, but does when any required rule is disabled.
+"""TLC finds no violation with all rules enabled, but does when any required rule is disabled.
 
 ``docs/testing.md`` describes what the model covers.
 """
 
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from simulation.model.configurations import CHECKS, LIVENESS, MUTANTS, QUICK, RULES, SPARE, Check
+from simulation.model.configurations import CHECKS, LIVENESS, MUTANTS, RULES, SPARE, Check
 from support import tlc
 from support.prerequisites import require
 from support.tlc import Result
@@ -20,10 +20,6 @@ TIMEOUT_S = 600
 """The timeout for one check. The longest takes half a minute on an idle core."""
 AT_ONCE = min(4, os.cpu_count() or 1)
 """The number of parallel checks. Each JVM has one worker, so the first violation found is deterministic."""
-
-
-def _nightly_unless_quick(names: Iterable[str]) -> list[object]:
-    return [pytest.param(name, marks=() if name in QUICK else pytest.mark.slow) for name in names]
 
 
 @pytest.fixture(scope="module")
@@ -45,8 +41,9 @@ def results(
         pool.shutdown(cancel_futures=True)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(2 * TIMEOUT_S)
-@pytest.mark.parametrize("name", _nightly_unless_quick(RULES))
+@pytest.mark.parametrize("name", RULES)
 def test_safety_invariants_hold_in_every_reachable_state(name: str, results: dict[str, Future[Result]]) -> None:
     """The invariants are agreement, a single holder at a time, fencing tokens, and continuity."""
     _holds(name, results[name].result())
@@ -60,8 +57,9 @@ def test_candidate_eventually_acquires_lease_after_holder_stops(name: str, resul
     _holds(name, results[name].result())
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(2 * TIMEOUT_S)
-@pytest.mark.parametrize("name", _nightly_unless_quick(MUTANTS))
+@pytest.mark.parametrize("name", MUTANTS)
 def test_tlc_finds_expected_violation_when_rule_is_disabled(name: str, results: dict[str, Future[Result]]) -> None:
     rule, what, _, violated = MUTANTS[name]
     result = results[name].result()

@@ -21,6 +21,8 @@ from simulation.sim.world import World
 from support import tlc
 from support.prerequisites import require
 
+pytestmark = pytest.mark.slow
+
 TIMEOUT_S = 400
 SEEDS = (*range(30), 35, 41, 79)
 """The simulation seeds. Seeds 35 and 41 include handovers, and seed 79 includes a suspended client."""
@@ -168,7 +170,6 @@ def test_traces_of_simulated_nodes_conform_to_tla_model(
     assert not [verdict.refused for verdict in verdicts[seed] if not verdict.is_allowed]
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(2 * TIMEOUT_S)
 def test_traces_of_mixed_membership_changes_conform_to_tla_model(tmp_path: Path) -> None:
     """The membership changes occur in any order and are interrupted by crashes and partitions."""

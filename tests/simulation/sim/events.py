@@ -1,8 +1,7 @@
-"""Events that must occur at least once across the simulator runs in CI.
+"""Events that must occur at least once across the simulator's fixed seeds.
 
 If a fault were never injected or a state never reached, a checker would have nothing to check, so ``test_swarm.py``
-fails when an event is missing. Each name is a simulator counter. The events in ``RARE`` need more seeds than ``make
-test`` runs by default.
+fails when an event is missing. Each name is a simulator counter.
 """
 
 EVENTS = (
@@ -121,20 +120,4 @@ EVENTS = (
     "a message over a slow link",
     "said on a link that is cut one way",
     "peer dropped for its silence",
-)
-
-RARE_FROM_SEEDS = 500
-"""The minimum number of fixed seeds at which the events in ``RARE`` are also required."""
-RARE = frozenset(
-    {
-        "a renewal of a hundred leases",
-        "a lease was held through a whole rollout",
-        "crash between two writes, the first got through",
-        "fsync failed, what it wrote was there",
-        "a flipped bit on a disk, found at the start",
-        "a lost row on a disk, found at the start",
-        "a row of before on a disk, found at the start",
-        "two rows exchanged on a disk, found at the start",
-        "half a transaction on a disk, found at the start",
-    }
 )

@@ -1,4 +1,4 @@
-"""Regression seeds, each with a description of the failure that it exposed. CI runs them first.
+"""Regression seeds, each with a description of the failure that it exposed. CI runs them.
 
 A seed's behavior changes whenever the simulator's random choices do, so each bug also has a directed test.
 """

@@ -2,8 +2,7 @@
 
 No seed may fail, every interesting state must be reached, and runs must be deterministic.
 
-``SIM_SEEDS`` sets the number of fixed seeds (default 80; ``make nightly`` uses 500). ``SIM_MINUTES`` sets how long
-``make nightly`` runs new seeds, and ``SIM_FIRST`` sets the first new seed (default: random).
+``SIM_MINUTES`` sets how long new seeds run, and ``SIM_FIRST`` sets the first new seed (default: random).
 """
 
 import os
@@ -11,6 +10,7 @@ import secrets
 import subprocess
 import sys
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
@@ -18,27 +18,31 @@ import pytest
 
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.messages import Renew, Renewed
-from simulation.sim.events import EVENTS, RARE, RARE_FROM_SEEDS
+from simulation.sim.events import EVENTS
 from simulation.sim.plan import FAULTS, Cut, Lease, make_plan
 from simulation.sim.seeds import FOUND
 from simulation.sim.swarm import Shrinker, Tally, explain, run_all, run_seed
 from simulation.sim.world import Result, World
 
-SEEDS = int(os.environ.get("SIM_SEEDS", "80"))
-MINUTES = float(os.environ.get("SIM_MINUTES", "2"))
+SEEDS = 500
+MINUTES = float(os.environ.get("SIM_MINUTES", "5"))
 FIRST = int(os.environ.get("SIM_FIRST") or secrets.randbelow(1 << 40))
-FEW = 10
-WITHOUT_LIMIT = pytest.mark.timeout(600 + 30 * SEEDS + 180 * MINUTES)
+FEW = 5
+WITHOUT_LIMIT = pytest.mark.timeout(3_600 + 60 * MINUTES)
+
+
+def _tally(name: str, results: Iterable[Result]) -> Tally:
+    total = Tally()
+    for result in results:
+        total.add(result)
+    print(f"{name}: {total.report()}")
+    return total
 
 
 @pytest.fixture(scope="module")
 def fixed() -> Tally:
-    """The results of the fixed seeds. Seeds that reproduce past bugs run first."""
-    total = Tally()
-    for result in run_all([*FOUND, *(seed for seed in range(SEEDS) if seed not in FOUND)]):
-        total.add(result)
-    print(f"fixed seeds: {total.report()}")
-    return total
+    """The results of the fixed seeds."""
+    return _tally("fixed seeds", run_all(sorted({*FOUND, *range(SEEDS)})))
 
 
 def _explained(tally: Tally) -> str:
@@ -48,13 +52,14 @@ def _explained(tally: Tally) -> str:
 
 @pytest.fixture(scope="module")
 def few() -> list[Result]:
-    """The simulation results for the first ``FEW`` seeds. ``make thorough`` runs many more seeds."""
+    """The simulation results for the first ``FEW`` seeds."""
     return [run_seed(seed) for seed in range(FEW)]
 
 
-def test_first_few_seeds_violate_no_invariant(few: list[Result]) -> None:
-    failed = [result for result in few if result.violation]
-    assert not failed, "\n".join(explain(result) for result in failed[:1])
+@WITHOUT_LIMIT
+def test_seeds_that_once_found_a_fault_violate_no_invariant() -> None:
+    found = _tally("regression seeds", run_all(FOUND))
+    assert not found.failed, _explained(found)
 
 
 @WITHOUT_LIMIT
@@ -71,10 +76,7 @@ def test_fixed_seeds_violate_no_invariant(fixed: Tally) -> None:
 @pytest.mark.slow
 def test_new_random_seeds_violate_no_invariant() -> None:
     """A failing run is printed, shrunk and saved."""
-    new = Tally()
-    for result in run_all(iter(range(FIRST, 1 << 62)), time.monotonic() + 60 * MINUTES):
-        new.add(result)
-    print(f"new seeds from {FIRST} on: {new.report()}")
+    new = _tally(f"new seeds from {FIRST} on", run_all(range(FIRST, 1 << 62), time.monotonic() + 60 * MINUTES))
     assert not new.failed, _explained(new)
 
 
@@ -83,8 +85,7 @@ def test_new_random_seeds_violate_no_invariant() -> None:
 def test_fixed_seeds_trigger_every_expected_event(fixed: Tally) -> None:
     """The simulator tests only the states that at least one seed reaches."""
     assert len(EVENTS) >= 40
-    assert set(EVENTS) >= RARE
-    assert set(fixed.missing()) <= (RARE if SEEDS < RARE_FROM_SEEDS else set())
+    assert not fixed.missing()
 
 
 @WITHOUT_LIMIT
@@ -94,16 +95,18 @@ def test_every_kind_of_fault_is_injected(fixed: Tally) -> None:
     assert not [fault for fault in FAULTS if not fixed.counts[f"fault: {fault}"]]
 
 
+@pytest.mark.slow
 @WITHOUT_LIMIT
 def test_run_is_identical_under_different_hash_seeds(few: list[Result]) -> None:
     """This detects code that depends on the iteration order of a set."""
     script = Path(__file__).parent / "swarm.py"
-    command = [sys.executable, str(script), "--seeds", "0:5", "--digests", "--workers", "1"]
+    command = [sys.executable, str(script), "--seeds", f"0:{FEW}", "--digests", "--workers", "1"]
     other_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
     output = subprocess.check_output(command, env=dict(os.environ, PYTHONHASHSEED=other_seed), text=True)
-    assert output.splitlines()[:5] == [f"{result.seed} {result.digest}" for result in few[:5]]
+    assert output.splitlines()[:FEW] == [f"{result.seed} {result.digest}" for result in few]
 
 
+@pytest.mark.slow
 def test_tracing_logs_messages_without_changing_the_run(few: list[Result]) -> None:
     lines: list[str] = []
     traced = run_seed(1, trace=lines.append)
