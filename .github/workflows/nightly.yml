@@ -4,6 +4,10 @@ on:
   schedule:
     - cron: "23 2 * * *"
   workflow_dispatch:
+    inputs:
+      parts:
+        description: The parts to run (docs/testing.md). Without any, those of tonight run.
+        type: string
 
 permissions: {}
 
@@ -26,16 +30,12 @@ jobs:
           python-version: "3.11"
       - run: make audit
 
-  machine:
-    name: Without a cluster
+  tests:
+    name: Slow tests
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 360
     permissions:
       contents: read
-    strategy:
-      fail-fast: false
-      matrix:
-        part: [sim, model, mutants, machine, processes, pythons, dependencies, publish, api, certmanager, electors, oldest-api]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -48,34 +48,6 @@ jobs:
         with:
           init-shell: none
           post-cleanup: none
-      - run: sudo --preserve-env env "PATH=$PATH" make nightly "PARTS=$PART"
+      - run: sudo --preserve-env env "PATH=$PATH" make nightly "PARTS=$PARTS"
         env:
-          PART: ${{ matrix.part }}
-
-  # The test cluster needs cgroup v1, which GitHub's runners do not have.
-  cluster:
-    name: In a cluster
-    if: vars.CLUSTER_RUNNER != ''
-    runs-on: ${{ vars.CLUSTER_RUNNER }}
-    timeout-minutes: 120
-    permissions:
-      contents: read
-    strategy:
-      fail-fast: false
-      matrix:
-        part: [faults, variants, cluster, endpoint, hosts, resize, reinstall, upgrade, oldest-cluster]
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-          fetch-depth: 0 # the compatibility tests run earlier releases
-      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
-        with:
-          python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
-        with:
-          init-shell: none
-          post-cleanup: none
-      - run: sudo --preserve-env env "PATH=$PATH" make nightly "PARTS=$PART"
-        env:
-          PART: ${{ matrix.part }}
+          PARTS: ${{ inputs.parts }}

@@ -13,8 +13,8 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  machine:
-    name: Tests without a cluster
+  ci:
+    name: Tests
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:
@@ -31,7 +31,7 @@ jobs:
         with:
           init-shell: none
           post-cleanup: none
-      - run: sudo --preserve-env env "PATH=$PATH" make ci PARTS=machine
+      - run: sudo --preserve-env env "PATH=$PATH" make ci
 
   # The other tests use a base image of their own. Nothing is pushed.
   images:
@@ -52,26 +52,3 @@ jobs:
           init-shell: none
           post-cleanup: none
       - run: sudo --preserve-env env "PATH=$PATH" make image-tools images REGISTRY=localhost PLATFORMS=linux/amd64
-
-  # The test cluster needs cgroup v1, which GitHub's runners do not have.
-  # Pull requests are left out, because their code would run as root on your own runner.
-  cluster:
-    name: Tests in a cluster
-    if: vars.CLUSTER_RUNNER != '' && github.event_name != 'pull_request'
-    runs-on: ${{ vars.CLUSTER_RUNNER }}
-    timeout-minutes: 90
-    permissions:
-      contents: read
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-          fetch-depth: 0 # the compatibility tests run earlier releases
-      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
-        with:
-          python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
-        with:
-          init-shell: none
-          post-cleanup: none
-      - run: sudo --preserve-env env "PATH=$PATH" make ci PARTS=cluster

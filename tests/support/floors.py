@@ -1,4 +1,4 @@
-"""Print the lowest dependency versions that pyproject.toml allows, as pip constraints for ``make lowest``."""
+"""Print the lowest dependency versions that pyproject.toml allows, as pip constraints for the nightly tests."""
 
 import re
 import tomllib

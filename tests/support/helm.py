@@ -219,7 +219,7 @@ class Helm:
 
 @pytest.fixture(scope="session")
 def helm(tmp_path_factory: pytest.TempPathFactory) -> Helm:
-    """A Helm runner. The test is skipped if Helm is not installed."""
+    """A Helm runner. The test fails if Helm is not installed."""
     require(shutil.which("helm"), "no helm")
     return Helm(tmp_path_factory.mktemp("helm"))
 

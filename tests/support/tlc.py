@@ -35,7 +35,7 @@ def missing() -> str:
     """Return the missing prerequisite for running TLC, or an empty string if there is none."""
     if shutil.which("java") is None:
         return "no java"
-    return "" if jar() is not None else "no tla2tools.jar (make model fetches it, or set TLA2TOOLS_JAR)"
+    return "" if jar() is not None else "no tla2tools.jar (run spec/fetch-tla2tools, or set TLA2TOOLS_JAR)"
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,7 @@ START_S = 60
 
 @pytest.mark.parametrize("asked_s", [None, int(PROOF_MIN_S), int(PROOF_MAX_S)])
 def test_probes_and_rollout_deadline_allow_for_a_slow_start_after_power_loss(helm: Helm, asked_s: int | None) -> None:
-    """``process/test_disk_timeout.py`` checks that ``/livez`` responds while a node waits after a power loss."""
+    """``faults/test_disk_timeout.py`` checks that ``/livez`` responds while a node waits after a power loss."""
     objects = read(helm.text({"node": {"diskTimeoutSeconds": asked_s}}))
     [node] = pick(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"]
     [timeout_s] = [float(one["value"]) for one in node["env"] if one["name"] == "LEADERLEASE_DISK_TIMEOUT"]

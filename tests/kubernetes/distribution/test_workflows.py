@@ -6,7 +6,6 @@ import shlex
 import pytest
 import yaml
 
-from support.make import make
 from support.manual import ROOT
 
 MAKEFILE = (ROOT / "Makefile").read_text()
@@ -28,13 +27,6 @@ def test_every_command_is_a_make_target_with_known_variables() -> None:
         program, *words = shlex.split(command.removeprefix(AS_ROOT))
         assert program == "make"
         assert {word.partition("=")[0] for word in words} <= known
-
-
-def test_the_nightly_workflow_runs_every_part_once() -> None:
-    machine, cluster = (JOBS[f"nightly/{name}"]["strategy"]["matrix"]["part"] for name in ("machine", "cluster"))
-    assert sorted(machine + cluster) == sorted(make("nightly-parts").split())
-    recipes = re.findall(r"(?m)^nightly-([a-z-]+):.*\n((?:\t.*\n)*)", MAKEFILE)
-    assert set(cluster) == {part for part, recipe in recipes if re.search(r"ON_CLUSTER|\(MAKE\) e2e", recipe)}
 
 
 def test_only_the_jobs_that_publish_may_write_and_they_wait_for_the_tests() -> None:

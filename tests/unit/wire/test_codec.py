@@ -34,7 +34,7 @@ DIRECTIONS: dict[str, tuple[Codec[Any, Any], Codec[Any, Any], types.UnionType]] 
     "node": (NODE, CLIENT, session.NodeMessage),
 }
 EXAMPLES = 25
-"""The number of examples per message type. ``make fuzz`` tries as many as time allows."""
+"""The number of examples per message type. The fuzzer tries as many as time allows."""
 KINDS = [
     pytest.param(sender, receiver, kind, id=f"{side}-{kind.__name__}")
     for side, (sender, receiver, union) in DIRECTIONS.items()
