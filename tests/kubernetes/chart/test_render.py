@@ -22,7 +22,7 @@ _spec.loader.exec_module(render)
 
 CLUSTER_WIDE = re.compile("Cluster.*|CustomResourceDefinition|MutatingWebhookConfiguration|ValidatingAdmission.*")
 """Matches the cluster-scoped kinds, whose object names can be up to 253 characters long."""
-EVERY = pytest.mark.parametrize("title", VALUES)
+EVERY = pytest.mark.parametrize("title", cases(VALUES))
 
 
 def pods(objects: list[dict[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
@@ -39,7 +39,7 @@ def pods(objects: list[dict[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
     return found
 
 
-@pytest.mark.parametrize("title", cases(VALUES))
+@EVERY
 def test_strict_helm_lint_passes(helm: Helm, title: str) -> None:
     found = helm.run("lint", "--strict", str(CHART), "--kube-version", KUBE_VERSION, values=VALUES[title])
     assert found.returncode == 0, found.stdout
