@@ -258,7 +258,6 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--storms", action="store_true", help="run only the seeds whose faults stay inside the promise")
     parser.add_argument("--vacancies", action="store_true", help="run only the seeds whose vacant leases leave memory")
     parser.add_argument("--ambushes", action="store_true", help="run only the seeds whose faults wait for steps")
-    parser.add_argument("--first", action="store_true", help="stop at the first seed that fails, and do not shrink it")
     parser.add_argument("--digests", action="store_true", help="print the digest of every run")
     parser.add_argument("--workers", type=int, default=0, help="processes; default: one a core")
     options = parser.parse_args(arguments)
@@ -282,9 +281,7 @@ def main(arguments: list[str] | None = None) -> int:
         if options.digests:
             print(result.seed, result.digest)
         if result.violation:
-            print(f"seed {result.seed}: {result.violation}" if options.first else explain(result), flush=True)
-            if options.first:
-                return 1
+            print(explain(result), flush=True)
     print(tally.report())
     if missing := tally.missing():
         print(f"never reached: {'; '.join(missing)}")
