@@ -3,12 +3,10 @@
 import __future__
 
 import ast
-import hashlib
 import importlib
 import inspect
 import os
 import re
-from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from operator import attrgetter
@@ -16,32 +14,20 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
-from simulation.mutants.edits import Edit, edit_between
-
-SOURCE = Path(__file__).resolve().parents[3] / "operator" / "leaderlease"
+SOURCE = Path(__file__).resolve().parents[4] / "operator" / "leaderlease"
 DECORATORS = re.compile(r"^ *@(property|cached_property|cache|lru_cache)\b.*$", re.MULTILINE)
 """mutmut skips decorated functions, so it gets the source without these lines."""
-
-
-class Change(NamedTuple):
-    """A mutation in readable form: the function's qualified name, the original lines and the mutated lines."""
-
-    place: str
-    old: str
-    new: str
 
 
 class Variant(NamedTuple):
     """A function with a single mutation.
 
     Attributes:
-        name: An identifier that is stable as long as the function's code is unchanged.
         module: The module's path relative to ``leaderlease``, without ``.py``.
         lines: The line numbers of the mutated statement. Only tests that execute it can detect the mutation.
         changed: Returns the source code of the mutated function.
     """
 
-    name: str
     module: str
     place: str
     lines: range
@@ -56,16 +42,12 @@ class Variant(NamedTuple):
         """Look up the function in its module and return it with its decorators applied."""
         return attrgetter(self.place)(self._module)
 
-    def change(self) -> Change:
-        """Return the source lines that differ between the original and the mutated function."""
+    def change(self) -> tuple[str, str]:
+        """Return the source lines that differ, from the original and from the mutated function."""
         old, new = ([line.strip() for line in text.splitlines()] for text in (self.original, self.changed()))
         start = len(os.path.commonprefix([old, new]))  # noqa: RUF071  (lists of lines)
         end = len(os.path.commonprefix([old[start:][::-1], new[start:][::-1]]))  # noqa: RUF071
-        return Change(self.place, *(" ".join(lines[start : len(lines) - end]) for lines in (old, new)))
-
-    def edit(self) -> Edit:
-        """Return the smallest AST node that differs between the original and the mutated function."""
-        return edit_between(self.original, self.changed(), self._module)
+        return " ".join(old[start : len(old) - end]), " ".join(new[start : len(new) - end])
 
     def apply(self) -> None:
         """Patch the function in place, so that all callers in this process run the mutated code."""
@@ -73,7 +55,7 @@ class Variant(NamedTuple):
         # Inside a class, so that a method can call super().
         tree: Any = ast.parse("class Scope: pass")
         tree.body[0].body = ast.parse(self.changed()).body
-        exec(compile(tree, self.name, "exec", __future__.annotations.compiler_flag), vars(self._module), defined)
+        exec(compile(tree, self.place, "exec", __future__.annotations.compiler_flag), vars(self._module), defined)
         new = inspect.unwrap(vars(defined["Scope"])[self.place.rpartition(".")[2]])
         old = self.target()
         for inner in ("__func__", "fget", "func", "__wrapped__"):
@@ -83,7 +65,7 @@ class Variant(NamedTuple):
 
 def variants(module: str) -> Iterator[Variant]:
     """Yield every mutant of the functions in ``module``. Module-level constants are not mutated."""
-    # Only `make mutation` installs mutmut.
+    # Only the survey needs mutmut.
     from mutmut.mutation.file_mutation import create_mutations
 
     path = SOURCE / f"{module}.py"
@@ -95,18 +77,13 @@ def variants(module: str) -> Iterator[Variant]:
         function = mutation.contained_by_top_level_function
         return tree.code_for_node(function.deep_replace(mutation.original_node, mutation.mutated_node))
 
-    counts: Counter[str] = Counter()
     for place, function in _functions(ast.parse(text)):
         statements = [_lines(node) for node in ast.walk(function) if isinstance(node, ast.stmt)]
-        body = function.body[1:] if ast.get_docstring(function) else function.body
-        digest = hashlib.sha256("".join(map(ast.dump, (function.args, *body))).encode()).hexdigest()[:8]
         for mutation in mutations:
             if (line := mutation.source_span.start_line) in _lines(function):
-                counts[place] += 1
                 lines = min((lines for lines in statements if line in lines), key=len)
                 original = source_of(mutation.contained_by_top_level_function)
-                name = f"{module}:{place}:{digest}:{counts[place]}"
-                yield Variant(name, module, place, lines, original, cache(partial(changed, mutation)))
+                yield Variant(module, place, lines, original, cache(partial(changed, mutation)))
 
 
 @cache

@@ -1,8 +1,9 @@
-"""The code that ``make mutation`` mutates, and the tests that it runs."""
+"""The code that the survey mutates, and the tests that it runs."""
 
+import ast
 from collections import defaultdict
 
-from simulation.mutants.changes import SOURCE, functions_of
+from simulation.mutants.survey.changes import SOURCE, functions_of
 
 
 def _each(prefix: str, names: str) -> list[str]:
@@ -32,8 +33,7 @@ GROUPS = {
         *_each("node/engine/grants/", "declarations preferences read_repair readiness views"),
         "wire/spec",
     ],
-    # The code that tells an application that it leads, and when its work must end. Never add a function that sends
-    # signals, or a test that starts a watchdog: changed code could hit any process.
+    # The code that tells an application that it leads, and when its work must end.
     "holders": [
         *_each("client/", "lease core/alarms"),
         *_each("sidecar/", "lease/ candidate file identity releases successor view"),
@@ -45,30 +45,18 @@ GROUPS = {
 }
 """Each entry is ``folder/``, ``file`` or ``file.function``, below ``leaderlease``."""
 TESTS_OF = {
-    "paxos": ["rules", "paxos", "node"],
+    "paxos": ["rules", "paxos", "node/engine"],
     "node": ["rules", "node", "client/test_declarations.py", "client/transport/test_members_behind.py"],
-    "wire": ["wire/test_spec.py", "node/engine/grants/test_declarations.py", "node/engine/requests"],
-    "client": [
-        "rules/test_r6.py",
-        "client/core",
-        *_each("client/test_", "lease.py lead.py both_clients.py"),
-        *_each("client/transport/test_", "links.py members_behind.py reserve.py"),
-    ],
-    "sidecar": [
-        "sidecar/lease/test_machine.py",
-        *_each("sidecar/test_", "candidate.py candidate_times.py identity.py successor.py view.py"),
-    ],
-    "run": _each("run/test_", "deadlines.py wrapper_times.py"),
+    "wire": ["wire/test_spec.py", "node/engine"],
+    "client": ["rules/test_r6.py", "client"],
+    "sidecar": ["sidecar"],
+    "run": ["run"],
 }
-"""The tests for each package."""
-LEFT_OUT = [
-    *_each("rules/test_", "one_process.py table.py"),
-    "paxos/test_machine.py",
-    "node/lifecycle",
-    "node/engine/requests/test_auth.py",
-    *_each("node/test_", "asyncio_ports.py crowds.py hellos.py leaving.py node.py peers.py server.py web.py"),
-]
-"""Tests that are slow or random, or run in real time and could fail because the machine is busy."""
+"""The tests for each package, below ``tests/unit``. They start no process that changed code could mislead."""
+LEFT_OUT = ["rules/test_one_process.py", "paxos/test_machine.py"]
+"""Tests that are slow or random."""
+SIGNAL_CALLS = ("os.kill", "raise_signal", "pthread_kill", "send_signal", "subprocess")
+"""A function with one of these is never changed, because it could then hit any process."""
 
 
 def selected(names: list[str]) -> dict[str, set[str]]:
@@ -84,8 +72,13 @@ def selected(names: list[str]) -> dict[str, set[str]]:
             found = {place for place in functions_of(module) if function in ("", place.rpartition(".")[2])}
             if function and not found:
                 raise LookupError(f"{module}: no function is called {function}")
-            places[module] |= found
+            places[module] |= {place for place in found if not _sends_signals(module, place)}
     return places
+
+
+def _sends_signals(module: str, place: str) -> bool:
+    code = ast.unparse(functions_of(module)[place])
+    return any(call in code for call in SIGNAL_CALLS)
 
 
 def _modules(path: str) -> list[str]:

@@ -23,7 +23,7 @@ from typing import Any
 
 import pytest
 
-from simulation.mutants.changes import SOURCE, Variant
+from simulation.mutants.survey.changes import SOURCE, Variant
 
 FAILED, ENDLESS, SURVIVED, UNDECIDED = "failed", "endless", "survived", "undecided"
 EXIT_FAILED = 10
