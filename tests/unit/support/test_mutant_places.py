@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from simulation.mutants.patches import Mutant
+from simulation.mutants.mutant import Mutant
 
 OLD = "if a and (b, c):\n    refuse()"
 NEW = "if a:\n    pass\n    refuse()"
-MUTANT = Mutant("no guard", "R1a", "Acceptor.prepare", OLD, NEW, ())
+MUTANT = Mutant("no guard", "R1", "Acceptor.prepare", OLD, NEW, ())
 CODE = """
 from somewhere import a, b, c, lock, refuse
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from simulation.mutants.patches import Mutant
+from simulation.mutants.mutant import Mutant
 from simulation.mutants.run import verdict_of
 from simulation.mutants.stale import undefined_names
 
@@ -48,4 +48,4 @@ def test_imports_builtins_and_enclosing_variables_count_as_defined() -> None:
 def test_mutant_with_undefined_name_or_syntax_error_is_rejected(tmp_path: Path, new: str, problem: str) -> None:
     (tmp_path / "one.py").write_text("def f(a):\n    return a\n")
     with pytest.raises(ValueError, match=problem):
-        Mutant("stale", "R1a", "f", "return a", new, ()).applied(tmp_path)
+        Mutant("stale", "R1", "f", "return a", new, ()).applied(tmp_path)

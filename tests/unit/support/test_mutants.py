@@ -1,9 +1,63 @@
-"""CI runs a sample of the mutants, and the same tree must have the same sample."""
+"""The directed mutants fit the code, the tests and the protocol. Only ``make mutants`` shows that they are killed."""
 
+import re
+from pathlib import Path
+
+import pytest
+
+from simulation.mutants.mutant import Mutant
 from simulation.mutants.run import select
+from simulation.mutants.subjects import MUTANTS
+
+ROOT = Path(__file__).parents[3]
+SOURCE = ROOT / "operator" / "leaderlease"
+PROTOCOL = (ROOT / "docs" / "protocol.md").read_text()
+RULES = set(re.findall(r"^(?:\| )?\*\*([A-Z]\d+)\b", PROTOCOL, re.MULTILINE))
+HOLES = set(re.findall(r"^\| (H\d+) \|", PROTOCOL, re.MULTILINE))
+ONLY_FOR_AVAILABILITY = {"S12", "L18", "L19"}
+"""The rules that protect neither exclusivity, terms nor stored data."""
+CITED = {number for mutant in MUTANTS for number in mutant.rule.split()}
+
+
+def _names(code: str) -> set[str]:
+    return set(re.findall(r"(?<![\w.])[a-zA-Z_]\w*", code)) - {"True", "False", "pass"}
+
+
+def test_every_mutant_applies_and_names_existing_tests() -> None:
+    stale = {}
+    for mutant in MUTANTS:
+        try:
+            assert mutant.node_ids(), mutant.name
+            mutant.located(SOURCE)
+            # Compiling a file is slow, and only a name that the mutant adds can become outdated unnoticed.
+            if _names(mutant.new) - _names(mutant.old):
+                mutant.applied(SOURCE)
+        except ValueError as error:
+            stale[mutant.name] = str(error)
+    assert stale == {}
+    assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS)
+
+
+def test_every_rule_that_protects_exclusivity_terms_or_stored_data_has_a_mutant() -> None:
+    assert RULES - CITED == ONLY_FOR_AVAILABILITY
+
+
+def test_mutants_cite_only_rules_and_holes_of_the_protocol() -> None:
+    assert not CITED - RULES - HOLES
+
+
+def test_mutant_that_names_an_unknown_test_is_rejected() -> None:
+    with pytest.raises(ValueError, match="test_renamed"):
+        Mutant("stale", "R1", "f", "a", "b", ("test_renamed[case]",)).node_ids()
 
 
 def test_sample_of_the_mutants_depends_only_on_its_seed() -> None:
     first, again, other = (select(["--sample", "20", "--seed", seed]) for seed in "112")
     assert len(first) == len(other) == 20
     assert first == again != other
+
+
+def test_run_that_selects_no_mutant_fails(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        select(["NoSuchFunction"])
+    assert "NoSuchFunction" in capsys.readouterr().err
