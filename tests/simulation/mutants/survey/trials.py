@@ -76,7 +76,7 @@ class Trials:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> None:
         """Exit at the first test failure, because building a failure report would take longer than the tests."""
-        if call.excinfo is not None and not call.excinfo.errisinstance(pytest.skip.Exception):
+        if call.excinfo is not None:
             if not self._is_changed:
                 print(f"{item.nodeid}: {call.excinfo.exconly()}", flush=True)
             os._exit(EXIT_FAILED)
