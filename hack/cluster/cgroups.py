@@ -10,38 +10,54 @@ from typing import Final
 from cluster.shell import ClusterError, until
 
 ROOT: Final = Path("/sys/fs/cgroup")
-TRACKER: Final = "pids"
+IS_V2: Final = (ROOT / "cgroup.controllers").exists()
+"""Version 2 has one hierarchy for all controllers. Version 1 has a folder for each below ``ROOT``."""
+TRACKER: Final = ROOT if IS_V2 else ROOT / "pids"
 """The hierarchy in which the driver looks for processes."""
+DEFAULT_WEIGHT: Final = 100 if IS_V2 else 1_024
 EXIT_TIMEOUT_S: Final = 30.0
 
 
-def require_v1(root: Path = ROOT) -> None:
-    """Refuse a machine whose cgroups the driver cannot use."""
-    if (root / "cgroup.controllers").exists():
+def require_usable(top: Path = TRACKER) -> None:
+    """Refuse a machine on which the driver cannot create cgroups with controllers."""
+    if not os.access(top / "cgroup.procs", os.W_OK):
+        raise ClusterError(f"the test cluster needs cgroups, but {top} is not mounted or is read-only")
+    # In version 2, only the machine's root group may have processes and also pass controllers on. It alone has no type.
+    if (top / "cgroup.type").exists() and (top / "cgroup.procs").read_text():
         raise ClusterError(
-            "this machine uses cgroup v2, and the test cluster runs only on cgroup v1: use a virtual machine that "
-            "boots with systemd.unified_cgroup_hierarchy=0"
+            "this container has processes in its top cgroup, so cgroup v2 gives no controllers to the test cluster: "
+            f"use a virtual machine, or move every process of {top}/cgroup.procs to a group below it"
         )
-    if not (root / TRACKER / "cgroup.procs").exists():
-        raise ClusterError(f"the test cluster needs cgroup v1, but {root / TRACKER} is not mounted")
 
 
 def everywhere(name: str) -> list[Path]:
     """Return the folder of a cgroup in each hierarchy. Two controllers may share one."""
+    if IS_V2:
+        return [ROOT / name]
     return sorted({path.resolve() / name for path in ROOT.iterdir() if (path / "cgroup.procs").exists()})
 
 
 def tracked(name: str) -> Path:
     """Return the folder of a cgroup in the hierarchy ``TRACKER``."""
-    return ROOT / TRACKER / name
+    return TRACKER / name
 
 
 def create(folder: Path) -> None:
-    """Create a cgroup in one hierarchy, if it is missing."""
+    """Create a cgroup in one hierarchy, if it is missing. Its parent must be the root or have no processes."""
     folder.mkdir(exist_ok=True)
+    if IS_V2:  # the kubelet also needs cpuset and hugetlb, which systemd does not enable
+        controllers = (folder.parent / "cgroup.controllers").read_text().split()
+        (folder.parent / "cgroup.subtree_control").write_text(" ".join(f"+{name}" for name in controllers))
+        return
     for setting in ("cpuset.cpus", "cpuset.mems"):  # a new cpuset is empty and accepts no process
         if (folder / setting).exists() and not (folder / setting).read_text().strip():
             (folder / setting).write_text((folder.parent / setting).read_text())
+
+
+def set_cpu_weight(name: str, factor: int) -> None:
+    """Give a cgroup a multiple of the default weight."""
+    setting = ROOT / name / "cpu.weight" if IS_V2 else ROOT / "cpu" / name / "cpu.shares"
+    setting.write_text(str(factor * DEFAULT_WEIGHT))
 
 
 def processes(name: str) -> set[int]:

@@ -46,7 +46,7 @@ def _parser() -> argparse.ArgumentParser:
     node.add_argument("name")
     actions.add_parser("api", help="kill or start the API server").add_argument("fault", choices=("stop", "start"))
     cpu = actions.add_parser("cpu", help="choose who gets CPU time on a busy machine")
-    cpu.add_argument("policy", choices=tuple(nodes.CPU_SHARES))
+    cpu.add_argument("policy", choices=tuple(nodes.CPU_WEIGHTS))
     actions.add_parser("provision", help="provision volumes; `up` starts this")
     return parser
 

@@ -17,6 +17,8 @@ DNS_PORT: Final = 53
 DNS_CACHE_S: Final = 30
 """As kubeadm configures CoreDNS. Answers that a name does not exist are cached, too."""
 READY_TIMEOUT_S: Final = 120.0
+CPU_WEIGHT: Final = 6
+"""One for each program. On cgroup v1 they are in no group of the CPU controller, and autogroups give each as much."""
 DRIVER: Final = Path(__file__).with_name("driver")
 
 
@@ -29,6 +31,8 @@ def start(cluster: Cluster) -> None:
     network.require_free_port(CONTROL_ADDRESS, DNS_PORT, socket.SOCK_DGRAM)
     ledger.claim(cluster.folder, "cgroup", cluster.control_unit)
     cgroups.create(cgroups.tracked(cluster.control_unit))
+    if cgroups.IS_V2:
+        cgroups.set_cpu_weight(cluster.control_unit, CPU_WEIGHT)
     _start_etcd(cluster)
     start_api_server(cluster)
     _start_controllers(cluster)

@@ -28,7 +28,7 @@ def require_root() -> None:
 def prepare(folder: Path, version: str, size: int) -> Cluster:
     """Check the machine, install what is missing, and create the folder. From then on ``down`` has work to do."""
     require_root()
-    cgroups.require_v1()
+    cgroups.require_usable()
     programs.install_system_packages()
     if not folder.exists():  # otherwise the ledger has the better explanation
         network.require_free_addresses()

@@ -1,12 +1,14 @@
 """The network: a switch, with one cable to each node and one to this machine.
 
 The switch has a namespace of its own. So this machine forwards nothing, and its settings and its firewall stay as they
-are. It gets one link, whose address and routes disappear with that link.
+are: Docker's policy of dropping forwarded packets does not reach the cluster. The machine gets one link, whose address
+and routes disappear with that link.
 """
 
 import json
 import socket
 from ipaddress import ip_network
+from pathlib import Path
 
 from cluster import ledger
 from cluster.layout import CONTROL_ADDRESS, HOST_NETWORK, POD_NETWORK, Cluster, Node
@@ -37,6 +39,7 @@ def require_free_port(address: str, port: int, kind: socket.SocketKind = socket.
 
 def create(cluster: Cluster) -> None:
     """Create the switch, the namespaces of the nodes, and all cables and routes."""
+    _load_bridge_filter()
     _add_namespace(cluster, cluster.switch)
     _ip(cluster.switch, "link add switch up type bridge")
     ledger.claim(cluster.folder, "link", cluster.name)
@@ -51,6 +54,15 @@ def create(cluster: Cluster) -> None:
 def set_cable(cluster: Cluster, node: Node, *, is_plugged: bool) -> None:
     """Connect a node to the switch, or cut it off."""
     _ip(cluster.switch, f"link set {node.name} {'up' if is_plugged else 'down'}")
+
+
+def _load_bridge_filter() -> None:
+    """Let iptables see packets between the pods of one node. Without that, a Service's answers get lost."""
+    if not Path("/proc/sys/net/bridge").exists():
+        try:
+            run("modprobe", "br_netfilter")
+        except ClusterError as error:
+            raise ClusterError(f"Services need the kernel module br_netfilter, but {error}") from None
 
 
 def _ip(namespace: str, *commands: str) -> None:
@@ -81,7 +93,4 @@ def _connect(cluster: Cluster, node: Node) -> None:
         *(f"route add {other.pod_network} via {other.address}" for other in cluster.nodes if other != node),
     )
     for setting in ("ipv4/ip_forward", "bridge/bridge-nf-call-iptables"):
-        try:
-            run("ip", "netns", "exec", node.unit, "tee", f"/proc/sys/net/{setting}", stdin="1")
-        except ClusterError as error:
-            raise ClusterError(f"{error}\nServices need this setting: try `modprobe br_netfilter`") from None
+        run("ip", "netns", "exec", node.unit, "tee", f"/proc/sys/net/{setting}", stdin="1")

@@ -30,6 +30,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt"]
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "{images.PAUSE}"
   restrict_oom_score_adj = true
+  disable_apparmor = true # its profile would belong to the whole machine, and outlive the cluster
 [plugins."io.containerd.grpc.v1.cri".cni]
   bin_dir = "{programs.pod_programs()}/lib/cni"
   conf_dir = "{node.home}/cni"

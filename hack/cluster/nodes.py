@@ -15,11 +15,8 @@ READY_TIMEOUT_S: Final = 120.0
 MOUNT_NODE: Final = Path(__file__).with_name("mount-node")
 MOUNT_POINTS: Final = ("/var/lib/kubelet", "/var/lib/cni")
 """``MOUNT_NODE`` needs these folders. It writes nothing into them."""
-CPU_SHARES: Final = {"equal": 1_024, "nodes-first": 8_192}
-"""The weight of a node with all its pods.
-
-With the kernel's autogroups on, each program of the control plane has 1,024, and so have the tests.
-"""
+CPU_WEIGHTS: Final = {"equal": 1, "nodes-first": 8}
+"""The weight of a node with all its pods. The tests have 1, and so has each program of the control plane."""
 
 
 def create(cluster: Cluster) -> None:
@@ -87,9 +84,9 @@ def kill(node: Node) -> None:
 
 
 def share_cpu(cluster: Cluster, policy: str) -> None:
-    """Give every node the weight that ``CPU_SHARES`` has for a policy."""
+    """Give every node the weight that ``CPU_WEIGHTS`` has for a policy."""
     for node in cluster.nodes:
-        (cgroups.ROOT / "cpu" / node.unit / "cpu.shares").write_text(str(CPU_SHARES[policy]))
+        cgroups.set_cpu_weight(node.unit, CPU_WEIGHTS[policy])
 
 
 def load(cluster: Cluster, archive: Path) -> None:

@@ -73,7 +73,7 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
     require(os.geteuid() == 0, "not root")
     for program in ("ip", "nsenter", "openssl"):
         require(shutil.which(program, path=system_path()), f"no {program}")
-    require((cgroups.ROOT / cgroups.TRACKER).exists(), "no cgroup v1")
+    require(os.access(cgroups.TRACKER, os.W_OK), "no writable cgroups")
     for name in DAEMONS:
         (tmp_path / name).write_text('#!/bin/sh\necho $$ >"$0.pid"\nexec sleep infinity\n')
         (tmp_path / name).chmod(0o755)

@@ -29,10 +29,19 @@ def _claim(storage_class: str, host: str = "", **spec: str) -> dict[str, Any]:
     }
 
 
-def test_cgroup_v2_is_rejected_with_clear_error(tmp_path: Path) -> None:
-    (tmp_path / "cgroup.controllers").touch()
-    with pytest.raises(ClusterError, match="uses cgroup v2"):
-        cgroups.require_v1(tmp_path)
+def test_machine_without_cgroups_is_rejected(tmp_path: Path) -> None:
+    with pytest.raises(ClusterError, match="is not mounted"):
+        cgroups.require_usable(tmp_path)
+
+
+def test_container_on_cgroup_v2_is_rejected_until_its_processes_leave_the_top_group(tmp_path: Path) -> None:
+    (tmp_path / "cgroup.procs").write_text("1\n")
+    cgroups.require_usable(tmp_path)  # the root group of a machine
+    (tmp_path / "cgroup.type").write_text("domain\n")
+    with pytest.raises(ClusterError, match="move every process"):
+        cgroups.require_usable(tmp_path)
+    (tmp_path / "cgroup.procs").write_text("")
+    cgroups.require_usable(tmp_path)
 
 
 def test_down_command_succeeds_when_no_cluster_exists(tmp_path: Path) -> None:
