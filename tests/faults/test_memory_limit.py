@@ -26,17 +26,21 @@ LIMIT_MIB = 32
 SESSIONS_MAX = 4_000
 
 
+def _can_limit_children(group: Cgroup) -> bool:
+    """In version 2 a group must pass the memory controller on, and one that has processes cannot."""
+    passed_on = group.folder / "cgroup.subtree_control"
+    return os.access(group.folder, os.W_OK) and (not passed_on.exists() or "memory" in passed_on.read_text().split())
+
+
 @pytest.fixture
 def cgroup() -> Iterator[Cgroup]:
-    """Yield a new group with a limit, inside the group of this process."""
-    own = next(iter(find_cgroups()), None)
-    if own is None or not os.access(own.folder, os.W_OK):
-        pytest.skip("this process cannot create a control group")
-    made = Cgroup(own.folder / f"leaderlease-test-{os.getpid()}", own.files)
+    """Yield a new group with a limit, as close to the group of this process as possible."""
+    parent = next(filter(_can_limit_children, find_cgroups()), None)
+    if parent is None:
+        pytest.skip("this process cannot create a control group with a memory limit")
+    made = Cgroup(parent.folder / f"leaderlease-test-{os.getpid()}", parent.files)
     made.folder.mkdir()
     try:
-        if not (made.folder / made.files.limit).exists():
-            pytest.skip("the memory controller is not delegated to this process")
         (made.folder / made.files.limit).write_text(str(LIMIT_MIB << 20))
         yield made
     finally:
