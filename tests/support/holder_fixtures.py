@@ -30,7 +30,7 @@ def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
 
 @pytest.fixture(scope="session")
 def own_nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
-    """Three nodes that a test may pause. They must be resumed by the end of the test."""
+    """Three shared nodes for wrappers, which are a different cluster from ``nodes``."""
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
 

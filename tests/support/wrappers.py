@@ -1,7 +1,6 @@
 """Starts `leaderlease run` with a real child process, and observes both from outside."""
 
 import asyncio
-import contextlib
 import os
 import signal
 import subprocess
@@ -13,12 +12,14 @@ from typing import Any
 
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
-from support.vanishing import GONE, entries, of_threads
+from support.vanishing import GONE, of_threads
 from support.waiting import PATIENCE_S
 
 WORKER = Path(__file__).with_name("working_command.py")
 SHELL = ("bash", "-c")
 """The shell for scripts with traps. dash loses signals while a program that it is starting shares its memory."""
+WIDE_MARGIN = ("--duration", "40s")
+"""Options under which SIGKILL is due 2 s before the validity ends. docs/run.md advises this for a busy machine."""
 
 
 def worked(path: Path, term: int | None = None) -> list[tuple[int, float]]:
@@ -44,18 +45,6 @@ def is_alive(pid: int) -> bool:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except GONE:
         return False
-
-
-def prioritize(wrapper: int) -> None:
-    """Give a wrapper and its watchdog real-time priority, if this user may. CMD keeps its own priority.
-
-    They kill CMD in time only if they get a CPU within their margin. A nice value would not ensure that, because it
-    counts only within a session or cgroup.
-    """
-    for pid in (wrapper, *children(wrapper)):
-        for thread in entries(Path(f"/proc/{pid}/task")):
-            with contextlib.suppress(PermissionError, *GONE):
-                os.sched_setscheduler(int(thread.name), os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
 
 
 class Runs:

@@ -15,10 +15,11 @@ __all__ = ["nodes", "own_nodes", "quorum", "runs", "sidecars", "virtual_time"]
 
 
 @pytest.fixture
-def paused(own_nodes: LocalQuorum) -> Iterator[Callable[[], None]]:
-    """A function that pauses every node until the test ends."""
-    yield lambda: signal_nodes(own_nodes, signal.SIGSTOP)
-    signal_nodes(own_nodes, signal.SIGCONT)
+def paused(runs: Runs, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[], None]]:
+    """A function that pauses the quorum. The test's wrappers get their own, because a long pause stops a node."""
+    with LocalQuorum(tmp_path_factory.mktemp("paused"), 1) as runs.quorum:
+        yield lambda: signal_nodes(runs.quorum, signal.SIGSTOP)
+        runs.quorum.kill(runs.quorum.nodes[0])
 
 
 @pytest.fixture

@@ -17,12 +17,13 @@ import pytest
 from leaderlease.errors import ConfigError
 from leaderlease.run.wrapper import CommandNotExecutable, CommandNotFound, RunConfig, check_run_config
 from support import messages as said
+from support.durations import SHORT_LEASE
 from support.mirror import renewals
 from support.processes import boot_ms
 from support.refusals import names, raises
 from support.vanishing import open_files
 from support.waiting import PATIENCE_S, until
-from support.wrappers import SHELL, WORKER, Runs, children, end, next_line, prioritize, worked
+from support.wrappers import SHELL, WORKER, Runs, children, end, next_line, worked
 
 TELLS_SIGNALS = """
 import os, signal, sys
@@ -169,11 +170,10 @@ def test_wrapper_and_watchdog_stay_within_memory_budget(runs: Runs) -> None:
 def test_command_stops_before_the_next_holder_starts_if_the_wrapper_is_killed(runs: Runs) -> None:
     """When the wrapper gets SIGKILL, CMD and its daemons must be killed before another candidate is elected."""
     path = runs.directory / "work"
-    first = runs.worker(path, "ignore-term", "daemon", options=("--duration", "500ms"))
+    first = runs.worker(path, "ignore-term", "daemon", options=("--duration", SHORT_LEASE))
     until("work under term 1", lambda: worked(path))
-    second = runs.worker(path, options=("--duration", "500ms"))
+    second = runs.worker(path)
     until("more work under term 1", lambda: len(worked(path, 1)) > 200)
-    prioritize(first.pid)
     first.kill()
     until("work under term 2", lambda: worked(path, 2))
     second.terminate()

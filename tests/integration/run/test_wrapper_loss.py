@@ -12,10 +12,10 @@ from leaderlease.run.wrapper import kill_margin_ms
 from support.processes import boot_ms
 from support.refusals import names
 from support.waiting import until
-from support.wrappers import SHELL, Runs, children, end, is_alive, next_line, prioritize, signal_nodes, worked
+from support.wrappers import SHELL, WIDE_MARGIN, Runs, children, end, is_alive, next_line, signal_nodes, worked
 
 
-@pytest.mark.parametrize("pauses", ["nodes", "wrapper", "watchdog", "everything"])
+@pytest.mark.parametrize("pauses", ["wrapper", "nodes", "watchdog", "everything"])
 def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[], None], pauses: str) -> None:
     """A command that ignores SIGTERM is killed shortly before its deadline.
 
@@ -24,13 +24,11 @@ def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[],
     before it does any more work.
     """
     path, file = runs.directory / "work", runs.directory / "status.json"
-    # A busy machine can delay a renewal by more than a second while the command starts.
-    options = ("--duration", "5s", "--once", "--status-file", str(file))
+    options = (*WIDE_MARGIN, "--once", "--status-file", str(file))
     process = runs.worker(path, "ignore-term", options=options)
     (watchdog,) = until("a watchdog", lambda: children(process.pid))
     until("work", lambda: worked(path))
     (command,) = children(watchdog)
-    prioritize(process.pid)
     if pauses == "watchdog":
         os.kill(watchdog, signal.SIGSTOP)
     if pauses in ("nodes", "watchdog"):
@@ -55,7 +53,7 @@ def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[],
     deadline_ms = json.loads(status)["deadline_ms"]
     process.send_signal(signal.SIGCONT)
     code, _, err = end(process)
-    assert deadline_ms - (5000 if pauses == "everything" else 1000) < worked(path)[-1][1] < deadline_ms
+    assert deadline_ms - (40_000 if pauses == "everything" else 4_000) < worked(path)[-1][1] < deadline_ms
     assert code == 76
     assert "term 1 was lost: " in err
 

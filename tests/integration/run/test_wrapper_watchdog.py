@@ -16,7 +16,7 @@ from leaderlease.cli import main
 from leaderlease.run import processes as tree
 from support.prerequisites import require
 from support.waiting import until
-from support.wrappers import Runs, children, descendants, end, is_alive, next_line, prioritize, signal_nodes, worked
+from support.wrappers import WIDE_MARGIN, Runs, children, descendants, end, is_alive, next_line, worked
 
 PR_SET_CHILD_SUBREAPER, PR_GET_CHILD_SUBREAPER = 36, 37
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
@@ -46,11 +46,10 @@ def traced(pid: int) -> Iterator[None]:
 def test_wrapper_kills_command_in_time_when_debugger_stops_watchdog(runs: Runs, paused: Callable[[], None]) -> None:
     """After killing the command, the wrapper also kills the unresponsive watchdog."""
     path, file = runs.directory / "work", runs.directory / "status.json"
-    process = runs.worker(path, "ignore-term", "daemon", options=("--duration", "2s", "--status-file", str(file)))
+    process = runs.worker(path, "ignore-term", "daemon", options=(*WIDE_MARGIN, "--status-file", str(file)))
     (watchdog,) = until("a watchdog", lambda: children(process.pid))
     until("work", lambda: worked(path))
     below = descendants(watchdog)
-    prioritize(process.pid)
     with traced(watchdog):
         paused()
         status = file.read_text()
@@ -62,8 +61,6 @@ def test_wrapper_kills_command_in_time_when_debugger_stops_watchdog(runs: Runs, 
             return not any(map(is_alive, below))
 
         until("the end of CMD and its daemon", _have_ended)
-        # Resume the nodes now, because a node that is paused for longer leaves its quorum.
-        signal_nodes(runs.quorum, signal.SIGCONT)
         assert worked(path)[-1][1] < json.loads(status)["deadline_ms"]
         until("the end of the watchdog", lambda: not is_alive(watchdog))
     assert end(process)[0] == 70
