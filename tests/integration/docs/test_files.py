@@ -6,6 +6,7 @@ import re
 import shutil
 import sqlite3
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -45,35 +46,23 @@ def test_fencing_sql_rejects_former_leaders_on_sqlite() -> None:
 
 
 @pytest.fixture
-def postgres(tmp_path: Path) -> Iterator[list[str]]:
+def postgres() -> Iterator[list[str]]:
     """Run a PostgreSQL server that listens only on a Unix socket, and yield the psql command for it."""
     require(POSTGRES, "no PostgreSQL (Debian: postgresql)")
-    require(os.geteuid() == 0, "not root")
-    folder = Path(shutil.copytree(tmp_path, f"/tmp/{tmp_path.name}-{os.getpid()}"))
-    os.chown(folder, NOBODY, NOBODY)
+    user = NOBODY if os.geteuid() == 0 else None
 
     def run(program: str, *arguments: str) -> None:
-        command = [str(POSTGRES[-1] / program), "-D", str(folder / "data"), *arguments]
-        subprocess.run(command, user=NOBODY, cwd=folder, check=True, stdout=subprocess.DEVNULL)
+        command = [str(POSTGRES[-1] / program), "-D", f"{folder}/data", *arguments]
+        subprocess.run(command, user=user, cwd=folder, check=True, stdout=subprocess.DEVNULL)
 
-    try:
-        run("initdb", "-U", "test", "-A", "trust")
-        run("pg_ctl", "-w", "-l", str(folder / "log"), "-o", f"-k {folder} -h ''", "start")
-        yield [
-            str(POSTGRES[-1] / "psql"),
-            "-h",
-            str(folder),
-            "-U",
-            "test",
-            "-d",
-            "postgres",
-            "-qAtX",
-            "-v",
-            "ON_ERROR_STOP=1",
-        ]
+    # The path of a socket must be short, and another user may not be able to enter the checkout.
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        if user is not None:
+            os.chown(folder, user, user)
+        run("initdb", "-U", "test", "-A", "trust", "--no-sync")
+        run("pg_ctl", "-w", "-l", f"{folder}/log", "-o", f"-k {folder} -h ''", "start")
+        yield [str(POSTGRES[-1] / "psql"), "-h", folder, "-U", "test", "-d", "postgres", "-qAtX", "-vON_ERROR_STOP=1"]
         run("pg_ctl", "-w", "-m", "immediate", "stop")
-    finally:
-        shutil.rmtree(folder)
 
 
 def test_fencing_sql_rejects_former_leaders_on_postgresql(postgres: list[str]) -> None:
