@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from leaderlease import blocking
 from leaderlease.errors import ConnectionFailed
+from support.durations import LONG_LEASE
 from support.waiting import PATIENCE_S
 
 
@@ -30,7 +31,7 @@ def is_one_sentence(err: str) -> bool:
 class Candidate:
     """A client in a thread that acquires a lease and holds it until it is asked to step down or the block exits."""
 
-    def __init__(self, endpoints: str, name: str, identity: str, duration: str = "2s") -> None:
+    def __init__(self, endpoints: str, name: str, identity: str, duration: str = LONG_LEASE) -> None:
         self._client = blocking.connect(endpoints)
         self._ended = threading.Event()
         self.has_lease = threading.Event()

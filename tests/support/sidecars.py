@@ -9,8 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from support.durations import LONG_LEASE
 from support.program import Program
-from support.waiting import until
+from support.vanishing import contents
+from support.waiting import PATIENCE_S, until
 
 
 @dataclass
@@ -29,7 +31,7 @@ class Reply:
 
 def ask(port: int, method: str, path: str, body: str | bytes | None = None, **headers: str) -> Reply:
     """Send an HTTP request over a new connection."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
     try:
         connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
         response = connection.getresponse()
@@ -104,6 +106,15 @@ class Sidecar(Program):
             lambda: self.file.exists() and (d := json.loads(self.file.read_text()))["is_leader"] == is_leader and d,
         )
 
+    def until_saved(self, term: int) -> dict[str, Any]:
+        """Wait until this term is in the state directory, and return its record. A thread writes that, too."""
+
+        def look() -> list[dict[str, Any]]:
+            records = map(json.loads, contents(self.state.glob("*.nonce")).values())
+            return [record for record in records if record["term"] == term]
+
+        return until(f"{self.identity} has saved term {term}", look)[0]
+
 
 class Sidecars:
     """Creates and cleans up the sidecar processes used by a test."""
@@ -114,8 +125,11 @@ class Sidecars:
         self._all: list[Sidecar] = []
 
     def make(self, identity: str, lease: str, *options: str) -> Sidecar:
-        """Create a sidecar for ``test/<lease>`` without starting it."""
-        fixed = ("--namespace", "test", "--lease", lease, "--endpoints", self.endpoints)
+        """Create a sidecar for ``test/<lease>`` without starting it.
+
+        The lease is long, unless ``options`` or a declaration give it another duration.
+        """
+        fixed = ("--namespace", "test", "--lease", lease, "--duration", LONG_LEASE, "--endpoints", self.endpoints)
         made = Sidecar(self.directory, identity, [*fixed, *options])
         self._all.append(made)
         return made

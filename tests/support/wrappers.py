@@ -12,6 +12,7 @@ from typing import Any
 
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE
 from support.vanishing import GONE, of_threads
 from support.waiting import PATIENCE_S
 
@@ -58,9 +59,13 @@ class Runs:
         self.program: tuple[str, ...] = ("-m", "leaderlease")
 
     def start(self, *command: object, options: tuple[str, ...] = (), **attributes: Any) -> subprocess.Popen[str]:
-        """Start ``leaderlease run`` with the given command, and return the process."""
+        """Start ``leaderlease run`` with the given command, and return the process.
+
+        The lease is long, unless ``options`` or a declaration give it another duration.
+        """
+        lease = ("--lease", self.lease, "--duration", LONG_LEASE)
         process = subprocess.Popen(
-            [sys.executable, *self.program, "run", "--lease", self.lease, *options, "--", *map(str, command)],
+            [sys.executable, *self.program, "run", *lease, *options, "--", *map(str, command)],
             env={**os.environ, "LEADERLEASE_ENDPOINTS": ",".join(self.quorum.endpoints)},
             text=True,
             **{"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **attributes},
@@ -80,6 +85,10 @@ class Runs:
                 return await work(client)
 
         return asyncio.run(asked())
+
+    def declare(self, **fields: Any) -> None:
+        """Declare the test's lease, by default as a long one."""
+        self.ask(lambda client: client.declare(self.lease, **{"duration": LONG_LEASE, **fields}))
 
     def holder(self) -> str:
         """Return the name of the holder of the test's lease, or an empty string."""

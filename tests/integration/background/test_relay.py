@@ -16,6 +16,7 @@ from leaderlease import blocking
 from leaderlease.background import backlog, relay
 from leaderlease.client import sdk
 from leaderlease.wire import session as wire
+from support.durations import LONG_LEASE, SHORT_LEASE
 from support.fakenode import FakeQuorum
 from support.pipes import Pipe
 from support.waiting import PATIENCE_S, until_async
@@ -24,12 +25,12 @@ REQUEST = contextvars.ContextVar("request", default="")
 PROGRAMS = {
     "asyncio": """
 async def main():
-    async with leaderlease.connect(sys.argv[1]) as client, client.lead("shop/a", "me", duration="3s"):
+    async with leaderlease.connect(sys.argv[1]) as client, client.lead("shop/a", "me", duration="5s"):
         await asyncio.sleep(600)
 asyncio.run(main())
 """,
     "blocking": """
-with leaderlease.blocking.connect(sys.argv[1]) as client, client.lead("shop/a", "me", duration="3s"):
+with leaderlease.blocking.connect(sys.argv[1]) as client, client.lead("shop/a", "me", duration="5s"):
     input()
 """,
 }
@@ -145,14 +146,16 @@ async def test_blocking_client_keeps_renewing_while_a_callback_hangs(callback: s
 
     def provoke(client: blocking.Client) -> None:
         if callback == "on_lost":
-            client.let_expire(client.acquire("shop/b", "me", duration="3s", on_lost=block))
+            client.let_expire(client.acquire("shop/b", "me", duration=LONG_LEASE, on_lost=block))
         elif callback == "on_new_leader":
-            blocking.elect(client, "shop/b", "me", on_started=lambda _: go.wait(), on_new_leader=block, duration="3s")
+            blocking.elect(
+                client, "shop/b", "me", on_started=lambda _: go.wait(), on_new_leader=block, duration=LONG_LEASE
+            )
         else:
-            client.resume_for("shop/b", "me", "b" * 32, block, duration="3s")
+            client.resume_for("shop/b", "me", "b" * 32, block, duration=LONG_LEASE)
 
     def hold() -> None:
-        with blocking.connect(quorum.nodes[0].endpoint) as client, client.lead("shop/a", "me", duration="3s"):
+        with blocking.connect(quorum.nodes[0].endpoint) as client, client.lead("shop/a", "me", duration=SHORT_LEASE):
             provoke(client)
             go.wait()
 

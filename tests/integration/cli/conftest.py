@@ -7,6 +7,7 @@ import pytest
 from leaderlease.local.quorum import LocalQuorum
 from support.cli_fixtures import cli, no_settings, run_inject
 from support.commands import Cli
+from support.waiting import PATIENCE_S
 
 __all__ = ["cli", "no_settings", "run_inject"]
 
@@ -28,4 +29,5 @@ def endpoints(quorum: LocalQuorum) -> str:
 def ask(cli: Cli, endpoints: str, monkeypatch: pytest.MonkeyPatch) -> Cli:
     """Run a command against the shared quorum."""
     monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
+    monkeypatch.setenv("LEADERLEASE_TIMEOUT", str(PATIENCE_S))
     return cli

@@ -16,6 +16,7 @@ from leaderlease.cli.output import Stream, Table, show
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
 from support import messages as said
 from support.commands import Candidate, Cli
+from support.durations import LONG_LEASE
 from support.refusals import names, refused
 from support.waiting import PATIENCE_S, until
 
@@ -28,7 +29,7 @@ def holder(endpoints: str) -> Iterator[blocking.Client]:
     """A client that holds a lease and a permanent lock as "alice" during all tests in this module."""
     with (
         blocking.connect(endpoints) as client,
-        client.acquire(NAME, "alice", duration="3s"),
+        client.acquire(NAME, "alice", duration=LONG_LEASE),
         client.acquire(LOCK, "alice", duration="never"),
     ):
         yield client
@@ -43,7 +44,7 @@ def test_get_lists_leases_in_plain_columns_when_piped(ask: Cli) -> None:
     assert ran.code == 0
     heading, first, second = ran.out.splitlines()
     assert heading.split()[:5] == ["NAME", "STATE", "HOLDER", "TERM", "DURATION"]
-    assert first.split()[:5] == [NAME, "held", "alice", "1", "3s"]
+    assert first.split()[:5] == [NAME, "held", "alice", "1", "1m"]
     assert second.split()[:7] == [LOCK, "held", "alice", "1", "never", "never", "ends"]
     assert "\x1b" not in ran.out
 
@@ -101,7 +102,7 @@ def test_watch_shows_transitions_until_interrupted(endpoints: str) -> None:
         assert watching.stdout is not None
         assert watching.stderr is not None
         kinds = []
-        with client.acquire("watch/a", "alice", duration="2s"):
+        with client.acquire("watch/a", "alice", duration=LONG_LEASE):
             kinds.append(json.loads(watching.stdout.readline())["kind"])
         while kinds[-1] != "released":
             change = json.loads(watching.stdout.readline())
@@ -132,7 +133,7 @@ def test_verify_exits_0_for_current_term_and_76_otherwise(ask: Cli) -> None:
 
 
 def test_verify_reports_that_released_term_has_ended(ask: Cli, holder: blocking.Client) -> None:
-    holder.acquire("shop2/ended", "alice", duration="2s").release()
+    holder.acquire("shop2/ended", "alice", duration=LONG_LEASE).release()
     refused(ask("verify", "shop2/ended", "1"), 76, ("shop2/ended", "1", said.ENDED))
 
 
@@ -147,12 +148,12 @@ def test_verify_prints_json_whether_or_not_term_is_current(ask: Cli) -> None:
 
 def test_declare_sets_duration_and_allowed_identities(ask: Cli, endpoints: str) -> None:
     """This also checks that withdrawing a declaration increments its generation."""
-    ran = ask("declare", "ops/a", "--duration", "750ms", "--identity", "alice", "--identity", "bob")
+    ran = ask("declare", "ops/a", "--duration", "45s", "--identity", "alice", "--identity", "bob")
     assert ran.code == 0
-    names(ran.out, "ops/a", "750ms", "alice, bob", "generation 1")
+    names(ran.out, "ops/a", "45s", "alice, bob", "generation 1")
     with blocking.connect(endpoints) as client:
         with client.acquire("ops/a", "bob") as lease:
-            assert lease.duration == 0.75
+            assert lease.duration == 45
         with pytest.raises(blocking.LeaderLeaseError) as caught:
             client.try_acquire("ops/a", "carol")
         refused(caught.value, "refused", ("alice, bob", "carol"))
@@ -163,12 +164,12 @@ def test_declare_sets_duration_and_allowed_identities(ask: Cli, endpoints: str) 
 
 def test_declare_stores_preference_and_renewal_timing(ask: Cli, endpoints: str) -> None:
     """A later declaration without options resets the preference."""
-    options = ["--renew-deadline", "1s", "--retry-period", "200ms", "--preference", "ordinal", "--no-failback", "24h"]
-    ran = ask("declare", "ops/c", *options)
-    names(ran.out, "1s", "200ms", "Ordinal", "24h", "Active")
+    options = ["--renew-deadline", "20s", "--retry-period", "200ms", "--preference", "ordinal", "--no-failback", "24h"]
+    ran = ask("declare", "ops/c", "--duration", LONG_LEASE, *options)
+    names(ran.out, "20s", "200ms", "Ordinal", "24h", "Active")
     with blocking.connect(endpoints) as client:
         declared = client.declared("ops/c")["ops/c"]
-        assert (declared.renew_deadline_ms, declared.retry_period_ms) == (1_000, 200)
+        assert (declared.renew_deadline_ms, declared.retry_period_ms) == (20_000, 200)
         assert (declared.preference, declared.no_failback_ms) == ("Ordinal", 86_400_000)
         with client.acquire("ops/c", "pod-0") as lease:
             assert lease.term == 1
@@ -209,12 +210,12 @@ def test_transfer_reaches_candidate_connected_to_another_node(cli: Cli, quorum: 
 
 def test_transfer_fails_if_holder_reacquires_the_lease(ask: Cli, endpoints: str) -> None:
     with blocking.connect(endpoints) as client, ThreadPoolExecutor(1) as pool:
-        first = client.acquire("ops/again", "alice")
+        first = client.acquire("ops/again", "alice", duration=LONG_LEASE)
 
         def campaign_again() -> blocking.Lease:
             assert first.step_down_requested.wait(60)
             first.release()
-            return client.acquire("ops/again", "alice")
+            return client.acquire("ops/again", "alice", duration=LONG_LEASE)
 
         second = pool.submit(campaign_again)
         refused(ask("transfer", "ops/again"), 1, ("ops/again", "alice", "term 2"))
@@ -251,7 +252,7 @@ def test_transfer_error_suggests_redeclaring_a_lease_whose_declaration_was_withd
     ask: Cli, endpoints: str, option: tuple[str, str], code: int
 ) -> None:
     name = f"ops/withdrawn-{code}"
-    assert ask("declare", name).code == 0
+    assert ask("declare", name, "--duration", LONG_LEASE).code == 0
     with Candidate(endpoints, name, "alice") as alice:
         alice.wait()
         assert ask("withdraw", name).code == 0

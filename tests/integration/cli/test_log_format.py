@@ -15,6 +15,7 @@ from leaderlease.cli import root
 from leaderlease.cli.log_format import wants_json
 from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate, Cli, Ran, is_one_sentence
+from support.durations import LONG_LEASE
 from support.json_logs import having, records
 from support.program import Program
 from support.refusals import refused
@@ -135,6 +136,7 @@ def test_node_logs_grants_and_lost_peers_with_fields(tmp_path: Path) -> None:
 
 def test_sidecar_logs_its_term_with_fields(start: Start, endpoints: str) -> None:
     lease = ("--namespace", "json", "--lease", "sidecar", "--identity", 'zoë "z"', "--step-down-grace", "0")
+    lease += ("--duration", LONG_LEASE, "--max-remaining", "0.5")
     sidecar = start("sidecar", *lease, "--endpoints", endpoints, "--listen", "127.0.0.1:0", "--log-level", "debug")
     assert sidecar.stop() == 0
     log = records(sidecar.output)
@@ -144,7 +146,8 @@ def test_sidecar_logs_its_term_with_fields(start: Start, endpoints: str) -> None
 
 def test_run_logs_json_and_leaves_the_output_of_its_command_untouched(endpoints: str) -> None:
     script = "echo token=out; echo token=err >&2; exit 3"
-    ran = _run("run", *JSON, "--endpoints", endpoints, "--lease", "json/run", "--identity", "bob", "sh", "-c", script)
+    lease = ("--lease", "json/run", "--duration", LONG_LEASE, "--identity", "bob")
+    ran = _run("run", *JSON, "--endpoints", endpoints, *lease, "sh", "-c", script)
     assert (ran.code, ran.out) == (3, "token=out\n")
     assert "token=err\n" in ran.err
     assert having(records(ran.err.replace("token=err\n", "")), level="info", lease="json/run", term=1, holder="bob")
@@ -152,7 +155,7 @@ def test_run_logs_json_and_leaves_the_output_of_its_command_untouched(endpoints:
 
 @pytest.mark.slow
 def test_last_error_of_run_names_the_other_holder(endpoints: str) -> None:
-    with Candidate(endpoints, "json/taken", "alice", "60s") as alice:
+    with Candidate(endpoints, "json/taken", "alice") as alice:
         alice.wait()
         ran = _run("run", *JSON, "--endpoints", endpoints, "--lease", "json/taken", "--wait", "0", "true")
     assert ran.code == 75

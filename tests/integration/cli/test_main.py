@@ -10,6 +10,7 @@ import pytest
 
 import leaderlease
 from support.commands import is_one_sentence
+from support.durations import LONG_LEASE
 from support.waiting import PATIENCE_S
 
 
@@ -28,7 +29,7 @@ def _completed(words: str, endpoints: str) -> list[str]:
 
 def test_tab_key_completes_commands_and_leases(endpoints: str) -> None:
     """Lease names come from the quorum. If it is unreachable, completion silently returns nothing."""
-    with leaderlease.blocking.connect(endpoints) as client, client.acquire("tab/one", "alice", duration="2s"):
+    with leaderlease.blocking.connect(endpoints) as client, client.acquire("tab/one", "alice", duration=LONG_LEASE):
         assert _completed("verify tab/", endpoints) == ["tab/one"]
         assert _completed("run --lease tab/", endpoints) == ["tab/one"]
     assert _completed("ver", endpoints) == ["verify", "version"]
@@ -63,7 +64,7 @@ def test_command_exits_74_when_stdout_is_redirected_to_a_full_disk() -> None:
 @pytest.mark.parametrize("output", ["table", "json", "yaml"])
 def test_non_latin_output_does_not_fail_in_latin_1_terminal(endpoints: str, output: str) -> None:
     """Tables escape the characters that the terminal cannot encode. JSON and YAML are always UTF-8."""
-    with leaderlease.blocking.connect(endpoints) as client, client.acquire("latin/one", "日本é", duration="2s"):
+    with leaderlease.blocking.connect(endpoints) as client, client.acquire("latin/one", "日本é", duration=LONG_LEASE):
         ran = subprocess.run(
             [sys.executable, "-m", "leaderlease", "get", "latin/one", "-o", output, "--endpoints", endpoints],
             env={**os.environ, "PYTHONIOENCODING": "latin-1"},

@@ -6,6 +6,7 @@ import pytest
 
 from leaderlease import blocking
 from support.commands import Cli
+from support.durations import LONG_LEASE
 from support.refusals import raises, refused
 from unit.cli.test_restrictions import NOTHING
 
@@ -23,7 +24,7 @@ def test_empty_identity_is_rejected_and_lease_declaration_is_unchanged(
 
 @pytest.mark.parametrize("subject", ["CN=billing,O=shop", "CN=billing; O=shop", "CN = billing, O=shop", "x,O=shop"])
 def test_identity_containing_equals_sign_is_not_split(ask: Cli, endpoints: str, subject: str) -> None:
-    assert ask("declare", "limits/b", "--identity", subject).code == 0
+    assert ask("declare", "limits/b", "--duration", LONG_LEASE, "--identity", subject).code == 0
     with blocking.connect(endpoints) as client:
         with raises(blocking.LeaseRefused, "O=shop"):
             client.try_acquire("limits/b", "O=shop")

@@ -8,6 +8,7 @@ import pytest
 import leaderlease
 from leaderlease import ConfigError, blocking
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE, SHORT_LEASE, SHORT_LEASE_S
 from support.waiting import PATIENCE_S, until_candidate
 
 
@@ -37,7 +38,7 @@ def test_lease_exposes_declared_lock_delay(endpoints: str) -> None:
 def test_unreleased_lease_is_granted_again_only_after_its_duration_and_lock_delay(endpoints: str, closes: bool) -> None:
     name = f"sdk/expires-{int(closes)}"
     with blocking.connect(endpoints) as holder, blocking.connect(endpoints) as other:
-        holder.declare(name, duration="2s", lock_delay="1s")
+        holder.declare(name, duration=SHORT_LEASE, lock_delay="1s")
         began = time.monotonic()
         with holder.acquire(name, "alice") as lease:
             holder.let_expire(lease)
@@ -46,13 +47,14 @@ def test_unreleased_lease_is_granted_again_only_after_its_duration_and_lock_dela
         if closes:
             holder.close()
         assert other.acquire(name, "bob", timeout=PATIENCE_S).term == lease.term + 1
-        assert time.monotonic() - began >= 3
+        assert time.monotonic() - began >= SHORT_LEASE_S + 1
         assert not lease.is_released
 
 
 def test_let_expire_method_rejects_permanent_locks_and_leases_of_other_clients(endpoints: str) -> None:
     with blocking.connect(endpoints) as client, blocking.connect(endpoints) as other:
-        lock, lease = client.acquire("sdk/lock", "alice", duration="never"), other.acquire("sdk/other", "bob")
+        lock = client.acquire("sdk/lock", "alice", duration="never")
+        lease = other.acquire("sdk/other", "bob", duration=LONG_LEASE)
         with pytest.raises(ConfigError, match="permanent lock"):
             client.let_expire(lock)
         with pytest.raises(ConfigError, match="acquired by this client"):

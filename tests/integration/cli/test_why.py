@@ -21,6 +21,7 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.certificates import issue_files
 from support.commands import Candidate, Cli
+from support.durations import SHORT_LEASE
 from support.endpoints import LeaseEndpoints, declare
 from support.refusals import refused
 from support.relay import Relay
@@ -66,7 +67,7 @@ def follow(cli: Cli, answer: dict[str, Any]) -> None:
 def test_held_lease_shows_its_holder_and_the_candidates_of_every_node(cli: Cli, quorum: LocalQuorum) -> None:
     first, second, third = quorum.endpoints
     everybody = ",".join(quorum.endpoints)
-    with Candidate(first, "why/held", "alice", "1m") as alice:
+    with Candidate(first, "why/held", "alice") as alice:
         alice.wait()
         with Candidate(second, "why/held", "bob"), Candidate(third, "why/held", "carol"):
             expected = {"alice": "Held", "bob": "Waiting", "carol": "Waiting"}
@@ -212,8 +213,8 @@ def test_narrow_terminal_wraps_the_messages_of_candidates(
 
 
 def test_holder_in_its_lock_delay_does_not_lead(cli: Cli, strict: str) -> None:
-    with Relay([strict]) as relay, blocking.connect(relay.endpoints, timeout=1.0) as client:
-        client.declare("why/delayed", duration="2s", lock_delay="1m")
+    with Relay([strict]) as relay, blocking.connect(relay.endpoints) as client:
+        client.declare("why/delayed", duration=SHORT_LEASE, lock_delay="1m")
         client.acquire("why/delayed", "alice", timeout=PATIENCE_S)
         relay.cut()
         answer = until_reason(cli, "why/delayed", strict, "LockDelay")
@@ -276,7 +277,7 @@ def test_client_without_a_certificate_also_learns_that_the_nodes_wait_for_an_era
 
 
 def test_permanent_locks_wait_for_the_confirmation_after_a_recovery(cli: Cli, tmp_path: Path) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints, timeout=1.0) as client:
+    with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client:
         client.acquire("why/carried", "alice", duration="never", timeout=PATIENCE_S)
         quorum.stop()
     with LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "0")) as quorum:

@@ -26,11 +26,11 @@ import leaderlease
 from leaderlease import blocking
 
 async def lead():
-    async with leaderlease.connect() as client, client.lead("windows/a", "alice") as lease:
+    async with leaderlease.connect() as client, client.lead("windows/a", "alice", duration="60s") as lease:
         return lease.remaining() > 0 and bool(await client.verify(lease.name, lease.term))
 
 assert asyncio.run(lead())
-with blocking.connect() as client, client.lead("windows/b", "bob") as lease:
+with blocking.connect() as client, client.lead("windows/b", "bob", duration="60s") as lease:
     print(lease.term)
 """
 

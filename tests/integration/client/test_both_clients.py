@@ -183,7 +183,7 @@ async def test_lead_raises_lease_lost_however_the_lease_was_lost(
             case "taken":
                 await take_away(quorum, lease)
             case "late":
-                clock.now_s += 3
+                clock.now_s += lease.duration
             case "closed":
                 await sdk.call(sdk.client.close)
             case _:

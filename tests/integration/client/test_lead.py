@@ -38,7 +38,7 @@ async def test_lead_block_does_not_run_if_leadership_ends_right_after_the_grant(
     node = await quorum.node()
     async with leaderlease.connect([node.endpoint]) as client:
         with pytest.raises(leaderlease.LeaseLost, match=NAME):
-            async with client.lead(NAME, identity="alice", duration="3s"):
+            async with client.lead(NAME, identity="alice"):
                 pytest.fail("the work began")
 
 
@@ -63,8 +63,9 @@ async def test_h35_lease_granted_to_cancelled_caller_is_released(quorum: FakeQuo
         assert quorum.lease(NAME).holder is None
 
 
-async def test_reply_of_wrong_type_raises_protocol_error(quorum: FakeQuorum) -> None:
+async def test_reply_of_wrong_type_raises_protocol_error(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> None:
     """A caller never receives the wrong reply type, and failed requests leave no state behind (R9)."""
+    VirtualTime(monkeypatch)
     node = await quorum.node()
     node.answers[wire.VerifyRequest] = lambda connection, message: connection.push(wire.Done(message.request, 1))
     node.silent.add(wire.StatusRequest)

@@ -11,6 +11,7 @@ import pytest
 
 import leaderlease
 from leaderlease import blocking
+from support.durations import LONG_LEASE
 from support.fakenode import FakeNode, FakeQuorum
 
 NAME = "shop/billing"
@@ -92,7 +93,7 @@ def test_client_context_can_be_reentered_after_exit(quorum_in_thread: str) -> No
         async with client:
             with pytest.raises(leaderlease.ConfigError, match="already in use"):
                 await client.__aenter__()
-            async with client.lead(NAME, "alice") as lease:
+            async with client.lead(NAME, "alice", duration=LONG_LEASE) as lease:
                 return lease.term
 
     first = asyncio.run(work())

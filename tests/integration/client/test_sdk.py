@@ -13,6 +13,7 @@ from leaderlease.wire import session as wire
 from support import messages as said
 from support.fakenode import FakeQuorum, versions
 from support.refusals import refused
+from support.virtual_time import VirtualTime
 
 NAME = "shop/billing"
 BOB = Holder("bob", "", "b" * 32)
@@ -44,8 +45,11 @@ async def test_losing_the_lease_cancels_the_lead_block_with_a_lease_lost_error(q
         assert task.cancelling() == 0
 
 
-async def test_lease_is_lost_when_renewals_are_not_acknowledged(quorum: FakeQuorum) -> None:
+async def test_lease_is_lost_when_renewals_are_not_acknowledged(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The client gives up the lease before its validity ends."""
+    VirtualTime(monkeypatch)
     node = await quorum.node()
     node.silent.add(wire.KeepAlive)
     async with leaderlease.connect(node.endpoint) as client:
@@ -106,7 +110,10 @@ async def test_try_acquire_returns_a_denial_if_the_lease_is_already_held(quorum:
         assert (denied.holder, denied.term, denied.retry_after) == (BOB, 1, 1.5)
 
 
-async def test_acquire_timeout_removes_candidate_from_queue(quorum: FakeQuorum) -> None:
+async def test_acquire_timeout_removes_candidate_from_queue(
+    quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    VirtualTime(monkeypatch)
     node = await quorum.node()
     quorum.take(NAME, BOB)
     async with leaderlease.connect(node.endpoint) as client:
@@ -126,7 +133,7 @@ async def test_holder_keeps_its_term_after_failover_to_another_node(quorum: Fake
             again = await quorum.received(wire.AcquireRequest, node=second)
             assert again.holder.nonce == lease.nonce
             assert again.is_waiting
-            assert again.duration_ms == 3000
+            assert again.duration_ms == 60_000
             await client.status()
             assert client.endpoint == second.endpoint
             assert (lease.term, lease.lost.is_set()) == (1, False)
@@ -171,7 +178,8 @@ async def test_client_retries_a_read_but_not_a_revoke_after_losing_the_connectio
             await client.revoke(NAME, 1)
 
 
-async def test_unanswered_request_raises_outcome_unknown(quorum: FakeQuorum) -> None:
+async def test_unanswered_request_raises_outcome_unknown(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> None:
+    VirtualTime(monkeypatch)
     node = await quorum.node()
     node.silent |= {wire.DeclareRequest, wire.AcquireRequest}
     async with leaderlease.connect(node.endpoint, timeout=0.01) as client:

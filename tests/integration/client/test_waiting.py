@@ -16,6 +16,7 @@ from leaderlease.wire import session as wire
 from support.fakenode import FakeNode, FakeQuorum
 from support.issuer import Authority
 from support.refusals import names
+from support.virtual_time import VirtualTime
 from support.waiting import until_async
 
 NAME = "shop/archive"
@@ -62,6 +63,7 @@ async def test_waiting_candidate_warns_once_about_an_unresponsive_holder(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The holder exits an hour before its lease expires. The warning suggests ``leaderlease release``."""
+    VirtualTime(monkeypatch)
     monkeypatch.setattr(waiting, "FIRST_LOOK_S", 0.0)
     monkeypatch.setattr(waiting, "LOOK_S", 0.0)
     monkeypatch.setattr(waiting, "LOOKS_PER_DURATION", HOUR_MS)

@@ -14,6 +14,7 @@ from leaderlease.diagnosis.sidecars import FORMER, obstacle_in, parse_report, re
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 from support.certificates import issue_files, write
+from support.durations import SHORT_LEASE
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import until
 
@@ -82,7 +83,7 @@ def test_untrusted_ca_and_refused_token_are_told_apart(sidecars: Sidecars, tmp_p
 def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path / "old", 1) as old:
         sidecars.endpoints = old.endpoints[0]
-        sidecar = sidecars.start("a", "x", *HASTY, "--duration", "1s")
+        sidecar = sidecars.start("a", "x", *HASTY, "--duration", SHORT_LEASE)
         sidecar.until_leader()
     expect(sidecar, "CannotConnect")
     with LocalQuorum(tmp_path / "new", 1, first_port=old.nodes[0].client_port):
@@ -94,7 +95,7 @@ def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tm
 def test_log_shows_whether_the_sidecar_leads(sidecars: Sidecars, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path / "nodes", 1) as quorum, blocking.connect(quorum.endpoints) as client:
         sidecars.endpoints = quorum.endpoints[0]
-        sidecar = sidecars.start("a", "x", "--duration", "1m")
+        sidecar = sidecars.start("a", "x")
         leading = SidecarReport("leading", is_leader=True, term=1)
         until("the log shows the election", lambda: report_in_log(sidecar.output, NAME) == leading)
         assert report_in_log(sidecar.output, "test/other") == SidecarReport()

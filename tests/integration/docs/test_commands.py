@@ -46,10 +46,10 @@ def assert_shown(page: str, lines: list[str]) -> None:
 
 def test_lease_commands_print_documented_output(quorum: LocalQuorum) -> None:
     endpoints = ",".join(quorum.endpoints)
-    with blocking.connect(endpoints) as client, Candidate(endpoints, "shop/carts", "alice", "1m") as alice:
+    with blocking.connect(endpoints) as client, Candidate(endpoints, "shop/carts", "alice") as alice:
         client.acquire("shop/billing", "alice", duration="1m")
         alice.wait()
-        with Candidate(endpoints, "shop/carts", "bob", "1m"):
+        with Candidate(endpoints, "shop/carts", "bob"):
             until("bob waits", lambda: "bob" in output(printed("cli.md", "leaderlease get"))[-1])
             until("all nodes are connected", lambda: "3 of 3" in output(printed("cli.md", "leaderlease status"))[-1])
             for words in ("verify", "leaderlease status", "declare", "transfer"):

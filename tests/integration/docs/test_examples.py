@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE, SHORT_LEASE
 from support.manual import ROOT
 from support.program import Program, free_ports
 from support.sidecars import Sidecar, Sidecars, ask
@@ -35,7 +36,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
     with LocalQuorum(tmp_path / "quorum", 1) as nodes:
         sidecars = Sidecars(tmp_path, nodes.endpoints)
 
-        def start_one(name: str, code: str, *arguments: str, duration: str = "30s") -> tuple[Sidecar, Program]:
+        def start_one(name: str, code: str, *arguments: str, duration: str = LONG_LEASE) -> tuple[Sidecar, Program]:
             sidecar = sidecars.start(name, "billing", "--duration", duration, *NO_TIMER)
             variables = {"LEADERLEASE_FILE": str(sidecar.file), "LEADERLEASE_URL": f"http://127.0.0.1:{sidecar.port}"}
             program = Program(name, tmp_path / f"{name}.out")
@@ -104,7 +105,9 @@ def test_example_server_finishes_in_flight_requests_before_it_releases_the_lease
 
 def test_billing_example_stops_by_its_own_clock_beside_a_frozen_sidecar(start: Start) -> None:
     """The usual timeout is made too long to help."""
-    sidecar, program = start("first", BILLING.replace("8080", "0").replace("WAIT_S = 1", "WAIT_S = 600"), duration="2s")
+    sidecar, program = start(
+        "first", BILLING.replace("8080", "0").replace("WAIT_S = 1", "WAIT_S = 600"), duration=SHORT_LEASE
+    )
     until("it leads", lambda: "I lead" in program.tail(1))
     sidecar.signal(signal.SIGSTOP)
     until("it stands by", lambda: "I stand by" in program.tail(1))
@@ -112,8 +115,8 @@ def test_billing_example_stops_by_its_own_clock_beside_a_frozen_sidecar(start: S
 
 def test_example_server_has_stopped_when_a_frozen_sidecar_is_replaced(start: Start) -> None:
     port, next_port = free_ports(2)
-    sidecar, _ = start("first", SERVER, str(port), duration="2s")
+    sidecar, _ = start("first", SERVER, str(port), duration=SHORT_LEASE)
     until("it works", lambda: ask(port, "GET", "/").status == 200)
     sidecar.signal(signal.SIGSTOP)
-    start("second", SERVER, str(next_port), duration="2s")[0].until_leader()
+    start("second", SERVER, str(next_port))[0].until_leader()
     assert ask(port, "GET", "/").status == 503

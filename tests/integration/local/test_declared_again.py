@@ -9,10 +9,10 @@ import leaderlease
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
-from support.waiting import until_answer, until_candidate
+from support.durations import LONG_LEASE
+from support.waiting import PATIENCE_S, until_answer, until_candidate
 
 LEASE = "shop/billing"
-WAIT_S = 10.0
 
 
 @pytest.fixture(scope="module")
@@ -39,16 +39,16 @@ async def test_waiting_candidate_is_rejected_when_lease_declaration_no_longer_ad
         leaderlease.connect(quorum.endpoints[1]) as second,
         leaderlease.connect(quorum.endpoints[2]) as admin,
     ):
-        await admin.declare(LEASE, duration="2s")
+        await admin.declare(LEASE, duration=LONG_LEASE)
         lease = await first.acquire(LEASE, "alice")
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))
         await until_candidate(second, LEASE, "bob")
         if change is None:
             await admin.withdraw(LEASE)
         else:
-            await admin.declare(LEASE, duration="2s", **change)  # type: ignore[arg-type]
+            await admin.declare(LEASE, duration=LONG_LEASE, **change)  # type: ignore[arg-type]
         with pytest.raises(LeaderLeaseError, match=what):
-            await asyncio.wait_for(bob, WAIT_S)
+            await asyncio.wait_for(bob, PATIENCE_S)
         assert await admin.verify(LEASE, lease.term)
         await lease.release()
 
@@ -59,14 +59,14 @@ async def test_waiting_candidate_gets_the_new_duration_after_the_lease_is_redecl
         leaderlease.connect(quorum.endpoints[1]) as second,
         leaderlease.connect(quorum.endpoints[2]) as admin,
     ):
-        await admin.declare(LEASE, duration="2s")
+        await admin.declare(LEASE, duration=LONG_LEASE)
         lease = await first.acquire(LEASE, "alice")
         bob = asyncio.create_task(second.acquire(LEASE, "bob"))
         await until_candidate(second, LEASE, "bob")
-        await admin.declare(LEASE, duration="1s")
+        await admin.declare(LEASE, duration="50s")
         # Only a majority is certain to have the new declaration, so wait until Bob's node has received it.
-        await until_answer(lambda: second.declared(LEASE), lambda found: found[LEASE].duration_ms == 1_000, WAIT_S)
+        await until_answer(lambda: second.declared(LEASE), lambda found: found[LEASE].duration_ms == 50_000)
         await lease.release()
-        granted = await asyncio.wait_for(bob, WAIT_S)
-        assert granted.duration == 1.0
+        granted = await asyncio.wait_for(bob, PATIENCE_S)
+        assert granted.duration == 50
         await granted.release()

@@ -13,16 +13,16 @@ import leaderlease
 from leaderlease.cli.demo import command as demo_command
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
-from support.waiting import until
+from support.durations import SHORT_LEASE
+from support.waiting import PATIENCE_S, until
 
 Start = Callable[..., Any]
-WAIT_S = 40.0
 
 
 def test_demo_prints_every_step_in_plain_text_when_its_output_is_piped(command: Start) -> None:
-    # Parallel tests can pause the demo for longer than a 1 s lease allows. CI runs the default duration separately.
-    demo = command("demo", "--duration", "3s")
-    assert demo.process.wait(WAIT_S) == 0, demo.output
+    # A busy machine can pause the demo for longer than its default lease of 1 s allows.
+    demo = command("demo", "--duration", SHORT_LEASE)
+    assert demo.process.wait(PATIENCE_S) == 0, demo.output
     assert "\x1b" not in demo.output
     rows = re.findall(r"^ +[\d.]+ +(acquired|transferred|resync) +(\d+) +(\w+)", demo.output, re.MULTILINE)
     assert sorted(row[2] for row in rows) == ["alice", "bob", "charlie"]
@@ -43,11 +43,11 @@ def test_demo_succeeds_when_the_first_term_is_greater_than_one(monkeypatch: pyte
         async def until_ready(self, timeout_s: float) -> None:
             await super().until_ready(timeout_s)
             async with leaderlease.connect(self.endpoints[-1]) as client:
-                lease = await client.acquire(demo_command.LEASE, "earlier", duration="3s")
+                lease = await client.acquire(demo_command.LEASE, "earlier", duration=SHORT_LEASE)
                 await lease.release()
 
     monkeypatch.setattr(demo_command, "LocalQuorum", UsedQuorum)
-    result = CliRunner().invoke(demo_command.demo, ["--duration", "3s"], catch_exceptions=False)
+    result = CliRunner().invoke(demo_command.demo, ["--duration", SHORT_LEASE], catch_exceptions=False)
     assert result.exit_code == 0
     assert "leads, term 1" not in result.output
     assert said.STILL_LEADS in result.output
@@ -78,6 +78,6 @@ def test_killed_demo_leaves_no_process(command: Start) -> None:
 
 def test_demo_rejects_duration_that_is_too_short(command: Start) -> None:
     demo = command("demo", "--duration", "50ms")
-    assert demo.process.wait(WAIT_S) == 2
+    assert demo.process.wait(PATIENCE_S) == 2
     assert "--duration" in demo.output
     assert "50" in demo.output

@@ -17,6 +17,7 @@ import pytest
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
+from support.durations import LONG_LEASE
 from support.pipes import Pipe
 from support.refusals import names
 from support.vanishing import contents
@@ -35,7 +36,7 @@ def _endpoint(port: int, node: int = 0) -> str:
 def _term(port: int) -> int:
     """Acquire and release the lease once; return the term."""
     with leaderlease.blocking.connect(_endpoint(port)) as client:
-        lease = client.acquire(LEASE, "alice", duration="1s", timeout=10)
+        lease = client.acquire(LEASE, "alice", duration=LONG_LEASE, timeout=PATIENCE_S)
         lease.release()
         return int(lease.term)
 
@@ -67,8 +68,8 @@ def test_dev_command_restarts_a_killed_node(command: Start, first_port: int) -> 
     os.kill(nodes[0], signal.SIGKILL)
     dev.said("SIGKILL")
     dev.said(f"node-1 {said.STARTED_AGAIN}")
-    with leaderlease.blocking.connect(_endpoint(first_port, 1), wait=10) as client:
-        assert client.acquire(LEASE, "alice", timeout=10).term == 1
+    with leaderlease.blocking.connect(_endpoint(first_port, 1), wait=PATIENCE_S) as client:
+        assert client.acquire(LEASE, "alice", timeout=PATIENCE_S).term == 1
     assert dev.end() == 0
     dev.leaves_nothing()
 
@@ -138,7 +139,7 @@ def test_nodes_do_not_import_modules_from_working_directory(tmp_path: Path, monk
 def test_dev_command_exits_with_code_2_when_a_port_is_in_use(command: Start, first_port: int) -> None:
     with socket.create_server(("127.0.0.1", first_port + 11)):
         dev = command("dev", "--port", str(first_port))
-        assert dev.process.wait(20) == 2
+        assert dev.process.wait(PATIENCE_S) == 2
     assert dev.output.count("\n") == 1
     assert f"127.0.0.1:{first_port + 11}" in dev.output
     assert "--port" in dev.output
@@ -160,5 +161,5 @@ def test_data_directory_with_different_node_count_is_rejected(command: Start, tm
     data.mkdir()
     (data / "cluster").write_text(f"5f0c9a1e-7c49-4f37-9f8b-2f2f2f2f2f2f {first_port}\n")
     dev = command("dev", "--data", str(data), "--nodes", "3")
-    assert dev.process.wait(20) == 2
+    assert dev.process.wait(PATIENCE_S) == 2
     names(dev.output, str(data), "1", "3")

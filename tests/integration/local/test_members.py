@@ -13,6 +13,7 @@ from leaderlease.cli.dev import REPLACES
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.wire.session.members import Members
+from support.durations import LONG_LEASE
 from support.stored import until_stored
 from support.waiting import until
 
@@ -53,7 +54,7 @@ async def test_node_with_lost_disk_rejoins_automatically(quorum: LocalQuorum) ->
     lost = quorum.nodes[2]
     async with leaderlease.connect(quorum.endpoints[:2]) as client:
         before = await client.quorum.members()
-        async with await client.acquire(LEASE, "alice", duration="10s") as lease:
+        async with await client.acquire(LEASE, "alice", duration=LONG_LEASE) as lease:
             assert await asyncio.to_thread(_lose, quorum, lost) == LEFT_BY_ITSELF
             after = await _until(client, 2)
             assert await client.verify(LEASE, lease.term)
@@ -62,7 +63,7 @@ async def test_node_with_lost_disk_rejoins_automatically(quorum: LocalQuorum) ->
         assert len({node.uuid for node in after.nodes} & {node.uuid for node in before.nodes}) == 2
     async with (
         leaderlease.connect(lost.endpoint, wait=WAIT_S) as client,
-        await client.acquire(LEASE, "bob", duration="10s") as lease,
+        await client.acquire(LEASE, "bob", duration=LONG_LEASE) as lease,
     ):
         assert lease.term == 2
 
@@ -72,7 +73,7 @@ async def test_removed_member_exits_with_code_79(quorum: LocalQuorum) -> None:
     """The holder keeps its lease, and repeating the removal by UUID has no further effect."""
     removed = quorum.nodes[0]
     async with leaderlease.connect(quorum.endpoints[1:]) as client, leaderlease.connect(quorum.endpoints) as its:
-        lease = await its.acquire(LEASE, "alice", duration="10s")
+        lease = await its.acquire(LEASE, "alice", duration=LONG_LEASE)
         uuid = next(node.uuid for node in (await client.quorum.members()).nodes if node.name == removed.name)
         assert (await client.quorum.remove(uuid, dry_run=True)).epoch == 1
         for _ in range(2):
@@ -95,10 +96,10 @@ def test_removed_member_rejoins_as_a_learner_if_the_replace_damaged_flag_is_set(
 
 def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: LocalQuorum) -> None:
     """A lease that was removed by compaction still gets a higher term when it is acquired again."""
-    with blocking.connect(quorum.endpoints) as client, client.acquire(LEASE, "alice", duration="10s") as held:
+    with blocking.connect(quorum.endpoints) as client, client.acquire(LEASE, "alice", duration=LONG_LEASE) as held:
         until_stored(quorum.nodes, LEASE, held.term)
         for number in range(5):
-            with client.acquire(f"jobs/job-{number}", "bob", duration="10s") as job:
+            with client.acquire(f"jobs/job-{number}", "bob", duration=LONG_LEASE) as job:
                 until_stored(quorum.nodes, job.name, job.term)
         assert client.quorum.compact(dry_run=True).epoch == 1
         looks: list[Members] = []
@@ -106,7 +107,7 @@ def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: LocalQuoru
         assert (looks[0].step, looks[0].vacant) == ("copying", 5)
         assert (done.epoch, done.vacant, done.floor) == (2, 0, 1)
         assert client.verify(LEASE, held.term)
-        with client.acquire("jobs/job-0", "bob", duration="10s") as again:
+        with client.acquire("jobs/job-0", "bob", duration=LONG_LEASE) as again:
             assert again.term == 2
 
 

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import SHORT_LEASE, SHORT_LEASE_S
+from support.waiting import PATIENCE_S
 
 LEASE = "shop/billing"
 
@@ -14,16 +16,18 @@ async def test_holder_keeps_its_lease_when_it_reconnects_to_a_node_with_a_waitin
     with LocalQuorum(tmp_path) as quorum:
         first, second, third = quorum.endpoints
         async with leaderlease.connect([first, second, third]) as holder, leaderlease.connect([second]) as other:
-            lease = await holder.acquire(LEASE, "alice", duration="2s")
+            lease = await holder.acquire(LEASE, "alice", duration=SHORT_LEASE)
             # The node is busy with this queued candidate when the holder arrives.
-            waiting = asyncio.create_task(other.acquire(LEASE, "bob", duration="2s"))
-            assert not await other.try_acquire(LEASE, "charlie", duration="2s")
+            waiting = asyncio.create_task(other.acquire(LEASE, "bob", duration=SHORT_LEASE))
+            assert not await other.try_acquire(LEASE, "charlie", duration=SHORT_LEASE)
             quorum.kill(quorum.nodes[0])
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(PATIENCE_S):
                 while holder.endpoint != second:  # noqa: ASYNC110 (a client sets no event)
                     await asyncio.sleep(0.01)
             # Longer than the lease lasts without a renewal.
-            _, pending = await asyncio.wait({asyncio.create_task(lease.lost.wait()), waiting}, timeout=2.5)
+            _, pending = await asyncio.wait(
+                {asyncio.create_task(lease.lost.wait()), waiting}, timeout=SHORT_LEASE_S + 0.5
+            )
             for task in pending:
                 task.cancel()
             assert not lease.lost.is_set(), lease.reason

@@ -17,6 +17,7 @@ from leaderlease.wire import session as wire
 from leaderlease.wire.codec import PEER
 from support import messages as said
 from support.certificates import issue_files
+from support.durations import LONG_LEASE
 from support.refusals import raises
 from support.waiting import PATIENCE_S
 from support.wrappers import Runs, next_line
@@ -58,15 +59,15 @@ async def test_pod_can_acquire_only_leases_for_which_it_is_authorized(secured: S
             pass
     async with secured.admin() as admin:
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
-        await admin.declare("shop/billing", duration="1s", service_accounts=["billing"], pods=["uid-1"])
-        await admin.declare("shop/others", duration="1s", service_accounts=["others"])
+        await admin.declare("shop/billing", duration=LONG_LEASE, service_accounts=["billing"], pods=["uid-1"])
+        await admin.declare("shop/others", duration=LONG_LEASE, service_accounts=["others"])
         async with secured.pod(good) as pod:
-            lease = await pod.acquire("shop/billing", "billing-1", timeout=10)
+            lease = await pod.acquire("shop/billing", "billing-1", timeout=PATIENCE_S)
             assert await pod.verify("shop/billing", lease.term)
             with raises(leaderlease.LeaseRefused, "shop/others", "billing"):
-                await pod.acquire("shop/others", "billing-1", timeout=10)
+                await pod.acquire("shop/others", "billing-1", timeout=PATIENCE_S)
             with pytest.raises(leaderlease.LeaseRefused, match=OWN_NAMESPACE):
-                await pod.acquire("bank/vault", "billing-1", timeout=10)
+                await pod.acquire("bank/vault", "billing-1", timeout=PATIENCE_S)
             with pytest.raises(leaderlease.LeaseRefused, match=ADMINISTRATOR):
                 await pod.declare("shop/billing", duration="2s")
             seen = await pod.get("shop/billing")
@@ -103,14 +104,14 @@ async def test_token_verification_keys_survive_restart_of_all_nodes(secured: Sec
     """The token verification keys are stored in a replicated register, like all other state."""
     async with secured.admin() as admin:
         await admin.set_keys(ISSUER, "leaderlease", jwks(k1=KEY))
-        await admin.declare("shop/again", duration="1s")
+        await admin.declare("shop/again", duration=LONG_LEASE)
     for node in secured.quorum.nodes:
         secured.quorum.kill(node)
     for node in secured.quorum.nodes:
         secured.quorum.start_node(node)
     secured.quorum.wait_ready()
     async with secured.pod(token(now_s=time.time())) as pod:
-        assert await pod.acquire("shop/again", "billing-1", timeout=10)
+        assert await pod.acquire("shop/again", "billing-1", timeout=PATIENCE_S)
 
 
 async def test_tokens_from_old_and_new_issuer_are_accepted_after_issuer_change(secured: Secured) -> None:

@@ -105,6 +105,7 @@ async def test_stalled_tls_handshake_is_closed_after_hello_timeout(
             peers=(("a", "127.0.0.1:0"),),
             cluster=CLUSTER,
             bootstrap=True,
+            listen_s=0,
             listen_client=client,
             listen_peer="127.0.0.1:0",
             **{name: tmp_path / name for name in files},

@@ -25,6 +25,7 @@ def _config(data: Path, name: str = "n1", cluster: str = CLUSTER) -> NodeConfig:
         peers=((name, "127.0.0.1:1"),),
         cluster=cluster,
         bootstrap=True,
+        listen_s=0,
         listen_client="127.0.0.1:0",
         listen_peer="127.0.0.1:0",
         listen_http="",

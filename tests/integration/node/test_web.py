@@ -19,20 +19,25 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
 from leaderlease.node.web import Web
+from support.durations import LONG_LEASE
 from support.program import free_ports
 from support.refusals import names
+from support.waiting import PATIENCE_S, until, until_async
 
 
 @pytest.fixture(scope="module")
 def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
+        until("the first node hears from all", lambda: read(made, "/v1/quorum")["members_healthy"] == 3)
         yield made
 
 
 def fetch(quorum: LocalQuorum, path: str) -> tuple[int, str]:
     """Send a GET request to the first node and return the status and body."""
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{quorum.nodes[0].http_port}{path}", timeout=10) as answer:
+        with urllib.request.urlopen(
+            f"http://127.0.0.1:{quorum.nodes[0].http_port}{path}", timeout=PATIENCE_S
+        ) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         with error:
@@ -41,7 +46,7 @@ def fetch(quorum: LocalQuorum, path: str) -> tuple[int, str]:
 
 def readiness(port: int) -> str:
     """Return the body of ``/readyz``, regardless of the status code."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
     try:
         connection.request("GET", "/readyz")
         return connection.getresponse().read().decode()
@@ -73,6 +78,7 @@ async def test_node_is_not_ready_until_client_port_is_open(tmp_path: Path, monke
         peers=(("a", "127.0.0.1:0"),),
         cluster=str(uuid.uuid4()),
         bootstrap=True,
+        listen_s=0,
         listen_client="127.0.0.1:0",
         listen_peer="127.0.0.1:0",
         listen_http=address,
@@ -113,7 +119,10 @@ def test_quorum_endpoint_returns_json_objects_with_named_fields(quorum: LocalQuo
 
 async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -> None:
     """Listing uses one node's data, and fetching one lease uses a quorum read. The metrics omit the nonce too (H19)."""
-    async with leaderlease.connect(quorum.endpoints) as client, client.lead("shop/billing", "alice") as lease:
+    async with (
+        leaderlease.connect(quorum.endpoints) as client,
+        client.lead("shop/billing", "alice", duration=LONG_LEASE) as lease,
+    ):
         status, body = fetch(quorum, "/v1/leases/shop/billing")
         one = json.loads(body)
         assert (status, one["state"], one["term"], one["holder"]) == (
@@ -122,7 +131,7 @@ async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -
             lease.term,
             {"name": "alice", "pod_uid": ""},
         )
-        listed = read(quorum, "/v1/leases?prefix=shop/")
+        listed = await until_async(lambda: (page := read(quorum, "/v1/leases?prefix=shop/"))["items"] and page)
         assert [item["name"] for item in listed["items"]] == ["shop/billing"]
         assert lease.nonce not in body + json.dumps(listed) + fetch(quorum, "/metrics")[1]
 
@@ -148,7 +157,7 @@ def test_lease_endpoint_rejects_write_methods(quorum: LocalQuorum) -> None:
     for method in ("POST", "PUT", "DELETE"):
         request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/leases/shop/billing", b"{}", method=method)
         with pytest.raises(urllib.error.HTTPError) as refused:
-            urllib.request.urlopen(request, timeout=10)
+            urllib.request.urlopen(request, timeout=PATIENCE_S)
         with refused.value as answer:
             assert answer.code == 405
 
@@ -167,7 +176,7 @@ def test_membership_endpoint_rejects_requests_with_invalid_headers_or_body(
     quorum: LocalQuorum, host: str, kind: str, body: dict[str, Any], status: int, what: str
 ) -> None:
     """The checks on the Host and Content-Type headers prevent a web page from sending this request."""
-    connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=10)
+    connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=PATIENCE_S)
     try:
         headers = {"Host": f"{host}:{quorum.nodes[0].http_port}", "Content-Type": kind}
         connection.request("POST", "/v1/members", json.dumps(body), headers)
@@ -186,7 +195,12 @@ def test_unknown_query_parameters_are_ignored(quorum: LocalQuorum, path: str, qu
 
 
 async def test_prefix_filter_still_applies_with_unknown_parameter(quorum: LocalQuorum) -> None:
-    async with leaderlease.connect(quorum.endpoints) as client, client.lead("one/a", "x"), client.lead("two/a", "x"):
+    async with (
+        leaderlease.connect(quorum.endpoints) as client,
+        client.lead("one/a", "x", duration=LONG_LEASE),
+        client.lead("two/a", "x", duration=LONG_LEASE),
+    ):
+        await until_async(lambda: {"one/a", "two/a"} <= {item["name"] for item in read(quorum, "/v1/leases")["items"]})
         assert [item["name"] for item in read(quorum, "/v1/leases?_=1&prefix=one/")["items"]] == ["one/a"]
         assert read(quorum, "/v1/leases/two/a?_=1")["state"] == "held"
 
@@ -194,7 +208,7 @@ async def test_prefix_filter_still_applies_with_unknown_parameter(quorum: LocalQ
 @pytest.mark.parametrize(("query", "status"), [("dry_run=true", 400), ("dryRun=All", 400), ("_=1", 200)])
 def test_membership_change_rejects_dry_run_query_parameter(quorum: LocalQuorum, query: str, status: int) -> None:
     """A dry run can only be requested in the body, so ignoring the query parameter would apply a real change."""
-    connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=10)
+    connection = http.client.HTTPConnection("127.0.0.1", quorum.nodes[0].http_port, timeout=PATIENCE_S)
     try:
         connection.request("POST", f"/v1/members?{query}", "{}", {"Content-Type": "application/json"})
         assert connection.getresponse().status == status

@@ -9,6 +9,7 @@ import pytest
 
 from leaderlease.local.quorum import LocalQuorum
 from support.dashboard import CHART_FILES
+from support.durations import SHORT_LEASE
 from support.endpoints import LeaseEndpoints
 from support.prometheus import Prometheus
 from support.sidecars import Sidecars
@@ -44,7 +45,7 @@ def _see(prometheus: Prometheus, count: int, selector: str) -> None:
     prometheus.until(f"{count} scrapes of {selector}", lambda: prometheus.query(expression))
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
     """Start the monitored system, kill the leading sidecar, and wait until Prometheus has recorded the failover.
 
@@ -58,8 +59,8 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
         contextlib.closing(LeaseEndpoints(folder, quorum.endpoints)) as endpoints,
         contextlib.ExitStack() as stack,
     ):
-        health = ("--health", f"http://127.0.0.1:{quorum.nodes[0].http_port}/livez", "--duration", "1s")
-        first = sidecars.start("billing-0", "billing", *health)
+        health = ("--health", f"http://127.0.0.1:{quorum.nodes[0].http_port}/livez", "--health-timeout", "30")
+        first = sidecars.start("billing-0", "billing", *health, "--duration", SHORT_LEASE)
         first.until_leader()
         second = sidecars.start("billing-1", "billing", *health)
         second.until_state("waiting")

@@ -21,6 +21,7 @@ def _single(tmp_path: Path) -> NodeConfig:
         peers=(("n1", "127.0.0.1:1"),),
         cluster=CLUSTER,
         bootstrap=True,
+        listen_s=0,
         listen_client="127.0.0.1:0",
         listen_peer="127.0.0.1:0",
         listen_http="",

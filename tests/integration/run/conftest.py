@@ -25,6 +25,7 @@ def paused(runs: Runs, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cal
 @pytest.fixture
 def recipes(runs: Runs, tmp_path: Path) -> Iterator[Recipes]:
     """A runner for the command lines in the documentation."""
+    runs.declare()
     made = Recipes(runs, tmp_path)
     yield made
     made.close()

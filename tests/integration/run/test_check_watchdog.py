@@ -55,7 +55,7 @@ async def test_daemon_started_by_a_health_check_is_killed_before_the_check_retur
 def test_daemon_started_by_hanging_health_check_is_killed(sidecars: Sidecars, tmp_path: Path, is_killed: bool) -> None:
     pids, script = tmp_path / "pids", tmp_path / "check"
     script.write_text(_script(pids, "sleep 1000"))
-    times = ("--health-period", "1m", "--health-timeout", "1m" if is_killed else "1s", "--health-failures", "1")
+    times = ("--health-period", "1m", "--health-timeout", "1m" if is_killed else "3s", "--health-failures", "1")
     sidecar = sidecars.start("pod-a", "daemons", "--health", f"exec:sh {script}", *times)
     until("the daemon runs", lambda: pids.exists() and pids.read_text())
     if is_killed:
@@ -63,7 +63,7 @@ def test_daemon_started_by_hanging_health_check_is_killed(sidecars: Sidecars, tm
         sidecar.kill()
         until("all have ended", lambda: not any(map(is_alive, below)))
     else:
-        until("the check has failed", lambda: "no answer within 1 s" in sidecar.document()["reason"])
+        until("the check has failed", lambda: "no answer within 3 s" in sidecar.document()["reason"])
         assert len(descendants(sidecar.process.pid)) == 1
     assert _left(pids) == []
 

@@ -66,17 +66,18 @@ def test_wrapper_returns_command_exit_code_and_releases_lease(runs: Runs) -> Non
 
 def test_command_gets_lease_variables_and_inherits_stdio(runs: Runs) -> None:
     script = 'read line; echo "$line $LEASE_NAME $LEASE_TERM $LEASE_DEADLINE $1"'
-    process = runs.start("sh", "-c", script, "sh", "--once", options=("--duration", "2s"), stdin=subprocess.PIPE)
+    process = runs.start("sh", "-c", script, "sh", "--once", stdin=subprocess.PIPE)
     before_ms = boot_ms()
     out, err = process.communicate("hello\n", timeout=PATIENCE_S)
     word, name, term, deadline, argument = out.split()
     assert (word, name, term, argument) == ("hello", runs.lease, "1", "--once"), err
-    assert before_ms < int(deadline) < boot_ms() + 2000
+    assert before_ms < int(deadline) < boot_ms() + 60_000
 
 
 def test_status_file_is_updated_on_renewal_and_removed_on_exit(runs: Runs) -> None:
     file = runs.directory / "status.json"
-    process = runs.start("sleep", "60", options=("--duration", "400ms", "--status-file", str(file), "--quiet"))
+    runs.declare(retry_period="200ms")
+    process = runs.start("sleep", "60", options=("--status-file", str(file), "--quiet"))
     first = json.loads(until("a status file", file.exists) and file.read_text())
     identity = f"{os.uname().nodename}-{process.pid}"
     deadline_ms = first["deadline_ms"]
@@ -93,23 +94,28 @@ def test_status_file_write_failure_is_logged_once(runs: Runs) -> None:
     folder = runs.directory / "status"
     folder.mkdir()
     file = folder / "status.json"
-    process = runs.start("sleep", "60", options=("--duration", "400ms", "--status-file", str(file), "--quiet"))
+    runs.declare(retry_period="200ms")
+    log = runs.directory / "log"
+    with log.open("w") as stderr:
+        process = runs.start("sleep", "60", options=("--status-file", str(file), "--quiet"), stderr=stderr)
     until("a status file", file.exists)
     away = folder.rename(runs.directory / "away")
+    until("a write has failed", log.read_text)
     before = renewals(runs.quorum)
-    until("renewals", lambda: renewals(runs.quorum) > before + 5)
+    until("more writes are due", lambda: renewals(runs.quorum) > before + 15)
     old = (away / file.name).read_text()
     away.rename(folder)
     until("it follows", lambda: file.read_text() != old)
     process.terminate()
-    code, _, err = end(process)
+    code, err = end(process)[0], log.read_text()
     assert (code, len(err.splitlines())) == (143, 1), err
     names(err, "--status-file", str(file))
 
 
 def test_status_file_is_removed_when_writes_fail_and_recreated_when_they_succeed(runs: Runs) -> None:
     file = runs.directory / "status.json"
-    process = runs.start("sleep", "60", options=("--duration", "2s", "--status-file", str(file)))
+    runs.declare(retry_period="200ms")
+    process = runs.start("sleep", "60", options=("--status-file", str(file)))
     until("a status file", file.exists)
     limits = resource.prlimit(process.pid, resource.RLIMIT_FSIZE)
     resource.prlimit(process.pid, resource.RLIMIT_FSIZE, (0, limits[1]))
@@ -156,7 +162,7 @@ def test_child_processes_of_command_receive_sigterm_but_not_reload_signals(runs:
 
 def test_wrapper_and_watchdog_stay_within_memory_budget(runs: Runs) -> None:
     """Memory use matters because the wrapper runs in every pod."""
-    process = runs.start("sh", "-c", "echo ready; sleep 60", options=("--duration", "300ms"))
+    process = runs.start("sh", "-c", "echo ready; sleep 60")
     next_line(process)
     for pid in (process.pid, *children(process.pid)):
         status = Path(f"/proc/{pid}/status").read_text()
@@ -261,7 +267,7 @@ def sockets(pid: int) -> bool:
 
 
 def test_wrapper_exits_69_if_no_node_is_reachable_before_the_timeout(runs: Runs) -> None:
-    code, _, err = end(runs.start("true", options=("--endpoints", "127.0.0.1:1", "--wait", "0.2")))
+    code, _, err = end(runs.start("true", options=("--endpoints", "127.0.0.1:1", "--wait", "3")))
     assert code == 69
     names(err, "127.0.0.1:1", said.REFUSED)
 
@@ -270,6 +276,7 @@ def test_wrapper_exits_69_if_no_node_is_reachable_before_the_timeout(runs: Runs)
 
 
 def test_interactive_command_exits_on_ctrl_c_but_ignores_ctrl_z(runs: Runs) -> None:
+    runs.declare()
     leader, terminal = os.openpty()
     shell = "import fcntl, os, sys, termios; fcntl.ioctl(0, termios.TIOCSCTTY, 0); os.execv(sys.argv[1], sys.argv[1:])"
     run = [sys.executable, "-m", "leaderlease", "run", "--quiet", "--lease", runs.lease, "--"]

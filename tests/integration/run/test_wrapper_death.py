@@ -86,7 +86,7 @@ def test_lease_is_not_released_by_default_when_wrapper_is_killed(runs: Runs) -> 
 def test_watchdog_does_not_release_permanent_lock_or_lease_with_lock_delay(
     runs: Runs, duration: str, lock_delay: str | int, why: str
 ) -> None:
-    runs.ask(lambda client: client.declare(runs.lease, duration=duration, lock_delay=lock_delay))
+    runs.declare(duration=duration, lock_delay=lock_delay)
     names(kill(working(runs, FLAG)), FLAG, why)
     assert not is_free(runs)
 

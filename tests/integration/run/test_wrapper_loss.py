@@ -62,7 +62,8 @@ def test_command_gets_sigterm_on_lease_loss_and_restarts_after_reelection(
     runs: Runs, paused: Callable[[], None]
 ) -> None:
     script = "trap 'echo \"ended $LEASE_TERM\"; exit 9' TERM; echo ready; while :; do sleep 0.01; done"
-    process = runs.start(*SHELL, script, options=("--duration", "1s"))
+    runs.declare(renew_deadline="3s", retry_period="200ms")
+    process = runs.start(*SHELL, script)
     assert next_line(process) == "ready"
     paused()
     assert next_line(process) == "ended 1"
@@ -77,7 +78,9 @@ def test_command_gets_sigterm_on_lease_loss_and_restarts_after_reelection(
 def test_watchdog_sends_sigterm_while_wrapper_is_stopped(runs: Runs) -> None:
     """Once resumed, the wrapper reports a lost lease (exit code 76), even though the command exited with 0."""
     script = "trap 'echo ended; exit 0' TERM; echo ready; while :; do sleep 0.01; done"
-    process = runs.start(*SHELL, script, options=("--duration", "1s", "--once"))
+    # The early deadline leaves the command 3 s between the watchdog's SIGTERM and its SIGKILL.
+    runs.declare(duration="10s", renew_deadline="3s", retry_period="200ms")
+    process = runs.start(*SHELL, script, options=("--once",))
     assert next_line(process) == "ready"
     process.send_signal(signal.SIGSTOP)
     assert next_line(process) == "ended"
@@ -114,7 +117,7 @@ def test_command_is_stopped_when_its_permanent_lock_is_revoked(runs: Runs) -> No
 def test_command_is_killed_when_watchdog_dies(runs: Runs) -> None:
     """Only the watchdog can enforce the deadline, so the command is killed and the lease is left to expire."""
     path = runs.directory / "work"
-    process = runs.worker(path, options=("--duration", "1s"))
+    process = runs.worker(path, options=("--duration", "1h"))
     until("work", lambda: worked(path))
     (watchdog,) = children(process.pid)
     (command,) = children(watchdog)

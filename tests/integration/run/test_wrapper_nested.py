@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE
 from support.refusals import names
 from support.waiting import PATIENCE_S
 from support.wrappers import SHELL, Runs, end, next_line
@@ -18,7 +19,19 @@ WARNING = "leaderlease: warning: "
 
 def inner(lease: str, *options: str) -> list[str]:
     """Return the arguments of a quiet `leaderlease run`, without the command."""
-    return [sys.executable, "-m", "leaderlease", "run", "-q", "--lease", lease, *options, "--"]
+    return [
+        sys.executable,
+        "-m",
+        "leaderlease",
+        "run",
+        "-q",
+        "--lease",
+        lease,
+        "--duration",
+        LONG_LEASE,
+        *options,
+        "--",
+    ]
 
 
 @pytest.mark.parametrize("is_through_another", [False, True])
@@ -30,7 +43,7 @@ def test_inner_run_warns_when_outer_run_holds_same_lease(runs: Runs, is_through_
     assert outer.poll() is None
 
 
-@pytest.mark.parametrize("wait", ["0", "2s"])
+@pytest.mark.parametrize("wait", ["0", "5s"])
 def test_nested_run_exits_75_when_its_wait_for_the_lease_times_out(runs: Runs, wait: str) -> None:
     code, _, err = end(runs.start(*inner(runs.lease, "--wait", wait), "true", options=("-q",)))
     assert (code, err.count(WARNING)) == (75, 1), err

@@ -80,7 +80,7 @@ def adopts(request: pytest.FixtureRequest) -> Iterator[None]:
 def test_suspended_watchdog_still_kills_the_command_when_the_wrapper_dies(runs: Runs) -> None:
     """The kernel resumes the watchdog, which then kills the command and its daemon."""
     path = runs.directory / "work"
-    process = runs.worker(path, "daemon", options=("--duration", "30s"))
+    process = runs.worker(path, "daemon", options=("--duration", "1h"))
     until("work", lambda: worked(path))
     below = descendants(process.pid)
     # Stop the wrapper first, so that it does not resume the watchdog itself.
@@ -92,7 +92,7 @@ def test_suspended_watchdog_still_kills_the_command_when_the_wrapper_dies(runs: 
 
 def test_wrapper_kills_daemons_when_watchdog_is_killed(runs: Runs) -> None:
     path = runs.directory / "work"
-    process = runs.worker(path, "daemon", options=("--duration", "30s"))
+    process = runs.worker(path, "daemon", options=("--duration", "1h"))
     until("work", lambda: worked(path))
     watchdog, *below = descendants(process.pid)
     os.kill(watchdog, signal.SIGKILL)
@@ -141,6 +141,7 @@ def test_wrapper_exits_on_sigterm_even_if_its_parent_blocked_or_ignored_signals(
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
 def test_command_runs_with_closed_standard_streams(runs: Runs, closed: str) -> None:
     """A socket must not take over file descriptor 0, 1 or 2."""
+    runs.declare()
     file = runs.directory / "streams"
     look = f"readlink /proc/self/fd/0 /proc/self/fd/1 /proc/self/fd/2 > {file}; exit 7"
     script = f'exec "$@" {closed}'

@@ -12,17 +12,19 @@ from typing import Any
 
 import pytest
 
+from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support import messages as said
 from support.commands import Ran
+from support.durations import LONG_LEASE, SHORT_LEASE, SHORT_LEASE_S
 from support.processes import boot_ms
-from support.refusals import names, refused
+from support.refusals import refused
 from support.sidecars import Sidecar, Sidecars
-from support.waiting import until
+from support.waiting import PATIENCE_S, until
 
-D1 = ("--duration", "1s")
-QUICK = ("--duration", "500ms", "--stale-after", "2")
-GATE = ("--health-period", "0.1", "--health-timeout", "5", "--health-failures", "2", "--step-down-grace", "0.3")
+SHORT = ("--duration", SHORT_LEASE)
+QUICK_HANDOVER = ("--step-down-grace", "0.2", "--max-remaining", "1")
+GATE = ("--health-period", "0.1", "--health-timeout", "30", "--health-failures", "2")
 
 
 def _file(sidecar: Sidecar) -> dict[str, Any]:
@@ -30,15 +32,10 @@ def _file(sidecar: Sidecar) -> dict[str, Any]:
     return found
 
 
-def _nonce(sidecar: Sidecar) -> str:
-    (record,) = until("the nonce is recorded", lambda: list(sidecar.state.glob("*.nonce")))
-    return str(json.loads(record.read_text())["nonce"])
-
-
 def test_standby_takes_over_when_leader_is_killed(sidecars: Sidecars) -> None:
-    first = sidecars.start("pod-a", "kill", *D1)
+    first = sidecars.start("pod-a", "kill", *SHORT)
     term = first.until_leader()["term"]
-    second = sidecars.start("pod-b", "kill", *D1)
+    second = sidecars.start("pod-b", "kill")
     seen = until("the standby names the leader", lambda: (d := second.document())["leader"] == "pod-a" and d)
     assert (seen["is_leader"], seen["term"], seen["token"], seen["remaining_ms"]) == (False, term, None, 0)
     assert second.ask("GET", "/leader").status == 503
@@ -48,34 +45,42 @@ def test_standby_takes_over_when_leader_is_killed(sidecars: Sidecars) -> None:
 
 
 def test_restarted_sidecar_keeps_lease_and_term(sidecars: Sidecars) -> None:
-    sidecar = sidecars.start("pod-a", "restart", "--duration", "10s")
+    sidecar = sidecars.start("pod-a", "restart")
     term = sidecar.until_leader()["term"]
-    nonce = _nonce(sidecar)
-    sidecars.start("pod-b", "restart", "--duration", "10s")
+    nonce = sidecar.until_saved(term)["nonce"]
+    sidecars.start("pod-b", "restart")
     sidecar.until_file(is_leader=True)
     sidecar.kill()
     assert _file(sidecar)["is_leader"]
     sidecar.start()
     assert sidecar.until_leader()["term"] == term
-    assert _nonce(sidecar) == nonce
+    assert sidecar.until_saved(term)["nonce"] == nonce
 
 
 def test_sidecar_restarted_after_lease_expiry_gets_new_term(sidecars: Sidecars) -> None:
     """An expired nonce is never reused, even if no other candidate took the lease (H18)."""
-    sidecar = sidecars.start("pod-a", "late", *QUICK)
+    sidecar = sidecars.start("pod-a", "late", *SHORT)
     term = sidecar.until_leader()["term"]
-    nonce = _nonce(sidecar)
+    nonce = sidecar.until_saved(term)["nonce"]
     sidecar.until_file(is_leader=True)
     sidecar.kill()
     until("what the file promised has passed", lambda: boot_ms() > _file(sidecar)["valid_until_boottime_ms"])
     sidecar.start()
     assert sidecar.until_leader()["term"] == term + 1
-    until("a new nonce is recorded", lambda: _nonce(sidecar) != nonce)
+    assert sidecar.until_saved(term + 1)["nonce"] != nonce
 
 
 def test_nonce_of_a_released_lease_is_not_reused(sidecars: Sidecars) -> None:
-    sidecar = sidecars.start("pod-a", "released", "--duration", "10s")
+    """The lease is paused meanwhile, so that the first process cannot be elected again before it is killed."""
+
+    def declare(mode: str) -> None:
+        with blocking.connect(sidecars.endpoints, timeout=PATIENCE_S) as client:
+            client.declare("test/released", duration=LONG_LEASE, mode=mode)
+
+    sidecar = sidecars.start("pod-a", "released")
     term = sidecar.until_leader()["term"]
+    sidecar.until_saved(term)
+    declare("Paused")
     assert sidecar.ask("POST", "/v1/leases/released/release").json == {
         "lease": "test/released",
         "released": True,
@@ -83,6 +88,7 @@ def test_nonce_of_a_released_lease_is_not_reused(sidecars: Sidecars) -> None:
     }
     until("the nonce is erased", lambda: not list(sidecar.state.glob("*.nonce")))
     sidecar.kill()
+    declare("Active")
     sidecar.start()
     assert sidecar.until_leader()["term"] == term + 1
 
@@ -100,7 +106,7 @@ def test_second_sidecar_with_same_state_directory_exits_with_error(sidecars: Sid
 def test_sidecar_releases_lease_removes_leader_file_and_exits_0_on_sigterm(sidecars: Sidecars) -> None:
     first = sidecars.start("pod-a", "term", "--duration", "10m", "--max-remaining", "1")
     term = first.until_leader()["term"]
-    second = sidecars.start("pod-b", "term", "--duration", "30s")
+    second = sidecars.start("pod-b", "term")
     second.until_state("waiting")
     assert first.stop() == 0
     assert not first.file.exists()
@@ -115,28 +121,28 @@ def app() -> Iterator[socket.socket]:
 
 
 def test_draining_sidecar_keeps_lease_until_application_port_closes(sidecars: Sidecars, app: socket.socket) -> None:
-    first = sidecars.start("pod-a", "drain", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}")
+    first = sidecars.start("pod-a", "drain", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}")
     first.until_leader()
-    second = sidecars.start("pod-b", "drain", "--duration", "30s")
+    second = sidecars.start("pod-b", "drain")
     assert first.process is not None
     first.process.terminate()
     until("the signal has arrived", lambda: said.CAMPAIGNS_END in first.log.read_text())
     # The sidecar probes the application ten times per second.
-    app.settimeout(10)
+    app.settimeout(PATIENCE_S)
     app.accept()[0].close()
     assert first.is_leader()
     assert not second.is_leader()
     app.close()
-    assert first.process.wait(10) == 0
+    assert first.exit_code() == 0
     second.until_leader()
 
 
 def test_sidecar_exits_without_releasing_lease_when_drain_times_out(sidecars: Sidecars, app: socket.socket) -> None:
     """The application is still running, so the standby must wait until the lease expires."""
-    options = ("--duration", "2s", "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}", "--drain-timeout", "0.2")
+    options = (*SHORT, "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}", "--drain-timeout", "0.2")
     first = sidecars.start("pod-a", "stuck", *options)
     first.until_leader()
-    second = sidecars.start("pod-b", "stuck", "--duration", "2s")
+    second = sidecars.start("pod-b", "stuck")
     until("the standby knows who leads", lambda: second.document()["leader"] == "pod-a")
     promised_until_ms = first.until_file(is_leader=True)["valid_until_boottime_ms"]
     assert first.stop() == 0
@@ -147,17 +153,17 @@ def test_sidecar_exits_without_releasing_lease_when_drain_times_out(sidecars: Si
 
 def test_unhealthy_leader_steps_down_and_campaigns_only_after_recovery(sidecars: Sidecars, tmp_path: Path) -> None:
     healthy = tmp_path / "healthy"
-    first = sidecars.start("pod-a", "gate", *D1, "--health", f"exec:test -e {healthy}", *GATE)
+    first = sidecars.start("pod-a", "gate", *QUICK_HANDOVER, "--health", f"exec:test -e {healthy}", *GATE)
     first.until_state("unhealthy")
     healthy.touch()
     term = first.until_leader()["term"]
-    second = sidecars.start("pod-b", "gate", *D1)
+    second = sidecars.start("pod-b", "gate", *QUICK_HANDOVER)
     second.until_state("waiting")
     healthy.unlink()
     assert second.until_leader()["term"] == term + 1
     reason = first.until_state("unhealthy")["reason"]
     assert reason == "test exited with 1"
-    second.kill()
+    assert second.stop() == 0
     until("the lease is free, and the failing candidate does not take it", lambda: first.document()["leader"] == "")
     healthy.touch()
     assert first.until_leader()["term"] == term + 2
@@ -165,9 +171,9 @@ def test_unhealthy_leader_steps_down_and_campaigns_only_after_recovery(sidecars:
 
 def test_successor_is_not_elected_until_the_application_releases_the_lease(sidecars: Sidecars) -> None:
     """When asked to step down, the sidecar stops leading at once but keeps the lease during the grace period (H23)."""
-    first = sidecars.start("pod-a", "grace", "--duration", "30s", "--step-down-grace", "60")
+    first = sidecars.start("pod-a", "grace", "--step-down-grace", "60")
     term = first.until_leader()["term"]
-    second = sidecars.start("pod-b", "grace", "--duration", "30s")
+    second = sidecars.start("pod-b", "grace")
     second.until_state("waiting")
     assert first.ask("POST", "/v1/leases/grace/step-down").status == 202
     after = first.document()
@@ -181,20 +187,19 @@ def test_successor_is_not_elected_until_the_application_releases_the_lease(sidec
 
 def test_lease_can_be_transferred_to_a_named_successor_through_a_standby(sidecars: Sidecars) -> None:
     """The named successor wins even though another candidate has waited longer."""
-    options = ("--duration", "30s", "--step-down-grace", "0.2", "--max-remaining", "1")
-    first = sidecars.start("pod-a", "transfer", *options)
+    first = sidecars.start("pod-a", "transfer", *QUICK_HANDOVER)
     term = first.until_leader()["term"]
-    sidecars.start("pod-b", "transfer", *options).until_state("waiting")
-    third = sidecars.start("pod-c", "transfer", *options)
+    sidecars.start("pod-b", "transfer", *QUICK_HANDOVER).until_state("waiting")
+    third = sidecars.start("pod-c", "transfer", *QUICK_HANDOVER)
     until("the third one is connected", lambda: third.document()["leader"] == "pod-a")
     assert third.ask("POST", "/v1/leases/transfer/transfer", '{"successor": "pod-c"}').status == 202
     assert third.until_leader()["term"] == term + 1
-    names(first.log.read_text(), "pod-c")
+    until("the log names the successor", lambda: "pod-c" in first.output)
 
 
 def test_pod_of_newest_replicaset_is_preferred_as_successor(sidecars: Sidecars) -> None:
     """A pod of the new ReplicaSet wins even though a pod of the old one has waited longer."""
-    options = ("--duration", "30s", "--max-remaining", "1", "--successor-preference", "newest-replicaset")
+    options = (*QUICK_HANDOVER, "--successor-preference", "newest-replicaset")
     first = sidecars.start("app-old11-aaaaa", "rollout", *options)
     first.until_leader()
     for pod in ("app-old11-bbbbb", "app-new22-ccccc"):
@@ -205,7 +210,7 @@ def test_pod_of_newest_replicaset_is_preferred_as_successor(sidecars: Sidecars) 
 
 
 def test_sidecar_holds_and_reports_multiple_leases(sidecars: Sidecars) -> None:
-    sidecar = sidecars.start("pod-a", "one", "--lease", "two", *D1)
+    sidecar = sidecars.start("pod-a", "one", "--lease", "two")
     for lease in ("one", "two"):
         until(lease, lambda: sidecar.document(lease)["is_leader"])  # noqa: B023
     listed = sidecar.ask("GET", "/v1/leases").json["leases"]
@@ -220,16 +225,16 @@ def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None
         LocalQuorum(tmp_path / "quorum", 3) as quorum,
         contextlib.closing(Sidecars(tmp_path, quorum.endpoints)) as sidecars,
     ):
-        leader = sidecars.start("pod-a", "lonely", *QUICK)
+        leader = sidecars.start("pod-a", "lonely", *SHORT, "--stale-after", "2")
         term = leader.until_leader()["term"]
-        standby = sidecars.start("pod-b", "lonely", *QUICK)
+        standby = sidecars.start("pod-b", "lonely", *SHORT, "--stale-after", "2")
         until("the standby knows who leads", lambda: standby.document()["leader"] == "pod-a")
         for node in quorum.nodes:
             quorum.kill(node)
         stopped_ms = boot_ms()
         asked_ms = stopped_ms
         while leader.ask("GET", "/leader").status == 200:
-            assert asked_ms < stopped_ms + 500, "leadership was reported beyond the lease duration"
+            assert asked_ms < stopped_ms + SHORT_LEASE_S * 1_000, "leadership was reported beyond the lease duration"
             asked_ms = boot_ms()
         for sidecar in (leader, standby):
             stale = until("stale", lambda: (r := sidecar.ask("GET", "/")).status == 503 and r.json)  # noqa: B023
@@ -304,3 +309,4 @@ def test_identity_and_namespace_default_to_downward_api_variables(sidecars: Side
         finally:
             process.kill()
     assert (found["lease"], found["identity"], found["leader"]) == ("shop/downward", "pod-x", "pod-x")
+    assert found["valid_until_boottime_ms"] < boot_ms() + 3_000, "the default duration is 3 s"

@@ -17,6 +17,7 @@ from leaderlease.parsing.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.sidecar.signs import is_listening
 from support import messages as said
 from support.application import Application
+from support.durations import SHORT_LEASE
 from support.prerequisites import require
 from support.sidecars import Sidecar, Sidecars
 from support.vanishing import contents, open_files
@@ -37,7 +38,7 @@ def applications() -> Iterator[Callable[..., Application]]:
 def _pair(sidecars: Sidecars, lease: str, *options: str, shared: tuple[str, ...] = LONG) -> tuple[Sidecar, Sidecar]:
     """Start and return two sidecars, a leader configured with ``options`` and a standby."""
     first = sidecars.start("pod-a", lease, *shared, *options)
-    first.until_leader()
+    first.until_saved(first.until_leader()["term"])
     second = sidecars.start("pod-b", lease, *shared)
     until("the standby knows the leader", lambda: second.document()["leader"] == "pod-a")
     return first, second
@@ -65,7 +66,9 @@ def _holder(nodes: LocalQuorum, lease: str) -> str:
 # --- deadlines ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("options", [("--duration", "4s"), (*LONG, "--max-remaining", "2s")], ids=["all", "limited"])
+@pytest.mark.parametrize(
+    "options", [("--duration", SHORT_LEASE), (*LONG, "--max-remaining", "2s")], ids=["all", "limited"]
+)
 def test_next_holder_starts_only_after_the_deadline_of_the_previous_holder(
     sidecars: Sidecars, options: tuple[str, ...]
 ) -> None:
@@ -292,7 +295,7 @@ def test_next_holder_waits_for_lock_delay_after_application_crash(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
     with leaderlease.blocking.connect(nodes.endpoints) as client:
-        client.declare("test/delayed", duration="3s", lock_delay="2s")
+        client.declare("test/delayed", duration=SHORT_LEASE, lock_delay="2s")
     lock = tmp_path / "app.lock"
     first, second = _pair(sidecars, "delayed", "--lock-file", str(lock), shared=())
     application = applications().start(lock)

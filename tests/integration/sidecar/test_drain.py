@@ -54,9 +54,7 @@ async def test_application_is_considered_stopped_only_if_the_check_command_exits
 
 def test_terminating_sidecar_does_not_assume_that_a_busy_application_has_exited(sidecars: Sidecars, busy: int) -> None:
     """The sidecar receives SIGTERM while the application's accept queue is full, and must not release the lease."""
-    first = sidecars.start(
-        "pod-a", "busy", "--duration", "30s", "--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1"
-    )
+    first = sidecars.start("pod-a", "busy", "--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1")
     first.until_leader()
     assert first.stop() == 0
     assert said.LEFT_TO_EXPIRE in first.log.read_text()

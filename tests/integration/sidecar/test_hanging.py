@@ -20,6 +20,7 @@ import leaderlease.blocking
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.parsing.sidecar import FILE_TERMINATING
 from support.application import Application
+from support.durations import LONG_LEASE, SHORT_LEASE, SHORT_LEASE_S
 from support.hanging import HangingFile
 from support.pipes import Pipe
 from support.prerequisites import require
@@ -30,7 +31,7 @@ from support.waiting import PATIENCE_S, until
 from support.wrappers import Runs, end, next_line
 
 Hang = Callable[[Path], HangingFile]
-SHORT, LONG = ("--duration", "3s"), ("--duration", "10m")
+SHORT, LONG = ("--duration", SHORT_LEASE), ("--duration", "10m")
 WAITS = ("sh", "-c", "echo $LEASE_TERM; read line")
 
 
@@ -63,8 +64,8 @@ def _is_held(nodes: LocalQuorum, name: str) -> bool:
 
 
 def _renews(nodes: LocalQuorum, name: str) -> None:
-    """Wait for longer than the 3 s lease duration, then assert that term 1 is still current."""
-    end_s = time.monotonic() + 3.2
+    """Wait for longer than the short lease duration, then assert that term 1 is still current."""
+    end_s = time.monotonic() + SHORT_LEASE_S + 0.2
     until("the time has passed", lambda: time.monotonic() > end_s)
     assert _is_held(nodes, name)
 
@@ -207,7 +208,10 @@ def test_h23_permanent_lock_is_released_only_after_status_file_is_removed(
 ) -> None:
     """The first write hangs, so the command starts without the file and exits before the write completes."""
     status = tmp_path / "status"
-    with leaderlease.blocking.connect(runs.quorum.endpoints) as client, client.lead(runs.lease, "other"):
+    with (
+        leaderlease.blocking.connect(runs.quorum.endpoints) as client,
+        client.lead(runs.lease, "other", duration=LONG_LEASE),
+    ):
         process = runs.start("true", options=("-q", "--duration", "never", "--status-file", str(status)))
         file = hang(tmp_path / f".status.{process.pid}")
     assert "CMD starts without" in process.stderr.readline()

@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 
+from support.durations import SHORT_LEASE
 from support.manual import block
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import until
@@ -17,7 +18,7 @@ def says(sidecar: Sidecar) -> str:
 
 
 def test_documented_python_example_acts_only_while_the_sidecar_is_the_leader(sidecars: Sidecars) -> None:
-    leader = sidecars.start("pod-a", "loss", "--duration", "30s", "--step-down-grace", "60")
+    leader = sidecars.start("pod-a", "loss", "--step-down-grace", "60")
     leader.until_file(is_leader=True)
     assert says(leader) == "act"
     assert leader.ask("POST", "/v1/leases/loss/step-down").status == 202
@@ -29,8 +30,8 @@ def test_documented_python_example_acts_only_while_the_sidecar_is_the_leader(sid
 
 
 def test_documented_python_example_has_stopped_when_a_frozen_sidecar_is_replaced(sidecars: Sidecars) -> None:
-    leader = sidecars.start("pod-a", "frozen", "--duration", "2s")
+    leader = sidecars.start("pod-a", "frozen", "--duration", SHORT_LEASE)
     until("it acts", lambda: says(leader) == "act")
     leader.signal(signal.SIGSTOP)
-    sidecars.start("pod-b", "frozen", "--duration", "2s").until_leader()
+    sidecars.start("pod-b", "frozen").until_leader()
     assert says(leader) == "stand by"

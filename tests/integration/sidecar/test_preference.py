@@ -12,6 +12,7 @@ import pytest
 
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE, SHORT_LEASE
 from support.refusals import names
 from support.sidecars import Sidecar, Sidecars
 from support.waiting import PATIENCE_S, until
@@ -41,7 +42,7 @@ def _waits(sidecar: Sidecar, leader: str) -> None:
 
 def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     """Each candidate waits at a different node."""
-    _declare(nodes.endpoints, "crash", duration="1s", preference="Priority")
+    _declare(nodes.endpoints, "crash", duration=SHORT_LEASE, preference="Priority")
     first = sidecars.start("pod-a", "crash", *_at(nodes, 0), "--priority", "9")
     term = first.until_leader()["term"]
     for name, at, priority in (("pod-b", 1, "1"), ("pod-c", 2, "5"), ("pod-d", 0, "-3")):
@@ -54,32 +55,32 @@ def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: LocalQu
 
 
 def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: LocalQuorum, sidecars: Sidecars) -> None:
-    _declare(nodes.endpoints, "ordinal", duration="30s", preference="Ordinal")
+    _declare(nodes.endpoints, "ordinal", duration=LONG_LEASE, preference="Ordinal")
     second = sidecars.start("db-1", "ordinal", *_at(nodes, 0))
     term = second.until_leader()["term"]
     sidecars.start("db-2", "ordinal", *_at(nodes, 2))
     first = sidecars.start("db-0", "ordinal", *_at(nodes, 1))
     assert first.until_leader()["term"] == term + 1
-    names(second.log.read_text(), "db-0")
+    until("the log names the successor", lambda: "db-0" in second.output)
 
 
 def test_preferred_candidate_does_not_replace_the_leader_until_failback_is_enabled(
     nodes: LocalQuorum, sidecars: Sidecars
 ) -> None:
     """The changed lease declaration takes effect without restarting either sidecar."""
-    _declare(nodes.endpoints, "patience", duration="30s", preference="Ordinal", no_failback="24h")
+    _declare(nodes.endpoints, "patience", duration=LONG_LEASE, preference="Ordinal", no_failback="24h")
     second = sidecars.start("db-1", "patience", *_at(nodes, 0))
     term = second.until_leader()["term"]
     first = sidecars.start("db-0", "patience", *_at(nodes, 1))
     _waits(first, "db-1")
     assert second.document()["term"] == term
-    _declare(nodes.endpoints, "patience", duration="30s", preference="Ordinal")
+    _declare(nodes.endpoints, "patience", duration=LONG_LEASE, preference="Ordinal")
     assert first.until_leader()["term"] == term + 1
 
 
 def test_lease_moves_to_newest_replicaset_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     """A pod of the old ReplicaSet does not take the lease back, even if it was created more recently."""
-    _declare(nodes.endpoints, "rollout2", duration="30s", preference="NewestReplicaSet")
+    _declare(nodes.endpoints, "rollout2", duration=LONG_LEASE, preference="NewestReplicaSet")
     old = sidecars.start("app-old11-aaaaa", "rollout2", *_at(nodes, 0))
     old.until_leader()
     other = sidecars.start("app-old11-bbbbb", "rollout2", *_at(nodes, 1))
@@ -95,7 +96,7 @@ def test_lease_moves_to_newest_replicaset_during_rollout(nodes: LocalQuorum, sid
 
 def test_pod_start_time_survives_sidecar_restart(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "age")
-    since = (sidecar.state / "since").read_text()
+    since = until("the time is saved", lambda: (file := sidecar.state / "since").exists() and file.read_text())
     sidecar.kill()
     sidecar.start()
     assert (sidecar.state / "since").read_text() == since
@@ -117,9 +118,9 @@ def its_sidecars(alone: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
 
 
 def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
-    """With a ``renewDeadline`` of 1 s, the sidecar and ``leaderlease run`` stop leading well before the 60 s expiry."""
+    """With a ``renewDeadline`` of 3 s, the sidecar and ``leaderlease run`` stop leading well before the 60 s expiry."""
     for lease in ("deadline", "command"):
-        _declare(alone.endpoints, lease, duration="60s", renew_deadline="1s", retry_period="200ms")
+        _declare(alone.endpoints, lease, duration=LONG_LEASE, renew_deadline="3s", retry_period="200ms")
     leader = its_sidecars.start("pod-a", "deadline")
     leader.until_leader()
     script = "trap 'echo term; exit 0' TERM; echo up; while :; do sleep 0.05; done"
@@ -168,7 +169,7 @@ def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_releas
 
 def test_unready_pod_is_not_chosen_as_successor_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     """The only pod of the new ReplicaSet is unready, so a ready pod of the old one is elected."""
-    _declare(nodes.endpoints, "starting", duration="30s")
+    _declare(nodes.endpoints, "starting", duration=LONG_LEASE)
     old = sidecars.start("app-old11-aaaaa", "starting", *_at(nodes, 0))
     term = old.until_leader()["term"]
     new = sidecars.start("app-new22-ccccc", "starting", *_at(nodes, 0), "--pod-uid", "new")

@@ -177,7 +177,7 @@ def test_long_list_has_elements_only_for_the_rows_in_view_and_exact_terms(page: 
     ):
         with ThreadPoolExecutor(32) as pool:
             list(pool.map(client.declare, names))
-        term = client.acquire(names[-1], "alice").term
+        term = client.acquire(names[-1], "alice", duration="10m").term
         assert term > ERA_MAX << ERA_BITS
         page.goto(ui.url)
         expect(page.locator("#list-foot")).to_contain_text(f"{len(names):,} leases")

@@ -12,6 +12,7 @@ from leaderlease.sidecar.config import GateConfig
 from leaderlease.wire import names
 from leaderlease.wire import session as wire
 from leaderlease.wire.names import GONE_MAX_S, REFRESH_S, Known, Names, after, refresh_in_s, resolve_any
+from support.durations import LONG_LEASE
 from support.fakenode import FakeQuorum
 from support.resolver import Resolver
 from support.waiting import until_async
@@ -174,7 +175,7 @@ async def test_holder_can_switch_to_another_node_while_dns_lookups_hang(resolver
     quorum = FakeQuorum()
     first, second = await quorum.node(), await quorum.node()
     async with leaderlease.connect([f"first.test:{first.port}", f"{NAME}:{second.port}"]) as client:
-        lease = await client.acquire("shop/billing", "alice")
+        lease = await client.acquire("shop/billing", "alice", duration=LONG_LEASE)
         await answered(client._session._names, second.port)
         resolver.answering.clear()
         old, new = (first, second) if client.endpoint.startswith("first") else (second, first)

@@ -18,6 +18,7 @@ import leaderlease
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support.certificates import issue_files
+from support.durations import LONG_LEASE
 
 
 class Secured(NamedTuple):
@@ -52,7 +53,10 @@ def test_client_acquires_lease_over_tls_when_connecting_by_ip_address(
     tls = secured.own_context() if kind == "context" else (secured.cert, secured.key, secured.ca)
 
     async def lead() -> bool:
-        async with leaderlease.connect(secured.endpoints, tls=tls) as client, client.lead("shop/tls", "alice") as lease:
+        async with (
+            leaderlease.connect(secured.endpoints, tls=tls) as client,
+            client.lead("shop/tls", "alice", duration=LONG_LEASE) as lease,
+        ):
             return bool(await client.verify("shop/tls", lease.term))
 
     with asyncio.Runner(loop_factory=loop_factory) as runner:

@@ -13,6 +13,7 @@ import pytest
 import leaderlease
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE, SHORT_LEASE
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until_async
 
@@ -45,11 +46,11 @@ async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumLink, lis
 
 
 @contextlib.asynccontextmanager
-async def doomed(nodes: LocalQuorum, duration: str, lock_delay: str = "0s") -> AsyncIterator[None]:
+async def doomed(nodes: LocalQuorum, lock_delay: str = "0s") -> AsyncIterator[None]:
     """Hold the lease, and disconnect without releasing it when the block exits."""
     with Relay(nodes.endpoints) as relay:
-        async with leaderlease.connect(relay.endpoints, timeout=1.0) as client:
-            await client.declare(NAME, duration=duration, lock_delay=lock_delay)
+        async with leaderlease.connect(relay.endpoints) as client:
+            await client.declare(NAME, duration=SHORT_LEASE, lock_delay=lock_delay)
             await client.acquire(NAME, "a", timeout=PATIENCE_S)
             yield
             relay.cut()
@@ -64,7 +65,7 @@ async def until_vacant(nodes: LocalQuorum) -> None:
 
 async def test_lock_delay_is_noticed_although_no_transition_marks_its_start(nodes: LocalQuorum) -> None:
     async with following(nodes.endpoints) as (link, named):
-        async with doomed(nodes, "2s", lock_delay="1m"):
+        async with doomed(nodes, lock_delay="1m"):
             await until_async(lambda: named[-1] == "a")
         await until_async(lambda: link.is_in_lock_delay(NAME))
         assert link.history(NAME).holder.name == "a"
@@ -77,7 +78,7 @@ async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_differe
     """
     first, *others = nodes.nodes
     async with following([first.endpoint]) as (link, named):
-        async with doomed(nodes, "4s"):
+        async with doomed(nodes):
             await until_async(lambda: named[-1] == "a")
         for node in others:
             nodes.kill(node)
@@ -91,7 +92,7 @@ async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_differe
 @pytest.mark.slow
 async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: LocalQuorum) -> None:
     async with following(nodes.endpoints) as (link, named):
-        async with doomed(nodes, "3s"):
+        async with doomed(nodes):
             await until_async(lambda: named[-1] == "a")
         await until_async(lambda: named[-1] == "")
         for node in nodes.nodes:
@@ -105,7 +106,7 @@ async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: Lo
 
 
 async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(nodes: LocalQuorum) -> None:
-    async with doomed(nodes, "3s"):
+    async with doomed(nodes):
         pass
     await until_vacant(nodes)
     nodes.kill(nodes.nodes[0])
@@ -119,7 +120,7 @@ async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(n
 async def test_reconnected_operator_clears_the_holder_of_a_lease_removed_by_compaction(nodes: LocalQuorum) -> None:
     with Relay(nodes.endpoints) as relay:
         async with following(relay.endpoints) as (link, named), leaderlease.connect(nodes.endpoints) as client:
-            lease = await client.acquire(NAME, "a", timeout=PATIENCE_S)
+            lease = await client.acquire(NAME, "a", duration=LONG_LEASE, timeout=PATIENCE_S)
             await until_async(lambda: named[-1] == "a")
             relay.cut()
             await lease.release()

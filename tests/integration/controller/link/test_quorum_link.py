@@ -11,6 +11,7 @@ from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Transition
+from support.durations import LONG_LEASE
 from support.waiting import until, until_async
 
 
@@ -30,7 +31,7 @@ async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQu
     try:
         await link.connected.wait()
         async with leaderlease.connect(quorum.endpoints) as client:
-            async with client.lead(name, "a", duration="5s") as lease:
+            async with client.lead(name, "a", duration=LONG_LEASE) as lease:
                 while link.history(name).holder is None:
                     await changed.get()
                 assert link.client is not None

@@ -5,7 +5,7 @@ import contextlib
 import gzip
 import hashlib
 import logging
-import os
+import random
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -338,7 +338,7 @@ def test_l17_slow_reader_stops_the_sender_and_loses_nothing(served: Served, api:
         server.send(f"HTTP/1.1 200 OK\r\n{length}\r\n\r\n".encode())
         client.head()
     sender, reader = (client, server) if way in ("request", "tunnel up") else (server, client)
-    noise, sent, count = os.urandom(8 << 10), hashlib.sha256(), 0
+    noise, sent, count = random.Random(17).randbytes(8 << 10), hashlib.sha256(), 0
     sender.socket.settimeout(0.2)
     while count < FLOOD_BYTES:
         try:

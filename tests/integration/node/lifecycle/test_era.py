@@ -12,6 +12,7 @@ from leaderlease.node.config import NodeConfig, check_config, parse_peers
 from leaderlease.node.lifecycle.decision import Wait
 from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.session import Hello
+from support.durations import SHORT_LEASE
 from support.founders import decision_after
 from support.nodes import CLUSTER
 
@@ -31,7 +32,7 @@ def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path
     with (
         _begun(tmp_path) as quorum,
         connect(quorum.endpoints) as client,
-        client.acquire(LEASE, "alice", duration="1s") as lease,
+        client.acquire(LEASE, "alice", duration=SHORT_LEASE) as lease,
     ):
         before = lease.term
     for node in quorum.nodes[:2]:
@@ -40,7 +41,7 @@ def test_terms_keep_increasing_after_recovery_from_two_lost_disks(tmp_path: Path
         with (
             _begun(tmp_path, "--era", "1", "--longest-grant", "1s") as quorum,
             connect(quorum.endpoints) as client,
-            client.acquire(LEASE, "bob", duration="1s") as lease,
+            client.acquire(LEASE, "bob", duration=SHORT_LEASE) as lease,
         ):
             assert lease.term > ERA_1 > before
             assert client.verify(LEASE, lease.term)

@@ -14,9 +14,7 @@ from leaderlease.http import server
 from leaderlease.local.quorum import LocalQuorum
 from support.refusals import refused
 from support.sidecars import Sidecar, Sidecars, ask
-from support.waiting import until
-
-PATIENCE_S = 10.0
+from support.waiting import PATIENCE_S, until
 
 
 @pytest.fixture(scope="module")
@@ -76,9 +74,9 @@ def test_root_endpoint_returns_the_leader_name_and_the_lease_status(leader: Side
     document = leader.document()
     assert (document["name"], document["leader"], document["is_leader"]) == ("pod-a", "pod-a", True)
     assert document["token"] == document["term"] >= 1
-    assert 0 < document["remaining_ms"] < 3_000
+    assert 0 < document["remaining_ms"] < 60_000
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", document["as_of"])
-    assert document["age_ms"] < 3_000
+    assert document["age_ms"] < 60_000
     assert not document["is_stale"]
     assert leader.document("second")["lease"] == "test/second"
     assert leader.ask("GET", "/v1/leases/second").json["lease"] == "test/second"
@@ -305,9 +303,9 @@ def test_event_stream_sends_initial_state_then_leadership_changes(
     sidecars: Sidecars, listen: Callable[..., Events]
 ) -> None:
     """The ID of each event is its term."""
-    first = sidecars.start("pod-a", "events", "--duration", "30s", "--max-remaining", "1")
+    first = sidecars.start("pod-a", "events", "--max-remaining", "1")
     first.until_leader()
-    second = sidecars.start("pod-b", "events", "--duration", "30s", "--step-down-grace", "60")
+    second = sidecars.start("pod-b", "events", "--step-down-grace", "60")
     until("it knows the leader", lambda: second.document()["leader"] == "pod-a")
     events = listen(second.port)
     kind, number, data = events.next()
@@ -324,13 +322,13 @@ def test_event_stream_sends_initial_state_then_leadership_changes(
 
 def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Callable[..., Events]) -> None:
     """If the missed events are no longer available, the stream starts with a ``resync`` event."""
-    sidecar = sidecars.start("pod-a", "resume", "--duration", "30s")
+    sidecar = sidecars.start("pod-a", "resume")
     sidecar.until_leader()
     events = listen(sidecar.port)
     assert events.next()[:2] == ("state", "1")
     events.raw.socket.close()
     sidecar.ask("POST", "/v1/leases/resume/release")
-    sidecar.until_leader()
+    sidecar.until_saved(sidecar.until_leader()["term"])
     again = listen(sidecar.port, last_id="1")
     missed = again.until("state")
     assert ("released", "1") in missed
@@ -343,7 +341,7 @@ def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Cal
     restarted = listen(sidecar.port, last_id="1").until("state")
     assert ("elected", "2") in restarted
     sidecar.ask("POST", "/v1/leases/resume/release")
-    sidecar.until_leader()
+    sidecar.until_saved(sidecar.until_leader()["term"])
     sidecar.kill()
     sidecar.start()
     sidecar.until_leader()
