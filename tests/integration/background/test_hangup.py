@@ -28,6 +28,7 @@ signal.raise_signal(signal.SIGHUP)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("command", "code"), [("operator", 0), ("get", -signal.SIGHUP)])
 def test_sighup_terminates_the_get_command_but_not_the_operator(
     python: Callable[..., Any], command: str, code: int

@@ -95,6 +95,7 @@ def test_log_level_applies(log: list[Record]) -> None:
     assert not having(log, msg="hidden")
 
 
+@pytest.mark.slow
 def test_full_queue_drops_whole_records_and_reports_them(python: Callable[..., Any], pipe: Pipe) -> None:
     pipe.fill()
     flood = "for number in range(3_000): logging.info('%d\\nmore', number)\nos.write(1, b'done\\n')\ninput()"

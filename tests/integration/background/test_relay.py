@@ -19,6 +19,7 @@ from leaderlease.wire import session as wire
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.fakenode import FakeQuorum
 from support.pipes import Pipe
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until_async
 
 REQUEST = contextvars.ContextVar("request", default="")
@@ -88,7 +89,7 @@ def _renewals(quorum: FakeQuorum) -> int:
     return sum(isinstance(message, wire.KeepAlive) for _, message in quorum.log)
 
 
-@pytest.mark.parametrize("kind", PROGRAMS)
+@pytest.mark.parametrize("kind", first_in_ci(PROGRAMS))
 async def test_holder_renews_while_its_log_handler_blocks(
     kind: str, quorum: FakeQuorum, pipe: Pipe, python: Callable[..., Any]
 ) -> None:
@@ -124,6 +125,7 @@ def test_records_beyond_backlog_limit_are_dropped_and_counted(stuck: Stuck) -> N
     assert stuck.drain() == [*map(str, range(backlog.LINES_MAX)), backlog.NOTICE % 7]
 
 
+@pytest.mark.slow
 def test_forked_child_does_not_emit_records_queued_by_parent(python: Callable[..., Any]) -> None:
     assert python("-c", FORKS).communicate(timeout=PATIENCE_S)[0] == "child\n"
 
@@ -135,7 +137,7 @@ def test_every_client_logger_uses_the_background_thread() -> None:
     assert {name for name in names if logging.getLogger(name).filters} == names != set()
 
 
-@pytest.mark.parametrize("callback", ["on_lost", "on_new_leader", "remaining"])
+@pytest.mark.parametrize("callback", first_in_ci(["on_lost", "on_new_leader", "remaining"]))
 async def test_blocking_client_keeps_renewing_while_a_callback_hangs(callback: str, quorum: FakeQuorum) -> None:
     entered, go = threading.Event(), threading.Event()
 

@@ -12,6 +12,7 @@ import pytest
 from leaderlease.background.backlog import LINES_MAX
 from leaderlease.cli import log_to_stderr
 from support.pipes import Pipe
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S
 
 Python = Callable[..., Any]
@@ -41,7 +42,9 @@ print("after", file=sys.stderr)
 """
 
 
-@pytest.mark.parametrize("is_blocking", [True, False], ids=["blocking", "made non-blocking by another process"])
+@pytest.mark.parametrize(
+    "is_blocking", first_in_ci([True, False]), ids=["blocking", "made non-blocking by another process"]
+)
 def test_writes_to_full_stderr_pipe_do_not_block_and_arrive_in_order(
     python: Python, pipe: Pipe, is_blocking: bool
 ) -> None:
@@ -54,6 +57,7 @@ def test_writes_to_full_stderr_pipe_do_not_block_and_arrive_in_order(
     assert re.search("by logging.*by print.*by warnings.*asyncio", " ".join(pipe.lines()))
 
 
+@pytest.mark.slow
 def test_lines_are_dropped_and_counted_when_the_log_queue_is_full(python: Python, pipe: Pipe) -> None:
     pipe.fill()
     process = python("-c", BEGIN + FLOOD, stderr=pipe.inlet)
@@ -73,12 +77,14 @@ def test_process_exits_with_correct_code_when_stderr_pipe_is_full(
     assert python("-c", f"{BEGIN}logging.error('last')\n{ending}", stderr=pipe.inlet).wait(PATIENCE_S) == code
 
 
+@pytest.mark.slow
 def test_queued_lines_are_flushed_before_exit(python: Python) -> None:
     never_wait = "from leaderlease.background import worker; worker.BRIEF_S = 0\n"
     script = f"{BEGIN}{never_wait}for number in range(500): print(number, file=sys.stderr)"
     assert python("-c", script, stderr=subprocess.PIPE).communicate()[1].split() == [*map(str, range(500))]
 
 
+@pytest.mark.slow
 def test_line_written_to_closed_pipe_counts_as_dropped(python: Python) -> None:
     script = f"{BEGIN}input(); logging.error('x'); sys.stderr.buffer._backlog.worker.join(60); print(dropped_lines())"
     process = python("-c", script, stderr=subprocess.PIPE)

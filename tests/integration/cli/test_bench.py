@@ -31,6 +31,7 @@ def test_quick_run_reports_every_measurement_without_failures(tmp_path: Path) ->
     assert all(row.text.strip() in ran.stdout for row in ROWS)
 
 
+@pytest.mark.slow
 def test_quick_run_shows_no_verdict() -> None:
     ran = _bench("--quick", "acquire")
     assert ran.returncode == 0, ran.stderr
@@ -52,6 +53,7 @@ def test_scenario_for_large_sizes_reports_all_its_rows(scenario: str) -> None:
     assert fields == [row.field for row in ROWS if row.scenario == scenario]
 
 
+@pytest.mark.slow
 def test_unknown_scenario_is_usage_error_that_lists_valid_scenarios() -> None:
     ran = _bench("speed")
     assert ran.returncode == 2
@@ -59,6 +61,7 @@ def test_unknown_scenario_is_usage_error_that_lists_valid_scenarios() -> None:
     assert "renewals" in ran.stderr
 
 
+@pytest.mark.slow
 def test_unreachable_endpoints_are_reported_without_traceback() -> None:
     ran = _bench("acquire", "--quick", "--endpoints", "127.0.0.1:9")
     assert ran.returncode != 0

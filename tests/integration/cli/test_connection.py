@@ -172,6 +172,7 @@ def test_client_connects_with_same_tls_flags_as_node(cli: Cli, secured: str, fil
     assert "1 node" in ran.out
 
 
+@pytest.mark.slow
 def test_client_without_a_certificate_can_see_why_a_node_is_waiting_to_start(
     cli: Cli, files: Files, tmp_path: Path
 ) -> None:

@@ -247,6 +247,7 @@ def test_transfer_of_permanent_lock_warns_that_application_must_release_it(ask: 
     assert (ran.code, ran.err, json.loads(ran.out)["to"]) == (0, f"{notice}\n", None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("option", "code"), [(("--wait", "2s"), 75), (("--to", "bob"), 1)])
 def test_transfer_error_suggests_redeclaring_a_lease_whose_declaration_was_withdrawn(
     ask: Cli, endpoints: str, option: tuple[str, str], code: int
@@ -367,6 +368,7 @@ def test_terminal_control_characters_are_escaped_in_output(capsys: pytest.Captur
     assert len(out.splitlines()) == 6
 
 
+@pytest.mark.slow
 def test_transfer_to_an_unknown_candidate_fails_without_changing_the_holder(ask: Cli) -> None:
     """If the transfer went ahead, the lease would pass to a candidate that the user did not choose."""
     refused(ask("transfer", NAME, "--to", "nobody"), 1, ("--to", "nobody", NAME))

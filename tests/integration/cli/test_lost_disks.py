@@ -4,6 +4,8 @@ import http.client
 import shutil
 from pathlib import Path
 
+import pytest
+
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.wire.reasons import DISKS_LOST
 from support import messages as said
@@ -51,6 +53,7 @@ def test_quorum_does_not_bootstrap_again_automatically_after_losing_all_disks(cl
         assert known.read_text().split() == cluster[:1] * len(known.read_text().split()), "cluster not recorded"
 
 
+@pytest.mark.slow
 def test_node_that_lost_its_disk_cannot_rejoin_without_the_join_flag(cli: Cli, tmp_path: Path) -> None:
     """A node with an empty disk must not assume that the cluster is lost, because its peers may still have data."""
     known = tmp_path / "known"

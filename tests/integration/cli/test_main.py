@@ -11,6 +11,7 @@ import pytest
 import leaderlease
 from support.commands import is_one_sentence
 from support.durations import LONG_LEASE
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S
 
 
@@ -36,7 +37,7 @@ def test_tab_key_completes_commands_and_leases(endpoints: str) -> None:
     assert _completed("verify tab/", "127.0.0.1:9") == []
 
 
-@pytest.mark.parametrize("arguments", [["version"], ["get", "--endpoints", "127.0.0.1:9"]])
+@pytest.mark.parametrize("arguments", first_in_ci([["version"], ["get", "--endpoints", "127.0.0.1:9"]]))
 def test_client_commands_do_not_import_heavy_dependencies(arguments: list[str]) -> None:
     heavy = "aiohttp prometheus_client rich uvloop yaml sqlite3 cryptography jwt"
     code = (
@@ -61,6 +62,7 @@ def test_command_exits_74_when_stdout_is_redirected_to_a_full_disk() -> None:
     assert "No space left" in ran.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("output", ["table", "json", "yaml"])
 def test_non_latin_output_does_not_fail_in_latin_1_terminal(endpoints: str, output: str) -> None:
     """Tables escape the characters that the terminal cannot encode. JSON and YAML are always UTF-8."""

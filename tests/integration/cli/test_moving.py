@@ -86,6 +86,7 @@ def replace_each(hosts: Hosts, members: list[Host]) -> list[Host]:
     return members
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "hosts", [pytest.param(False, marks=pytest.mark.slow), True], ids=["plain", "TLS"], indirect=True
 )

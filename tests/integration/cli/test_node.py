@@ -16,6 +16,7 @@ from leaderlease.local.quorum import LocalQuorum, die_with_parent
 from support import messages as said
 from support.commands import Cli, Ran
 from support.refusals import names, refused
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S
 from unit.cli.test_node import _node
 
@@ -35,7 +36,7 @@ def taken() -> Iterator[str]:
 # --- startup failures ---
 
 
-@pytest.mark.parametrize("flag", ["--listen-peer", "--listen-client", "--listen-http"])
+@pytest.mark.parametrize("flag", first_in_ci(["--listen-peer", "--listen-client", "--listen-http"]))
 def test_error_names_the_flag_and_address_when_a_port_is_in_use(cli: Cli, copy: Path, taken: str, flag: str) -> None:
     ran = cli(*_node(copy, flag, taken, "--log-level", "error"))
     refused(ran, 2, (flag, taken, "in use"))
@@ -46,6 +47,7 @@ def test_second_node_on_same_data_directory_exits_without_affecting_first(cli: C
     assert quorum.nodes[0].is_ready()
 
 
+@pytest.mark.slow
 def test_error_for_a_read_only_data_directory_suggests_a_fix(copy: Path) -> None:
     def as_everybody() -> None:
         # Root ignores file permissions unless CAP_DAC_OVERRIDE is dropped from the bounding set.
@@ -116,7 +118,7 @@ def test_duplicate_peer_address_causes_warning(cli: Cli, tmp_path: Path) -> None
     names(ran.err, "node-0 and node-1", NOBODY)
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("number", first_in_ci([signal.SIGTERM, signal.SIGINT]))
 def test_node_exits_0_on_sigterm_or_sigint(copy: Path, number: int) -> None:
     command = [sys.executable, "-m", "leaderlease", *_node(copy)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent()) as process:

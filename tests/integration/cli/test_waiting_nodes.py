@@ -66,6 +66,7 @@ def test_inspect_fails_if_the_recovery_counter_file_is_corrupt(cli: Cli, data: P
     assert era_and_mark(cli, data) == (2, None)
 
 
+@pytest.mark.slow
 def test_status_shows_why_node_is_waiting_to_start(cli: Cli, tmp_path: Path) -> None:
     quorum = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
     try:

@@ -129,6 +129,7 @@ def test_withdrawn_lease_is_not_a_similar_name(cli: Cli, strict: str) -> None:
         assert "deleted/payroll" not in why(cli, name, strict)["message"]
 
 
+@pytest.mark.slow
 def test_pod_gets_the_similar_names_that_are_still_declared(cli: Cli, tmp_path: Path) -> None:
     secured = Secured(tmp_path)
     tls = (secured.cert, secured.key, secured.ca)
@@ -212,6 +213,7 @@ def test_narrow_terminal_wraps_the_messages_of_candidates(
     assert "alice (NotDeclared) was refused, because\n  the lease is not declared\n" in out
 
 
+@pytest.mark.slow
 def test_holder_in_its_lock_delay_does_not_lead(cli: Cli, strict: str) -> None:
     with Relay([strict]) as relay, blocking.connect(relay.endpoints) as client:
         client.declare("why/delayed", duration=SHORT_LEASE, lock_delay="1m")
@@ -254,6 +256,7 @@ def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
         assert (answer["code"], "quorum recover" in answer["message"]) == (75, True)
 
 
+@pytest.mark.slow
 def test_nodes_that_wait_for_an_era_say_how_long(cli: Cli, tmp_path: Path) -> None:
     quorum = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
     try:
@@ -264,6 +267,7 @@ def test_nodes_that_wait_for_an_era_say_how_long(cli: Cli, tmp_path: Path) -> No
     assert (answer["code"], "era 1 begins after 1h" in answer["message"]) == (75, True)
 
 
+@pytest.mark.slow
 def test_client_without_a_certificate_also_learns_that_the_nodes_wait_for_an_era(cli: Cli, tmp_path: Path) -> None:
     """These nodes cannot verify a token yet."""
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
@@ -276,6 +280,7 @@ def test_client_without_a_certificate_also_learns_that_the_nodes_wait_for_an_era
         quorum.stop()
 
 
+@pytest.mark.slow
 def test_permanent_locks_wait_for_the_confirmation_after_a_recovery(cli: Cli, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path, 1) as quorum, blocking.connect(quorum.endpoints) as client:
         client.acquire("why/carried", "alice", duration="never", timeout=PATIENCE_S)
@@ -302,6 +307,7 @@ def test_name_without_a_namespace_is_refused(cli: Cli) -> None:
     refused(cli("why", "billing"), 2, "'billing'")
 
 
+@pytest.mark.slow
 def test_lease_of_an_endpoint_is_explained_as_far_as_the_nodes_know_it(cli: Cli, strict: str, tmp_path: Path) -> None:
     name, served = "shop/replacing", "kube-system/controller"
     declare(strict, name, Spec(60_000, source="kubernetes"))

@@ -48,6 +48,7 @@ def expect(cli: Cli, node: str, name: str, reason: str, words: str) -> dict[str,
     return answer
 
 
+@pytest.mark.slow
 def test_unfit_duration_is_explained_until_the_recommended_command_has_run(
     cli: Cli, node: str, endpoints: LeaseEndpoints
 ) -> None:
@@ -77,6 +78,7 @@ def test_sealed_endpoint_is_explained_until_the_lease_is_open_for_it(
     assert why(cli, node, name)["candidates"] == []
 
 
+@pytest.mark.slow
 def test_bad_request_is_explained_until_a_write_is_accepted(cli: Cli, node: str, endpoints: LeaseEndpoints) -> None:
     name = "shop/bad"
     declare(node, name, LONG)
@@ -96,6 +98,7 @@ def test_bad_request_is_explained_until_a_write_is_accepted(cli: Cli, node: str,
     until("the refusal is withdrawn", lambda: "refused" not in why(cli, node, name)["message"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replaces", ["", "shop/served"])
 def test_transfer_says_that_an_endpoint_ignores_it(
     cli: Cli, node: str, endpoints: LeaseEndpoints, replaces: str

@@ -55,6 +55,7 @@ class Windows:
         return Ran(done.returncode, done.stdout, done.stderr)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     ["--help", "version", "get", "get -o json", "status", "declare windows/c", "inject --help", "completion zsh"],
@@ -64,10 +65,12 @@ def test_client_commands_work_without_posix_apis(run: Windows, command: str) -> 
     assert ran.code == 0, ran.err
 
 
+@pytest.mark.slow
 def test_verify_rejects_an_unknown_term_on_a_non_posix_platform(run: Windows) -> None:
     assert run(COMMAND, "verify", "windows/none", "1").code == 76
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", sorted(POSIX))
 def test_posix_only_commands_report_that_they_need_linux(run: Windows, command: str) -> None:
     refused(run(COMMAND, command, "--data", "x", "--", "true"), 2, (command, "Linux"))

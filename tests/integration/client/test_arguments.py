@@ -16,6 +16,7 @@ import leaderlease
 from leaderlease import blocking
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum
+from support.tables import first_in_ci
 
 HELD = "shop/billing"
 NAME = "shop/carts"
@@ -133,7 +134,7 @@ def asked(quorum: FakeQuorum) -> int:
     return sum(not isinstance(message, wire.KeepAlive) for _, message in quorum.log)
 
 
-@pytest.mark.parametrize(("call", "name"), CASES)
+@pytest.mark.parametrize(("call", "name"), first_in_ci(CASES))
 def test_call_with_arbitrary_arguments_does_not_affect_another_held_lease(call: str, name: str) -> None:
     """A call may raise only LeaderLeaseError or TimeoutError. ConfigError must be raised before anything is sent."""
     with running_loop() as run:
@@ -166,11 +167,13 @@ def test_call_with_arbitrary_arguments_does_not_affect_another_held_lease(call: 
 
 @pytest.mark.parametrize(
     ("connect", "name"),
-    [
-        (connect, name)
-        for connect in (leaderlease.connect, blocking.connect)
-        for name in inspect.signature(connect).parameters
-    ],
+    first_in_ci(
+        [
+            (connect, name)
+            for connect in (leaderlease.connect, blocking.connect)
+            for name in inspect.signature(connect).parameters
+        ]
+    ),
 )
 def test_connect_either_accepts_an_argument_or_names_it_in_a_config_error(
     connect: Callable[..., Any], name: str

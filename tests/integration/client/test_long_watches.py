@@ -26,6 +26,7 @@ def _hear(world: World, watch: Watch, name: str, kind: str = "state", term: int 
     world.hear(wire.Transition(watch.id, name, kind, term, ALICE if term == 1 else BOB, 0))
 
 
+@pytest.mark.slow
 async def test_slow_reader_gets_every_initial_state_from_a_real_node(
     endpoint: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

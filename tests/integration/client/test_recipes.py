@@ -22,8 +22,6 @@ from leaderlease.local.quorum import LocalQuorum
 from support.program import Program
 from support.waiting import PATIENCE_S, until, until_async
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[3]
 RECIPES = ROOT / "examples" / "python"
 PROGRAM = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -74,6 +72,7 @@ async def test_starlette_example_is_reelected_after_stepping_down(
     assert app.state.term == 0
 
 
+@pytest.mark.slow
 async def test_starlette_and_gunicorn_examples_stop_beside_a_frozen_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -100,6 +99,7 @@ def ask_to_step_down(endpoints: str, name: str) -> None:
         client.step_down(name)
 
 
+@pytest.mark.slow
 def test_fenced_service_example_rejects_stale_terms(tmp_path: Path) -> None:
     """The service accepts a term until it has seen a write with a higher one."""
     server = Program("service", tmp_path / "log")
@@ -117,6 +117,7 @@ def test_fenced_service_example_rejects_stale_terms(tmp_path: Path) -> None:
         server.kill()
 
 
+@pytest.mark.slow
 def test_leader_only_server_closes_connections_after_losing_leadership(tmp_path: Path) -> None:
     """Closing the connection forces the client to reconnect, so the Service can route it to the new leader."""
     file = tmp_path / "leader.json"
@@ -137,6 +138,7 @@ def test_leader_only_server_closes_connections_after_losing_leadership(tmp_path:
         server.kill()
 
 
+@pytest.mark.slow
 def test_another_gunicorn_worker_takes_over_when_leader_is_killed(environment: dict[str, str], tmp_path: Path) -> None:
     """The workers are forked from a process that has preloaded the application."""
     command = [sys.executable, "-m", "gunicorn", "--preload", "--workers", "3", "--bind", "127.0.0.1:0"]
@@ -158,6 +160,7 @@ def test_another_gunicorn_worker_takes_over_when_leader_is_killed(environment: d
         assert server.stop() == 0, server.tail()
 
 
+@pytest.mark.slow
 def test_celery_example_runs_each_task_under_a_new_term(environment: dict[str, str], tmp_path: Path) -> None:
     """Each Celery worker process has its own client."""
     for name in ("queue", "control", "results"):
@@ -184,6 +187,7 @@ def test_celery_example_runs_each_task_under_a_new_term(environment: dict[str, s
         assert worker.stop() == 0, worker.tail()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", ["threads.py", "test_with_lease.py"])
 def test_example_program_exits_successfully(program: str, environment: dict[str, str]) -> None:
     """Examples named ``test_*`` run under pytest-asyncio. The others run as scripts."""
@@ -193,6 +197,7 @@ def test_example_program_exits_successfully(program: str, environment: dict[str,
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 async def test_notebook_example_holds_lease_across_cells(
     endpoints: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -221,6 +226,7 @@ def documented_programs(folder: Path) -> list[Path]:
     return [*folder.glob("*.py"), *(RECIPES / f"{name}.py" for name in examples)]
 
 
+@pytest.mark.slow
 def test_documented_programs_pass_strict_mypy(tmp_path: Path) -> None:
     """Users copy these programs into projects that run ``mypy --strict``."""
     options = ["--strict", "--config-file", os.devnull, "--cache-dir", str(ROOT / ".mypy_cache" / "docs")]

@@ -99,6 +99,7 @@ async def test_client_promptly_detects_that_its_lease_expired_during_system_susp
         names(lease.reason, said.SUSPENDED, "60.")
 
 
+@pytest.mark.slow
 async def test_error_explains_that_a_blocked_event_loop_caused_the_lease_loss(quorum: FakeQuorum) -> None:
     """The quorum is healthy, so the error must not suggest a quorum problem."""
     node = await quorum.node()

@@ -4,6 +4,8 @@ import asyncio
 import subprocess
 import sys
 
+import pytest
+
 from support.fakenode import FakeQuorum
 
 PROGRAM = """
@@ -32,6 +34,7 @@ with blocking.connect(sys.argv[1]) as client, client.lead("shop/billing", "alice
 """
 
 
+@pytest.mark.slow
 async def test_async_and_blocking_clients_work_without_posix_only_features(quorum: FakeQuorum) -> None:
     node = await quorum.node()
     process = await asyncio.create_subprocess_exec(

@@ -11,6 +11,7 @@ from support.program import Program, free_ports
 from support.waiting import until
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("signals", [[signal.SIGTERM], [signal.SIGINT, signal.SIGTERM]], ids=["one", "two"])
 def test_operator_exits_cleanly_on_signal_before_reaching_api_server(
     tmp_path: Path, signals: list[signal.Signals]

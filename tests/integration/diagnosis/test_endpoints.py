@@ -26,6 +26,7 @@ from leaderlease.wire.spec import Spec
 from support.certificates import issue_files, write
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare, lease_path
 from support.sidecars import Reply
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 
 SERVED = "kube-system/controller"
@@ -108,7 +109,7 @@ BAD_REQUESTS: dict[Code, Callable[[LeaseEndpoint], Reply]] = {
 }
 
 
-@pytest.mark.parametrize("log_format", ["text", "json"])
+@pytest.mark.parametrize("log_format", first_in_ci(["text", "json"]))
 def test_refused_request_is_named_until_a_write_is_accepted(stage: Stage, log_format: str) -> None:
     assert {*BAD_REQUESTS, Code.INTERNAL_ERROR} == set(refusals.ADVICE)
     endpoint = stage.start("--log-format", log_format)
@@ -132,6 +133,7 @@ def test_duration_is_named_with_the_least_one_that_fits_until_it_is_set(stage: S
     endpoint.until_accepted("a", 60)
 
 
+@pytest.mark.slow
 def test_report_to_the_node_stands_in_for_the_pods_and_never_doubles_them(stage: Stage) -> None:
     endpoint = stage.start()
     endpoint.until_answer((422, "DurationTooShort"), "a", 60)
@@ -146,6 +148,7 @@ def test_report_to_the_node_stands_in_for_the_pods_and_never_doubles_them(stage:
     assert len(direct.candidates) == 1
 
 
+@pytest.mark.slow
 def test_refusals_that_follow_from_the_declaration_end_with_it(stage: Stage) -> None:
     endpoint = stage.start()
     for spec, answer, reason in (
@@ -162,6 +165,7 @@ def test_refusals_that_follow_from_the_declaration_end_with_it(stage: Stage) -> 
     stage.expect(endpoint, "NotAdmitted", "web-1")
 
 
+@pytest.mark.slow
 def test_permanent_lock_is_unfit_for_an_endpoint_without_the_seal(stage: Stage) -> None:
     stage.declare(Spec(None))
     endpoint = stage.make().start()
@@ -170,6 +174,7 @@ def test_permanent_lock_is_unfit_for_an_endpoint_without_the_seal(stage: Stage) 
     assert [one.candidates[0].reason for one in found] == ["DurationUnfit"] * 2
 
 
+@pytest.mark.slow
 def test_endpoint_for_another_lease_than_the_replaced_one_is_named(stage: Stage) -> None:
     endpoint = stage.start(serve_as="kube-system/typo")
     endpoint.until_answer((403, "OpenForOtherLease"), "a")
@@ -177,6 +182,7 @@ def test_endpoint_for_another_lease_than_the_replaced_one_is_named(stage: Stage)
         stage.expect(endpoint, "ReplacesMismatch", "kube-system/typo", sidecar=sidecar)
 
 
+@pytest.mark.slow
 def test_program_that_uses_another_lease_or_none_is_named(stage: Stage) -> None:
     endpoint = stage.start()
     assert stage.answers(endpoint, running_ms=33_000)[0].reason == "Electing"
@@ -188,6 +194,7 @@ def test_program_that_uses_another_lease_or_none_is_named(stage: Stage) -> None:
     until("the log shows the request", lambda: stage.answers(endpoint)[1].reason == "Unknown")
 
 
+@pytest.mark.slow
 def test_ordinary_refusal_of_a_standby_is_no_obstacle(stage: Stage) -> None:
     stage.endpoints.start("web-1", stage.name, serve_as=SERVED).until_accepted("b")
     endpoint = stage.start("--log-level", "debug")
@@ -215,6 +222,7 @@ def test_endpoint_without_a_connection_has_the_reasons_of_a_sidecar(stage: Stage
         expect(quorum.endpoints[0], "TokenRefused", "--tls-ca", str(ca))
 
 
+@pytest.mark.slow
 def test_endpoint_of_a_pod_without_the_label_is_named(stage: Stage) -> None:
     endpoint = stage.make("--sealed")
     endpoint.variables["LEADERLEASE_POD_LABEL"] = ""

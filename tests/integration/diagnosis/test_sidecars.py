@@ -16,6 +16,7 @@ from leaderlease.local.quorum import LocalQuorum
 from support.certificates import issue_files, write
 from support.durations import SHORT_LEASE
 from support.sidecars import Sidecar, Sidecars
+from support.tables import first_in_ci
 from support.waiting import until
 
 NAME = "test/x"
@@ -41,7 +42,7 @@ def expect(sidecar: Sidecar, reason: str, words: str = "") -> None:
     until(f"the log shows {reason}", lambda: shows(report_in_log(sidecar.output, NAME)))
 
 
-@pytest.mark.parametrize("log_format", ["text", "json"])
+@pytest.mark.parametrize("log_format", first_in_ci(["text", "json"]))
 def test_log_of_a_failing_health_check_is_read_in_both_formats(sidecars: Sidecars, log_format: str) -> None:
     sidecar = sidecars.make("a", "x", "--health", "exec:false", "--health-failures", "1", "--log-format", log_format)
     sidecar.launch([*COMMAND, *sidecar.options], {})
@@ -49,6 +50,7 @@ def test_log_of_a_failing_health_check_is_read_in_both_formats(sidecars: Sidecar
     assert report_in_log(sidecar.output, NAME).reason == "false exited with 1"
 
 
+@pytest.mark.slow
 def test_recovered_application_has_no_obstacle(sidecars: Sidecars, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path / "nodes", 1) as quorum:
         sidecars.endpoints = quorum.endpoints[0]
@@ -58,16 +60,19 @@ def test_recovered_application_has_no_obstacle(sidecars: Sidecars, tmp_path: Pat
         expect(sidecar, "")
 
 
+@pytest.mark.slow
 def test_names_that_do_not_resolve_are_recognized_even_with_many_long_endpoints(sidecars: Sidecars) -> None:
     sidecars.endpoints = ",".join(f"node-{i}.{'a' * 60}.{'b' * 40}.invalid:7400" for i in range(7))
     expect(sidecars.start("a", "x", *HASTY), "DnsFailure", "unknown host")
 
 
+@pytest.mark.slow
 def test_one_name_that_does_not_resolve_is_not_a_dns_failure(sidecars: Sidecars) -> None:
     sidecars.endpoints = f"node-0.invalid:7400,{sidecars.endpoints}"
     expect(sidecars.start("a", "x", *HASTY), "CannotConnect", "connection refused")
 
 
+@pytest.mark.slow
 def test_untrusted_ca_and_refused_token_are_told_apart(sidecars: Sidecars, tmp_path: Path) -> None:
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
@@ -80,6 +85,7 @@ def test_untrusted_ca_and_refused_token_are_told_apart(sidecars: Sidecars, tmp_p
         expect(tokenless, "TokenRefused", "requires a ServiceAccount token")
 
 
+@pytest.mark.slow
 def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tmp_path: Path) -> None:
     with LocalQuorum(tmp_path / "old", 1) as old:
         sidecars.endpoints = old.endpoints[0]

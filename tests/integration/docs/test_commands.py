@@ -78,6 +78,7 @@ def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum)
     assert members_after("quorum remove") == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("quorum", [REPLACES], ids=["dev"], indirect=True)
 def test_member_is_replaced_after_its_data_directory_is_removed(quorum: LocalQuorum, tmp_path: Path) -> None:
     """The test configures the nodes and restarts the failed node in the same way as ``leaderlease dev``."""
@@ -90,6 +91,7 @@ def test_member_is_replaced_after_its_data_directory_is_removed(quorum: LocalQuo
     until(healed, lambda: healed in output(printed("cli.md", "quorum status")))
 
 
+@pytest.mark.slow
 def test_documented_compact_command_removes_vacant_leases(quorum: LocalQuorum) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.acquire("shop/once", "alice", duration="never").release()
@@ -105,6 +107,7 @@ def test_documented_run_examples_pass_term_and_arguments_to_command(quorum: Loca
     assert "--port 8080" in output(printed("run.md", "./billing"), tmp_path)
 
 
+@pytest.mark.slow
 def test_sidecar_response_has_documented_fields(quorum: LocalQuorum, tmp_path: Path) -> None:
     """The test runs the documented command with only the port changed."""
     require(shutil.which("curl"), "no curl")
@@ -119,6 +122,7 @@ def test_sidecar_response_has_documented_fields(quorum: LocalQuorum, tmp_path: P
     assert json.loads(answer).keys() == json.loads(block("sidecar.md", "json", "is_leader")).keys()
 
 
+@pytest.mark.slow
 def test_nodes_form_quorum_with_documented_config_file(tmp_path: Path) -> None:
     """The test changes only the names, addresses and data directory in the documented file."""
     ports, cluster = free_ports(6), str(uuid.uuid4())

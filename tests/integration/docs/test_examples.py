@@ -16,6 +16,7 @@ from support.durations import LONG_LEASE, SHORT_LEASE
 from support.manual import ROOT
 from support.program import Program, free_ports
 from support.sidecars import Sidecar, Sidecars, ask
+from support.tables import first_in_ci
 from support.waiting import until
 
 SERVER = (ROOT / "examples" / "python" / "leader_only_server.py").read_text()
@@ -59,7 +60,7 @@ def end_term(how: str, sidecar: Sidecar, program: Program) -> None:
         assert sidecar.ask("POST", "/v1/leases/billing/step-down").status == 202
 
 
-@pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
+@pytest.mark.parametrize("how", first_in_ci(["step-down", "SIGTERM"]))
 def test_billing_example_releases_lease_on_step_down_request_or_sigterm(start: Start, how: str) -> None:
     """The test also checks that the example listens on its probe port."""
     ports = free_ports(2)
@@ -71,6 +72,7 @@ def test_billing_example_releases_lease_on_step_down_request_or_sigterm(start: S
     until("the other leads", lambda: "I lead, under term 2" in other.output)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["step-down", "SIGTERM"])
 def test_example_server_finishes_in_flight_requests_before_it_releases_the_lease(
     start: Start, tmp_path: Path, how: str
@@ -103,6 +105,7 @@ def test_example_server_finishes_in_flight_requests_before_it_releases_the_lease
     assert other.is_leader()
 
 
+@pytest.mark.slow
 def test_billing_example_stops_by_its_own_clock_beside_a_frozen_sidecar(start: Start) -> None:
     """The usual timeout is made too long to help."""
     sidecar, program = start(
@@ -113,6 +116,7 @@ def test_billing_example_stops_by_its_own_clock_beside_a_frozen_sidecar(start: S
     until("it stands by", lambda: "I stand by" in program.tail(1))
 
 
+@pytest.mark.slow
 def test_example_server_has_stopped_when_a_frozen_sidecar_is_replaced(start: Start) -> None:
     port, next_port = free_ports(2)
     sidecar, _ = start("first", SERVER, str(port), duration=SHORT_LEASE)

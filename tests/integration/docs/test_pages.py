@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.local.quorum import LocalQuorum
+from support.tables import first_in_ci
 from unit.docs.test_pages import DOCS, example_ids
 
 EXAMPLE_TIMEOUT_S = 60
@@ -25,7 +26,7 @@ def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield ",".join(quorum.endpoints)
 
 
-@pytest.mark.parametrize(("page", "number", "text"), PROGRAMS, ids=[f"{p}-{n}" for p, n, _ in PROGRAMS])
+@pytest.mark.parametrize(("page", "number", "text"), first_in_ci(PROGRAMS), ids=[f"{p}-{n}" for p, n, _ in PROGRAMS])
 def test_sdk_examples_run_successfully_against_real_quorum(
     page: str, number: int, text: str, endpoints: str, tmp_path: Path
 ) -> None:

@@ -20,6 +20,7 @@ from support.endpoints import LeaseEndpoints, code_of, declare
 from support.refusals import names
 from support.relay import Relay
 from support.sidecars import ask
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 
 LONG = Spec(600_000)
@@ -96,7 +97,7 @@ def test_l7_request_to_step_down_is_logged_and_ignored(
     assert endpoint.until_accepted("a") == term
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize("number", first_in_ci([signal.SIGTERM, signal.SIGKILL]))
 def test_l8_restarted_endpoint_continues_the_term_whatever_is_declared_by_then(
     quorum: LocalQuorum, endpoints: LeaseEndpoints, client: blocking.Client, lease: str, number: int
 ) -> None:
@@ -127,6 +128,7 @@ def test_l8_closing_lease_is_neither_resumed_nor_released_by_the_next_process(
     endpoint.start().until_answer((409, "HeldElsewhere"), "a")
 
 
+@pytest.mark.slow
 def test_l8_release_on_exit_frees_the_lease(endpoints: LeaseEndpoints, client: blocking.Client, lease: str) -> None:
     endpoint = endpoints.start("pod", lease, "--release-on-exit", "--step-down-grace", "300ms")
     endpoint.until_accepted("a")
@@ -134,6 +136,7 @@ def test_l8_release_on_exit_frees_the_lease(endpoints: LeaseEndpoints, client: b
     until("the lease is vacant", lambda: client.get(lease).state == "vacant")
 
 
+@pytest.mark.slow
 def test_l8_signal_for_the_endpoint_alone_releases_nothing(endpoints: LeaseEndpoints, lease: str) -> None:
     """The program's connection is still open, so the program is running and believes that it leads."""
     endpoint = endpoints.start("pod", lease, "--release-on-exit", *NO_GRACE)
@@ -164,6 +167,7 @@ def test_l8_program_that_reads_during_the_exit_keeps_the_lease_from_being_releas
     assert client.get(lease).state == "held"
 
 
+@pytest.mark.slow
 def test_l8_signal_right_after_a_restart_releases_nothing(endpoints: LeaseEndpoints, lease: str) -> None:
     endpoint = endpoints.start("pod", lease, "--release-on-exit", *NO_GRACE)
     term = endpoint.until_accepted("a")
@@ -173,6 +177,7 @@ def test_l8_signal_right_after_a_restart_releases_nothing(endpoints: LeaseEndpoi
     assert endpoint.start().until_accepted("a") == term
 
 
+@pytest.mark.slow
 def test_second_signal_ends_the_grace_period_without_a_release(
     endpoints: LeaseEndpoints, client: blocking.Client, lease: str
 ) -> None:
@@ -214,6 +219,7 @@ def test_l21_sealed_endpoint_claims_only_under_a_declaration_that_is_open_for_it
     assert endpoint.until_accepted("a") == 1
 
 
+@pytest.mark.slow
 def test_l11_endpoint_without_a_majority_is_ready_and_answers_with_the_reason(tmp_path: Path) -> None:
     with LocalQuorum(tmp_path / "quorum", 1) as quorum:
         endpoints = LeaseEndpoints(tmp_path, quorum.endpoints)
@@ -238,6 +244,7 @@ def test_l11_endpoint_without_a_majority_is_ready_and_answers_with_the_reason(tm
             endpoints.close()
 
 
+@pytest.mark.slow
 def test_endpoint_reports_nodes_that_answer_too_late_for_a_read(
     quorum: LocalQuorum, tmp_path: Path, lease: str
 ) -> None:
@@ -279,13 +286,15 @@ def run(*options: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.parametrize(
     ("options", "what"),
-    [
-        (("--lease", "a/b", "--listen", "0.0.0.0:4042"), ("--listen", "0.0.0.0:4042", "loopback")),
-        (("--lease", "a/b", "--listen", ":4042"), ("--listen", "loopback")),
-        (("--lease", "a/b", "--serve-as", "controller"), ("--serve-as", "'controller'", "NAMESPACE/NAME")),
-        (("--lease", "a/b", "--lease", "a/c"), ("--lease", "exactly one")),
-        ((), ("--lease", "exactly one")),
-    ],
+    first_in_ci(
+        [
+            (("--lease", "a/b", "--listen", "0.0.0.0:4042"), ("--listen", "0.0.0.0:4042", "loopback")),
+            (("--lease", "a/b", "--listen", ":4042"), ("--listen", "loopback")),
+            (("--lease", "a/b", "--serve-as", "controller"), ("--serve-as", "'controller'", "NAMESPACE/NAME")),
+            (("--lease", "a/b", "--lease", "a/c"), ("--lease", "exactly one")),
+            ((), ("--lease", "exactly one")),
+        ]
+    ),
 )
 def test_l14_invalid_option_exits_with_2(options: tuple[str, ...], what: tuple[str, ...]) -> None:
     ran = run(*options)
@@ -293,6 +302,7 @@ def test_l14_invalid_option_exits_with_2(options: tuple[str, ...], what: tuple[s
     names(ran.stderr, *what)
 
 
+@pytest.mark.slow
 def test_kubeconfig_of_another_program_is_not_overwritten(quorum: LocalQuorum, tmp_path: Path) -> None:
     path = tmp_path / "config"
     path.write_text("current-context: production\n")
@@ -301,6 +311,7 @@ def test_kubeconfig_of_another_program_is_not_overwritten(quorum: LocalQuorum, t
     names(ran.stderr, "--write-kubeconfig", str(path))
 
 
+@pytest.mark.slow
 def test_endpoint_whose_port_is_taken_writes_no_kubeconfig(
     endpoints: LeaseEndpoints, lease: str, tmp_path: Path
 ) -> None:
@@ -314,6 +325,7 @@ def test_endpoint_whose_port_is_taken_writes_no_kubeconfig(
     names(ran.stderr, "--listen", address)
 
 
+@pytest.mark.slow
 def test_ordinary_sidecar_loads_no_module_of_the_endpoint() -> None:
     code = "import sys, leaderlease.cli.sidecar, leaderlease.sidecar.agent; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()

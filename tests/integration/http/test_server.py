@@ -77,6 +77,7 @@ def test_server_handles_at_most_one_request_per_event_loop_iteration(serve: Call
     assert len(turns) == len(set(turns)) == 400
 
 
+@pytest.mark.slow
 def test_server_pauses_responses_while_client_is_not_reading(serve: Callable[..., None]) -> None:
     """Responses do not accumulate in the server. The client receives all of them once it resumes reading."""
     handled: list[str] = []
@@ -181,6 +182,7 @@ def test_client_receives_413_even_if_it_keeps_sending_oversized_body(serve: Call
     serve(lambda request: Response(200, b""), story)
 
 
+@pytest.mark.slow
 async def test_connection_is_closed_if_client_never_reads_response(monkeypatch: pytest.MonkeyPatch) -> None:
     """If such connections stayed open, clients that never read could exhaust the connection limit."""
     monkeypatch.setattr(http, "SWEEP_S", 0.01)

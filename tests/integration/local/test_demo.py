@@ -36,6 +36,7 @@ def test_demo_prints_every_step_in_plain_text_when_its_output_is_piped(command: 
     demo.leaves_nothing()
 
 
+@pytest.mark.slow
 def test_demo_succeeds_when_the_first_term_is_greater_than_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """Competing candidates can consume a term without any of them being granted the lease."""
 
@@ -53,6 +54,7 @@ def test_demo_succeeds_when_the_first_term_is_greater_than_one(monkeypatch: pyte
     assert said.STILL_LEADS in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stage", "number", "code"),
     [
@@ -69,6 +71,7 @@ def test_interrupted_demo_leaves_no_processes_or_files(command: Start, stage: st
     demo.leaves_nothing()
 
 
+@pytest.mark.slow
 def test_killed_demo_leaves_no_process(command: Start) -> None:
     demo = command("demo")
     demo.said(said.DEMO_LEADER)
@@ -76,6 +79,7 @@ def test_killed_demo_leaves_no_process(command: Start) -> None:
     until("its processes are gone", lambda: not demo.processes())
 
 
+@pytest.mark.slow
 def test_demo_rejects_duration_that_is_too_short(command: Start) -> None:
     demo = command("demo", "--duration", "50ms")
     assert demo.process.wait(PATIENCE_S) == 2

@@ -60,6 +60,7 @@ def test_terms_and_ports_survive_restart_with_same_data_directory(
     second.leaves_nothing()
 
 
+@pytest.mark.slow
 def test_dev_command_restarts_a_killed_node(command: Start, first_port: int) -> None:
     dev = command("dev", "--port", str(first_port))
     dev.said(said.DEV_IS_READY)
@@ -74,6 +75,7 @@ def test_dev_command_restarts_a_killed_node(command: Start, first_port: int) -> 
     dev.leaves_nothing()
 
 
+@pytest.mark.slow
 def test_dev_command_and_its_nodes_survive_sighup(command: Start, first_port: int) -> None:
     dev = command("dev", "--nodes", "1", "--port", str(first_port))
     dev.said(said.DEV_IS_READY)
@@ -119,6 +121,7 @@ def test_dev_command_keeps_working_when_its_output_pipe_is_full(tmp_path: Path, 
                 dev.kill()
 
 
+@pytest.mark.slow
 def test_nodes_exit_when_dev_is_killed(command: Start, tmp_path: Path, first_port: int) -> None:
     """The kernel terminates the nodes when their parent dies."""
     dev = command("dev", "--port", str(first_port), "--data", str(tmp_path / "kept"))
@@ -127,6 +130,7 @@ def test_nodes_exit_when_dev_is_killed(command: Start, tmp_path: Path, first_por
     dev.leaves_nothing()
 
 
+@pytest.mark.slow
 def test_nodes_do_not_import_modules_from_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A project's own queue.py, for example, must not shadow the standard library module."""
     for name in ("queue", "logging", "leaderlease"):
@@ -136,6 +140,7 @@ def test_nodes_do_not_import_modules_from_working_directory(tmp_path: Path, monk
         assert _term(quorum.nodes[0].client_port) == 1
 
 
+@pytest.mark.slow
 def test_dev_command_exits_with_code_2_when_a_port_is_in_use(command: Start, first_port: int) -> None:
     with socket.create_server(("127.0.0.1", first_port + 11)):
         dev = command("dev", "--port", str(first_port))
@@ -146,6 +151,7 @@ def test_dev_command_exits_with_code_2_when_a_port_is_in_use(command: Start, fir
     dev.leaves_nothing()
 
 
+@pytest.mark.slow
 def test_json_output_has_one_line_per_lease_event(command: Start, first_port: int) -> None:
     dev = command("dev", "--nodes", "1", "--port", str(first_port), "-o", "json")
     dev.said(said.DEV_IS_READY)
@@ -156,6 +162,7 @@ def test_json_output_has_one_line_per_lease_event(command: Start, first_port: in
     assert [(one["kind"], one["term"]) for one in transitions] == [("acquired", 1), ("released", 1)]
 
 
+@pytest.mark.slow
 def test_data_directory_with_different_node_count_is_rejected(command: Start, tmp_path: Path, first_port: int) -> None:
     data = tmp_path / "kept"
     data.mkdir()

@@ -68,6 +68,7 @@ async def test_node_with_lost_disk_rejoins_automatically(quorum: LocalQuorum) ->
         assert lease.term == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("quorum", [("--join",)], ids=["join"], indirect=True)
 async def test_removed_member_exits_with_code_79(quorum: LocalQuorum) -> None:
     """The holder keeps its lease, and repeating the removal by UUID has no further effect."""
@@ -85,6 +86,7 @@ async def test_removed_member_exits_with_code_79(quorum: LocalQuorum) -> None:
             await client.quorum.remove("node-0")
 
 
+@pytest.mark.slow
 def test_removed_member_rejoins_as_a_learner_if_the_replace_damaged_flag_is_set(quorum: LocalQuorum) -> None:
     """The node rejoins with a new UUID and does not vote."""
     with blocking.connect(quorum.endpoints[1:]) as client:
@@ -111,6 +113,7 @@ def test_compaction_drops_released_leases_and_keeps_held_ones(quorum: LocalQuoru
             assert again.term == 2
 
 
+@pytest.mark.slow
 async def test_client_can_remove_the_node_it_is_connected_to(quorum: LocalQuorum) -> None:
     """The client is redirected to another node, which no longer lists the removed node as a member."""
     async with leaderlease.connect(quorum.endpoints) as client:

@@ -5,6 +5,8 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
+
 from leaderlease.local.ports import BLOCK_PORTS, free_ports
 
 CHOOSE = """
@@ -17,6 +19,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.slow
 def test_reserved_but_unbound_ports_are_not_chosen_by_another_process(tmp_path: Path) -> None:
     chosen = []
     with ExitStack() as stack:

@@ -3,6 +3,8 @@
 import asyncio
 from pathlib import Path
 
+import pytest
+
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
 from support.durations import SHORT_LEASE, SHORT_LEASE_S
@@ -11,6 +13,7 @@ from support.waiting import PATIENCE_S
 LEASE = "shop/billing"
 
 
+@pytest.mark.slow
 async def test_holder_keeps_its_lease_when_it_reconnects_to_a_node_with_a_waiting_candidate(tmp_path: Path) -> None:
     """The node has just denied the lease to another candidate. This must not delay the holder's renewal."""
     with LocalQuorum(tmp_path) as quorum:

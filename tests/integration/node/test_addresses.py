@@ -158,6 +158,7 @@ async def test_node_that_dials_itself_does_not_report_cloned_disk() -> None:
         assert await until_async(lambda: a.peers.links["b"].last_error) == "this address leads to this node itself"
 
 
+@pytest.mark.slow
 async def test_unresponsive_address_does_not_block_other_addresses_of_member() -> None:
     at_a, at_b = addresses(2)
     with socket.create_server(("127.0.0.1", 0)) as hanging:

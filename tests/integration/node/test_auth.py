@@ -86,6 +86,7 @@ async def test_pod_can_acquire_only_leases_for_which_it_is_authorized(secured: S
                 pass
 
 
+@pytest.mark.slow
 async def test_watchdog_releases_lease_with_pod_token_when_wrapper_is_killed(secured: Secured, tmp_path: Path) -> None:
     (tmp_path / "token").write_text(token(now_s=time.time()))
     runs = Runs(secured.quorum, "shop/wrapped", tmp_path)

@@ -84,6 +84,7 @@ def _holder(number: int) -> Holder:
     return Holder(f"app-{number}", "", f"{number:032x}")
 
 
+@pytest.mark.slow
 def test_documented_metrics_match_those_exported_by_node_and_sidecar(plant: Any) -> None:
     """Names, types and labels are compared. The certificate metrics need TLS and have a separate test."""
     page = _page()
@@ -107,6 +108,7 @@ def test_documented_metrics_match_those_exported_by_the_operator() -> None:
     assert not _disagreements(_page()["Operator"], _scraped(generate_latest(metrics.registry).decode()), set())
 
 
+@pytest.mark.slow
 def test_metrics_pass_promtool_check(plant: Any) -> None:
     """Names, units and help texts follow the Prometheus conventions, except for ``MISNAMED``."""
     require(shutil.which("promtool"), "no promtool (Debian: prometheus)")
@@ -137,6 +139,7 @@ def test_metrics_report_a_lost_member_and_the_learner_that_replaces_it() -> None
     assert read() == [1, 1, 0]
 
 
+@pytest.mark.slow
 def test_withdrawn_leases_do_not_count_toward_the_time_series_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """Withdrawn leases get no time series, even if their names sort first."""
     cluster = Cluster(1)
@@ -169,6 +172,7 @@ def test_withdrawn_leases_do_not_count_toward_the_time_series_limit(monkeypatch:
     assert re.findall(r'\nleaderlease_has_leader\{lease="(.*?)"', _served(node)) == ["zzz"]
 
 
+@pytest.mark.slow
 def test_per_lease_series_are_capped_and_dropped_series_are_counted() -> None:
     cluster = Cluster(1)
     node = cluster[1]

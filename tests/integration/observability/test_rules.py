@@ -56,6 +56,7 @@ def test_promtool_accepts_the_rules() -> None:
     _promtool("check", "rules", str(RULES))
 
 
+@pytest.mark.slow
 def test_every_alert_fires_only_for_expected_series(tmp_path: Path) -> None:
     """promtool checks the expressions, ``for`` durations, labels and annotations against ``CASES``."""
     tests = []

@@ -104,6 +104,7 @@ def test_missing_kubectl_is_named(plugin: Cli, line: str) -> None:
     refused(plugin(*line.split()), 69, ("kubectl", "PATH"))
 
 
+@pytest.mark.slow
 def test_plugin_starts_on_windows_without_the_libraries_of_the_operator(tmp_path: Path) -> None:
     program = (
         "import asyncio, ssl, subprocess, sys, support.windows\n"

@@ -51,6 +51,7 @@ async def test_daemon_started_by_a_health_check_is_killed_before_the_check_retur
         assert _left(pids) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_killed", [False, True], ids=["timeout", "the sidecar is killed"])
 def test_daemon_started_by_hanging_health_check_is_killed(sidecars: Sidecars, tmp_path: Path, is_killed: bool) -> None:
     pids, script = tmp_path / "pids", tmp_path / "check"

@@ -89,6 +89,7 @@ def test_status_file_is_updated_on_renewal_and_removed_on_exit(runs: Runs) -> No
     assert not file.exists()
 
 
+@pytest.mark.slow
 def test_status_file_write_failure_is_logged_once(runs: Runs) -> None:
     """The command keeps running, and updates resume when the file becomes writable again."""
     folder = runs.directory / "status"
@@ -112,6 +113,7 @@ def test_status_file_write_failure_is_logged_once(runs: Runs) -> None:
     names(err, "--status-file", str(file))
 
 
+@pytest.mark.slow
 def test_status_file_is_removed_when_writes_fail_and_recreated_when_they_succeed(runs: Runs) -> None:
     file = runs.directory / "status.json"
     runs.declare(retry_period="200ms")
@@ -124,6 +126,7 @@ def test_status_file_is_removed_when_writes_fail_and_recreated_when_they_succeed
     until("a status file again", file.exists)
 
 
+@pytest.mark.slow
 def test_stale_status_file_is_removed_when_disk_is_full(runs: Runs) -> None:
     """A permanent lock's status file has no deadline, so a stale one would appear valid indefinitely."""
     file = runs.directory / "status.json"
@@ -150,6 +153,7 @@ def test_signals_are_forwarded_without_terminating_wrapper(runs: Runs) -> None:
     assert end(process)[0] == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2])
 def test_child_processes_of_command_receive_sigterm_but_not_reload_signals(runs: Runs, number: signal.Signals) -> None:
     process = runs.start(sys.executable, "-c", HAS_A_WORKER, int(number))
@@ -160,6 +164,7 @@ def test_child_processes_of_command_receive_sigterm_but_not_reload_signals(runs:
     assert next_line(process) == f"the worker ended with {-signal.SIGTERM}"
 
 
+@pytest.mark.slow
 def test_wrapper_and_watchdog_stay_within_memory_budget(runs: Runs) -> None:
     """Memory use matters because the wrapper runs in every pod."""
     process = runs.start("sh", "-c", "echo ready; sleep 60")
@@ -218,6 +223,7 @@ def test_leftover_processes_are_killed_when_command_exits(runs: Runs) -> None:
 # --- startup failures ---
 
 
+@pytest.mark.slow
 def test_wrapper_exits_126_or_127_if_the_command_cannot_start(runs: Runs) -> None:
     """The exit codes follow shell conventions. If the error occurs after the election, the lease is released."""
     script = runs.directory / "script"
@@ -232,6 +238,7 @@ def test_wrapper_exits_126_or_127_if_the_command_cannot_start(runs: Runs) -> Non
     assert runs.holder() == ""
 
 
+@pytest.mark.slow
 def test_wrapper_reports_crlf_line_ending_in_the_shebang_of_a_script(runs: Runs, tmp_path: Path) -> None:
     """The operating system reports the script as missing, although it is the interpreter that cannot be found."""
     script = tmp_path / "job"

@@ -15,6 +15,7 @@ import pytest
 
 from leaderlease.run.death import why_not_released
 from support.refusals import names
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 from support.wrappers import Runs, children, descendants, end, is_alive, next_line, worked
 
@@ -65,6 +66,7 @@ def test_watchdog_releases_lease_after_killing_processes_and_removing_status_fil
     assert end(process)[2] == f"leaderlease: {runs.lease}: elected, term 1\n"
 
 
+@pytest.mark.slow
 def test_watchdog_releases_the_lease_if_the_wrapper_is_killed_in_its_second_term(runs: Runs) -> None:
     process = working(runs, FLAG, *HOUR)
     runs.ask(lambda client: client.step_down(runs.lease))
@@ -80,7 +82,7 @@ def test_lease_is_not_released_by_default_when_wrapper_is_killed(runs: Runs) -> 
 
 @pytest.mark.parametrize(
     ("duration", "lock_delay", "why"),
-    [("never", 0, "permanent lock"), ("1h", "1s", "lock delay")],
+    first_in_ci([("never", 0, "permanent lock"), ("1h", "1s", "lock delay")]),
     ids=["lock", "delay"],
 )
 def test_watchdog_does_not_release_permanent_lock_or_lease_with_lock_delay(
@@ -110,6 +112,7 @@ def test_watchdog_does_not_release_lease_if_it_cannot_kill_a_process(runs: Runs)
         os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["exec sleep 600", "true"], ids=["running", "ended"])
 def test_watchdog_waits_for_minimum_hold_time_before_releasing_lease(runs: Runs, command: str) -> None:
     began = time.monotonic()
@@ -120,11 +123,13 @@ def test_watchdog_waits_for_minimum_hold_time_before_releasing_lease(runs: Runs,
     assert time.monotonic() - began >= 3
 
 
+@pytest.mark.slow
 def test_watchdog_lets_the_lease_expire_if_it_is_shorter_than_the_minimum_hold_time(runs: Runs) -> None:
     kill(working(runs, FLAG, *HOUR, "--hold-at-least", "2h"))
     assert not is_free(runs)
 
 
+@pytest.mark.slow
 def test_watchdog_reports_that_it_cannot_release_the_lease_when_the_quorum_is_down(
     runs: Runs, paused: Callable[[], None]
 ) -> None:

@@ -11,11 +11,12 @@ import pytest
 from leaderlease.run.wrapper import kill_margin_ms
 from support.processes import boot_ms
 from support.refusals import names
+from support.tables import first_in_ci
 from support.waiting import until
 from support.wrappers import SHELL, WIDE_MARGIN, Runs, children, end, is_alive, next_line, signal_nodes, worked
 
 
-@pytest.mark.parametrize("pauses", ["wrapper", "nodes", "watchdog", "everything"])
+@pytest.mark.parametrize("pauses", first_in_ci(["wrapper", "nodes", "watchdog", "everything"]))
 def test_command_is_killed_before_lease_expires(runs: Runs, paused: Callable[[], None], pauses: str) -> None:
     """A command that ignores SIGTERM is killed shortly before its deadline.
 
@@ -75,6 +76,7 @@ def test_command_gets_sigterm_on_lease_loss_and_restarts_after_reelection(
     names(err, "CMD", "9")
 
 
+@pytest.mark.slow
 def test_watchdog_sends_sigterm_while_wrapper_is_stopped(runs: Runs) -> None:
     """Once resumed, the wrapper reports a lost lease (exit code 76), even though the command exited with 0."""
     script = "trap 'echo ended; exit 0' TERM; echo ready; while :; do sleep 0.01; done"
@@ -88,6 +90,7 @@ def test_watchdog_sends_sigterm_while_wrapper_is_stopped(runs: Runs) -> None:
     assert end(process)[0] == 76
 
 
+@pytest.mark.slow
 def test_step_down_request_stops_command_and_transfers_lease_to_named_successor(runs: Runs) -> None:
     script = "echo $LEASE_TERM; sleep 60"
     first = runs.start("sh", "-c", script, options=("--once",))
@@ -103,6 +106,7 @@ def test_step_down_request_stops_command_and_transfers_lease_to_named_successor(
         process.terminate()
 
 
+@pytest.mark.slow
 def test_command_is_stopped_when_its_permanent_lock_is_revoked(runs: Runs) -> None:
     path = runs.directory / "work"
     code, out, _ = end(runs.start("sh", "-c", "echo $LEASE_DEADLINE", options=("--duration", "never")))

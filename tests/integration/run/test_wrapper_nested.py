@@ -11,6 +11,7 @@ import pytest
 from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE
 from support.refusals import names
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S
 from support.wrappers import SHELL, Runs, end, next_line
 
@@ -34,7 +35,7 @@ def inner(lease: str, *options: str) -> list[str]:
     ]
 
 
-@pytest.mark.parametrize("is_through_another", [False, True])
+@pytest.mark.parametrize("is_through_another", first_in_ci([False, True]))
 def test_inner_run_warns_when_outer_run_holds_same_lease(runs: Runs, is_through_another: bool) -> None:
     between = inner("test/between") if is_through_another else []
     command = shlex.join([*between, *inner(runs.lease), "true"])
@@ -43,12 +44,14 @@ def test_inner_run_warns_when_outer_run_holds_same_lease(runs: Runs, is_through_
     assert outer.poll() is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", ["0", "5s"])
 def test_nested_run_exits_75_when_its_wait_for_the_lease_times_out(runs: Runs, wait: str) -> None:
     code, _, err = end(runs.start(*inner(runs.lease, "--wait", wait), "true", options=("-q",)))
     assert (code, err.count(WARNING)) == (75, 1), err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("script", "options"), [("exec {}", ()), ("{}; exit $?", ("--identity", "alice"))])
 def test_nested_run_is_detected_even_if_the_environment_is_cleared(
     runs: Runs, script: str, options: tuple[str, ...]
@@ -60,6 +63,7 @@ def test_nested_run_is_detected_even_if_the_environment_is_cleared(
     assert (code, err.count(WARNING)) == (75, 1), err
 
 
+@pytest.mark.slow
 def test_nested_run_does_not_warn_about_same_lease_name_in_another_cluster(runs: Runs, nodes: LocalQuorum) -> None:
     elsewhere = Runs(nodes, runs.lease, runs.directory)
     try:
@@ -75,6 +79,7 @@ def test_nested_run_does_not_warn_about_same_lease_name_in_another_cluster(runs:
         elsewhere.close()
 
 
+@pytest.mark.slow
 def test_process_that_outlives_the_outer_run_gets_the_lease(runs: Runs) -> None:
     """Like an `at` job, the process inherits the environment of the outer run.
 
@@ -93,6 +98,7 @@ def test_process_that_outlives_the_outer_run_gets_the_lease(runs: Runs) -> None:
     assert (later.returncode, later.stdout) == (0, "3\n")
 
 
+@pytest.mark.slow
 def test_inner_command_does_not_get_the_status_file_of_the_outer_lease(runs: Runs, tmp_path: Path) -> None:
     command = [*inner("test/inner"), *SHELL, 'echo "$LEASE_NAME ${LEASE_STATUS_FILE-none}"']
     code, out, err = end(runs.start(*command, options=("--status-file", str(tmp_path / "status.json"))))

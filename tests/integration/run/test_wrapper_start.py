@@ -14,6 +14,7 @@ os.execv(sys.executable, [sys.executable, "-m", "leaderlease", *sys.argv[1:]])
 """
 
 
+@pytest.mark.slow
 def test_listen_pid_variable_is_set_to_the_pid_of_the_command(runs: Runs) -> None:
     """systemd sets LISTEN_PID to the wrapper's PID, and a program ignores sockets meant for another process."""
     runs.program = ("-c", UNIT)
@@ -22,6 +23,7 @@ def test_listen_pid_variable_is_set_to_the_pid_of_the_command(runs: Runs) -> Non
     assert (code, named, others) == (0, own, "1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_in_path", [False, True])
 def test_script_without_shebang_is_run_by_shell(
     runs: Runs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_in_path: bool
@@ -35,6 +37,7 @@ def test_script_without_shebang_is_run_by_shell(
     assert end(runs.start(script.name if is_in_path else script, "word"))[:2] == (7, "word 1\n")
 
 
+@pytest.mark.slow
 def test_identity_defaults_to_pod_name(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
     """The operator uses the identity to find the holder's pod for the status and the leader Service."""
     monkeypatch.setenv("POD_NAME", "billing-0")
@@ -43,6 +46,7 @@ def test_identity_defaults_to_pod_name(runs: Runs, monkeypatch: pytest.MonkeyPat
     assert runs.holder() == "billing-0"
 
 
+@pytest.mark.slow
 def test_identity_with_trailing_newline_is_accepted(runs: Runs) -> None:
     code, out, err = end(runs.start(*SHELL, "echo $LEASE_TERM", options=("--identity", "host-1\n")))
     assert (code, out) == (0, "1\n"), err

@@ -43,6 +43,7 @@ def traced(pid: int) -> Iterator[None]:
         libc.ptrace(PTRACE_DETACH, pid, None, None)
 
 
+@pytest.mark.slow
 def test_wrapper_kills_command_in_time_when_debugger_stops_watchdog(runs: Runs, paused: Callable[[], None]) -> None:
     """After killing the command, the wrapper also kills the unresponsive watchdog."""
     path, file = runs.directory / "work", runs.directory / "status.json"
@@ -100,6 +101,7 @@ def test_wrapper_kills_daemons_when_watchdog_is_killed(runs: Runs) -> None:
     assert not any(map(is_alive, below))
 
 
+@pytest.mark.slow
 def test_daemons_are_killed_even_if_procfs_does_not_list_child_processes(runs: Runs) -> None:
     """Some kernels are built without CONFIG_PROC_CHILDREN."""
     runs.program = ("-c", WITHOUT_CHILDREN)
@@ -122,6 +124,7 @@ def test_run_refuses_to_start_without_procfs(
     assert (out, str(tmp_path) in err) == ("", True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("inherited", ["ignored", "blocked"])
 def test_wrapper_exits_on_sigterm_even_if_its_parent_blocked_or_ignored_signals(runs: Runs, inherited: str) -> None:
     """Signals that the parent process ignored or blocked must not affect the wrapper or the command."""
@@ -138,6 +141,7 @@ def test_wrapper_exits_on_sigterm_even_if_its_parent_blocked_or_ignored_signals(
     assert end(process)[0] == 143
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
 def test_command_runs_with_closed_standard_streams(runs: Runs, closed: str) -> None:
     """A socket must not take over file descriptor 0, 1 or 2."""

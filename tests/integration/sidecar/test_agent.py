@@ -57,6 +57,7 @@ def test_restarted_sidecar_keeps_lease_and_term(sidecars: Sidecars) -> None:
     assert sidecar.until_saved(term)["nonce"] == nonce
 
 
+@pytest.mark.slow
 def test_sidecar_restarted_after_lease_expiry_gets_new_term(sidecars: Sidecars) -> None:
     """An expired nonce is never reused, even if no other candidate took the lease (H18)."""
     sidecar = sidecars.start("pod-a", "late", *SHORT)
@@ -137,6 +138,7 @@ def test_draining_sidecar_keeps_lease_until_application_port_closes(sidecars: Si
     second.until_leader()
 
 
+@pytest.mark.slow
 def test_sidecar_exits_without_releasing_lease_when_drain_times_out(sidecars: Sidecars, app: socket.socket) -> None:
     """The application is still running, so the standby must wait until the lease expires."""
     options = (*SHORT, "--drain", f"tcp://127.0.0.1:{app.getsockname()[1]}", "--drain-timeout", "0.2")
@@ -197,6 +199,7 @@ def test_lease_can_be_transferred_to_a_named_successor_through_a_standby(sidecar
     until("the log names the successor", lambda: "pod-c" in first.output)
 
 
+@pytest.mark.slow
 def test_pod_of_newest_replicaset_is_preferred_as_successor(sidecars: Sidecars) -> None:
     """A pod of the new ReplicaSet wins even though a pod of the old one has waited longer."""
     options = (*QUICK_HANDOVER, "--successor-preference", "newest-replicaset")
@@ -220,6 +223,7 @@ def test_sidecar_holds_and_reports_multiple_leases(sidecars: Sidecars) -> None:
     assert _file(sidecar)["lease"] == "test/one"
 
 
+@pytest.mark.slow
 def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None:
     with (
         LocalQuorum(tmp_path / "quorum", 3) as quorum,
@@ -248,6 +252,7 @@ def test_sidecars_report_no_leader_until_quorum_recovers(tmp_path: Path) -> None
         assert max(leader.document()["term"], standby.document()["term"]) > term
 
 
+@pytest.mark.slow
 def test_sidecar_without_reachable_nodes_serves_api_and_exits_cleanly(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "early", "--endpoints", "127.0.0.1:1", "--stale-after", "1")
     assert sidecar.ask("GET", "/readyz").status == 200

@@ -20,6 +20,7 @@ from support.application import Application
 from support.durations import SHORT_LEASE
 from support.prerequisites import require
 from support.sidecars import Sidecar, Sidecars
+from support.tables import first_in_ci
 from support.vanishing import contents, open_files
 from support.waiting import until
 
@@ -67,7 +68,9 @@ def _holder(nodes: LocalQuorum, lease: str) -> str:
 
 
 @pytest.mark.parametrize(
-    "options", [("--duration", SHORT_LEASE), (*LONG, "--max-remaining", "2s")], ids=["all", "limited"]
+    "options",
+    [pytest.param(("--duration", SHORT_LEASE), marks=pytest.mark.slow), (*LONG, "--max-remaining", "2s")],
+    ids=["all", "limited"],
 )
 def test_next_holder_starts_only_after_the_deadline_of_the_previous_holder(
     sidecars: Sidecars, options: tuple[str, ...]
@@ -80,6 +83,7 @@ def test_next_holder_starts_only_after_the_deadline_of_the_previous_holder(
     assert time.monotonic() >= deadline_s
 
 
+@pytest.mark.slow
 def test_capped_deadline_in_the_leader_file_keeps_advancing_between_renewals(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "moving", *LONG, "--max-remaining", "1s")
     assert sidecar.until_leader()["remaining_ms"] == 1_000
@@ -88,6 +92,7 @@ def test_capped_deadline_in_the_leader_file_keeps_advancing_between_renewals(sid
     until("it has moved", lambda: json.loads(sidecar.file.read_text())["valid_until_boottime_ms"] > first_ms + 1_000)
 
 
+@pytest.mark.slow
 def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(
     sidecars: Sidecars, nodes: LocalQuorum
 ) -> None:
@@ -100,7 +105,7 @@ def test_restarted_sidecar_waits_for_application_to_release_permanent_lock(
     until("a new term begins", lambda: second.document()["term"] == 2)
 
 
-@pytest.mark.parametrize("duration", ["10m", "never"])
+@pytest.mark.parametrize("duration", first_in_ci(["10m", "never"]))
 def test_unwritable_leader_file_is_removed_before_lease_is_released(sidecars: Sidecars, duration: str) -> None:
     first, second = _pair(sidecars, f"full-{duration}", shared=("--duration", duration))
     resource.prlimit(first.process.pid, resource.RLIMIT_FSIZE, (0, 0))
@@ -109,6 +114,7 @@ def test_unwritable_leader_file_is_removed_before_lease_is_released(sidecars: Si
     second.until_leader()
 
 
+@pytest.mark.slow
 def test_terminating_pod_keeps_lease_until_application_exits_if_draining_is_enabled(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
@@ -144,6 +150,7 @@ def test_h23_sigterm_ends_leadership_but_keeps_the_lease_until_the_published_dea
     assert first.exit_code() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("duration", ["10m", "never"])
 def test_h23_native_sidecar_releases_when_it_has_outlived_the_last_seconds_of_the_kubelet(
     sidecars: Sidecars, duration: str
@@ -156,6 +163,7 @@ def test_h23_native_sidecar_releases_when_it_has_outlived_the_last_seconds_of_th
     assert first.exit_code() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_started", [False, True])
 def test_h23_pod_with_init_containers_releases_early_only_if_its_application_had_started(
     sidecars: Sidecars, applications: Callable[..., Application], has_started: bool
@@ -172,6 +180,7 @@ def test_h23_pod_with_init_containers_releases_early_only_if_its_application_had
     assert (said.LEFT_TO_EXPIRE not in first.output) is has_started
 
 
+@pytest.mark.slow
 def test_h23_port_that_is_open_at_sigterm_shows_that_the_application_still_works(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
@@ -185,6 +194,7 @@ def test_h23_port_that_is_open_at_sigterm_shows_that_the_application_still_works
     assert said.LEFT_TO_EXPIRE in first.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("duration", ["10m", "never"])
 def test_release_after_sigterm_is_answered_before_the_sidecar_exits(sidecars: Sidecars, duration: str) -> None:
     lease = f"answered-{duration}"
@@ -196,6 +206,7 @@ def test_release_after_sigterm_is_answered_before_the_sidecar_exits(sidecars: Si
     assert first.exit_code() == 0
 
 
+@pytest.mark.slow
 def test_permanent_lock_is_released_at_sigterm_if_the_lock_file_was_freed_before(
     sidecars: Sidecars, tmp_path: Path
 ) -> None:
@@ -227,6 +238,7 @@ def test_ipv6_listener_counts_as_open_port(applications: Callable[..., Applicati
     assert is_listening(applications("::").start().port)
 
 
+@pytest.mark.slow
 def test_sidecar_hands_over_the_lease_after_the_application_closes_its_port(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
@@ -262,6 +274,7 @@ def test_lease_is_released_when_last_process_holding_lock_file_dies(
     assert not json.loads(first.file.read_text())["is_leader"]
 
 
+@pytest.mark.slow
 def test_restarted_sidecar_detects_that_application_crashed_while_sidecar_was_down(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
@@ -291,6 +304,7 @@ def test_permanent_lock_is_not_released_when_application_crashes(
     assert first.document()["token"] == 1
 
 
+@pytest.mark.slow
 def test_next_holder_waits_for_lock_delay_after_application_crash(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
@@ -306,6 +320,7 @@ def test_next_holder_waits_for_lock_delay_after_application_crash(
     assert time.monotonic() >= deadline_s + 2
 
 
+@pytest.mark.slow
 def test_sidecar_keeps_the_lease_when_the_application_replaces_its_lock_file(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
@@ -322,6 +337,7 @@ def test_sidecar_keeps_the_lease_when_the_application_replaces_its_lock_file(
     second.until_leader()
 
 
+@pytest.mark.slow
 def test_restarted_sidecar_keeps_term_when_lock_file_was_deleted(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
@@ -334,6 +350,7 @@ def test_restarted_sidecar_keeps_term_when_lock_file_was_deleted(
     assert first.start().until_leader()["term"] == 1
 
 
+@pytest.mark.slow
 def test_draining_sidecar_keeps_the_lease_while_the_application_holds_the_lock_file(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
@@ -359,6 +376,7 @@ def test_sidecar_does_not_release_lease_on_sigterm_while_lock_file_is_held(
     assert _holder(nodes, "alive") == "pod-a"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("duration", ["10m", "never"])
 def test_terminating_sidecar_releases_lease_when_lock_file_is_unlocked(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path, duration: str
@@ -375,6 +393,7 @@ def test_terminating_sidecar_releases_lease_when_lock_file_is_unlocked(
     second.until_leader()
 
 
+@pytest.mark.slow
 def test_app_port_variable_is_ignored_if_it_contains_kubernetes_service_url(sidecars: Sidecars) -> None:
     sidecar = sidecars.make("pod-a", "linked", *LONG)
     sidecar.variables["LEADERLEASE_APP_PORT"] = "tcp://10.96.0.7:80"
@@ -404,6 +423,7 @@ def test_sidecar_in_pod_with_injection_label_acquires_lease(sidecars: Sidecars) 
     assert sidecar.start().until_leader()["term"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "value"),
     [("--max-remaining", "0.1"), ("--max-remaining", "0"), ("--app-port", "70000"), ("--lock-file", "/no/such/lock")],

@@ -27,6 +27,7 @@ from support.prerequisites import require
 from support.processes import boot_ms
 from support.program import Program, free_ports
 from support.sidecars import Sidecar, Sidecars, ask
+from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 from support.wrappers import Runs, end, next_line
 
@@ -73,6 +74,7 @@ def _renews(nodes: LocalQuorum, name: str) -> None:
 # --- the sidecar -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_sidecar_renews_lease_and_serves_requests_while_file_writes_hang(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang
 ) -> None:
@@ -112,6 +114,7 @@ def test_h23_next_holder_waits_for_published_deadline_when_file_write_hangs(
             assert boot_ms() >= latest_ms
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("proof", ["release", "lock file"])
 def test_lease_is_released_as_soon_as_a_slow_write_of_the_leader_file_completes(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, tmp_path: Path, proof: str
@@ -135,7 +138,7 @@ def test_lease_is_released_as_soon_as_a_slow_write_of_the_leader_file_completes(
         until("it is released", lambda: not _is_held(nodes, f"test/{lease}"))
 
 
-@pytest.mark.parametrize("duration", ["10m", "never"])
+@pytest.mark.parametrize("duration", first_in_ci(["10m", "never"]))
 def test_h18_release_request_is_not_sent_until_it_is_recorded_on_disk(
     sidecars: Sidecars, nodes: LocalQuorum, hang: Hang, duration: str
 ) -> None:
@@ -203,6 +206,7 @@ def test_h23_hung_write_of_status_file_delays_lease_release_but_not_renewals(
     assert end(process)[0] == 0
 
 
+@pytest.mark.slow
 def test_h23_permanent_lock_is_released_only_after_status_file_is_removed(
     runs: Runs, hang: Hang, tmp_path: Path
 ) -> None:
@@ -226,6 +230,7 @@ def test_h23_permanent_lock_is_released_only_after_status_file_is_removed(
     assert (end(process)[0], status.exists(), runs.holder()) == (0, False, "")
 
 
+@pytest.mark.slow
 def test_wrapper_runs_command_and_exits_when_log_pipe_is_full(runs: Runs) -> None:
     """The command's standard error must stay in blocking mode."""
     with contextlib.closing(Pipe()) as pipe:
@@ -237,6 +242,7 @@ def test_wrapper_runs_command_and_exits_when_log_pipe_is_full(runs: Runs) -> Non
 # --- the log of nodes and sidecars -------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_node_and_sidecar_keep_serving_when_the_log_pipe_is_full(tmp_path: Path) -> None:
     client, peer, web, api = free_ports(4)
     node = ["node", "--name", "a", "--data", str(tmp_path / "a"), "--peers", f"a=127.0.0.1:{peer}", "--bootstrap"]

@@ -41,6 +41,7 @@ Both processes exit before the first check.
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_in_time", [False, True])
 async def test_background_processes_are_killed_when_check_exits_or_times_out(tmp_path: Path, is_in_time: bool) -> None:
     file = tmp_path / "pid"
@@ -50,6 +51,7 @@ async def test_background_processes_are_killed_when_check_exits_or_times_out(tmp
     await until_async(lambda: not is_alive(int(file.read_text())))
 
 
+@pytest.mark.slow
 def test_wrapper_reaps_children_it_did_not_start(runs: Runs) -> None:
     """As PID 1 in a container, the wrapper inherits orphans. Reaping them must not affect CMD's exit code."""
     runs.program = ("-c", BORN_WITH_A_CHILD)

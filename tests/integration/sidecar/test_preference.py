@@ -40,6 +40,7 @@ def _waits(sidecar: Sidecar, leader: str) -> None:
     until(f"{sidecar.identity} is connected and knows who leads", lambda: sidecar.document()["leader"] == leader)
 
 
+@pytest.mark.slow
 def test_highest_priority_candidate_is_elected_after_leader_crash(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     """Each candidate waits at a different node."""
     _declare(nodes.endpoints, "crash", duration=SHORT_LEASE, preference="Priority")
@@ -64,6 +65,7 @@ def test_leader_steps_down_when_pod_with_lower_ordinal_joins(nodes: LocalQuorum,
     until("the log names the successor", lambda: "db-0" in second.output)
 
 
+@pytest.mark.slow
 def test_preferred_candidate_does_not_replace_the_leader_until_failback_is_enabled(
     nodes: LocalQuorum, sidecars: Sidecars
 ) -> None:
@@ -78,6 +80,7 @@ def test_preferred_candidate_does_not_replace_the_leader_until_failback_is_enabl
     assert first.until_leader()["term"] == term + 1
 
 
+@pytest.mark.slow
 def test_lease_moves_to_newest_replicaset_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     """A pod of the old ReplicaSet does not take the lease back, even if it was created more recently."""
     _declare(nodes.endpoints, "rollout2", duration=LONG_LEASE, preference="NewestReplicaSet")
@@ -94,6 +97,7 @@ def test_lease_moves_to_newest_replicaset_during_rollout(nodes: LocalQuorum, sid
     until("an old one leads, for nobody else can", lambda: any(one.is_leader() for one in (old, other, replaced)))
 
 
+@pytest.mark.slow
 def test_pod_start_time_survives_sidecar_restart(sidecars: Sidecars) -> None:
     sidecar = sidecars.start("pod-a", "age")
     since = until("the time is saved", lambda: (file := sidecar.state / "since").exists() and file.read_text())
@@ -117,6 +121,7 @@ def its_sidecars(alone: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
     made.close()
 
 
+@pytest.mark.slow
 def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, its_sidecars: Sidecars) -> None:
     """With a ``renewDeadline`` of 3 s, the sidecar and ``leaderlease run`` stop leading well before the 60 s expiry."""
     for lease in ("deadline", "command"):
@@ -142,6 +147,7 @@ def test_leader_stops_at_renew_deadline_when_quorum_is_down(alone: LocalQuorum, 
             command.kill()
 
 
+@pytest.mark.slow
 def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_release(
     alone: LocalQuorum, its_sidecars: Sidecars
 ) -> None:
@@ -167,6 +173,7 @@ def test_release_endpoint_returns_200_only_if_a_majority_acknowledges_the_releas
     assert not sidecar.document("endless")["is_leader"]
 
 
+@pytest.mark.slow
 def test_unready_pod_is_not_chosen_as_successor_during_rollout(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     """The only pod of the new ReplicaSet is unready, so a ready pod of the old one is elected."""
     _declare(nodes.endpoints, "starting", duration=LONG_LEASE)

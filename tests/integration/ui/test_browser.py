@@ -39,6 +39,7 @@ def active_row(page: Page) -> Locator:
     return page.locator(f'[id="{page.get_by_role("grid").get_attribute("aria-activedescendant")}"]')
 
 
+@pytest.mark.slow
 def test_list_is_filtered_by_text_and_state(page: Page, ui: Ui, client: blocking.Client) -> None:
     page.goto(ui.url)
     page.get_by_role("searchbox").fill("SHOP/")
@@ -81,6 +82,7 @@ def test_open_lease_follows_a_failover(page: Page, ui: Ui, quorum: LocalQuorum, 
         assert_accessible(page)
 
 
+@pytest.mark.slow
 def test_time_after_the_removal_of_a_seal_is_not_drawn_as_time_without_a_leader(
     page: Page, ui: Ui, client: blocking.Client
 ) -> None:
@@ -91,6 +93,7 @@ def test_time_after_the_removal_of_a_seal_is_not_drawn_as_time_without_a_leader(
     expect(page.locator(".timeline .gap")).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     page: Page, ui: Ui, client: blocking.Client
 ) -> None:
@@ -130,6 +133,7 @@ def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     expect(page.get_by_role("group", name="Members", exact=True)).to_be_focused()
 
 
+@pytest.mark.slow
 def test_names_stay_text_and_fit_a_narrow_window(page: Page, ui: Ui, client: blocking.Client) -> None:
     markup = '<img src=x onerror="alert(1)">`&amp;`'
     name = f"{'n' * 63}/{'m' * 63}"
@@ -157,6 +161,7 @@ def test_names_stay_text_and_fit_a_narrow_window(page: Page, ui: Ui, client: blo
     assert_fits(page)
 
 
+@pytest.mark.slow
 def test_more_tabs_than_the_browser_has_connections_are_all_live(page: Page, ui: Ui, client: blocking.Client) -> None:
     tabs = [page.context.new_page() for _ in range(7)]
     for tab in tabs:
@@ -167,6 +172,7 @@ def test_more_tabs_than_the_browser_has_connections_are_all_live(page: Page, ui:
         expect(row_of(tab, "jobs/tabs")).to_contain_text("alice")
 
 
+@pytest.mark.slow
 def test_long_list_has_elements_only_for_the_rows_in_view_and_exact_terms(page: Page, tmp_path: Path) -> None:
     """The list needs more than one batch. The last era has the highest terms that there are."""
     names = [f"many/{number:04}" for number in range(BATCH_ROWS_MAX + 1)]

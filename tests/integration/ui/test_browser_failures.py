@@ -14,6 +14,8 @@ from support.browser import assert_accessible, row_of
 from support.ui import Ui
 from support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.slow
+
 NAME = "shop/billing"
 
 

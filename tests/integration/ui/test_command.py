@@ -10,6 +10,7 @@ from leaderlease.cli import main
 from support.commands import Ran
 from support.program import free_ports
 from support.refusals import refused
+from support.tables import first_in_ci
 from support.ui import Tab, Ui
 
 
@@ -41,7 +42,7 @@ def test_unusable_tls_file_is_refused_at_the_start(tmp_path: Path, capsys: pytes
     refused(Ran(main(["ui", *options, "--tls-ca", str(tmp_path / "ca.crt")]), *capsys.readouterr()), 2, "ca.crt")
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("number", first_in_ci([signal.SIGINT, signal.SIGTERM]))
 def test_signal_ends_the_command_while_a_tab_is_open(number: int, tmp_path: Path) -> None:
     with Ui(tmp_path, [f"127.0.0.1:{free_ports(1)[0]}"]) as ui:
         Tab(ui).poll()

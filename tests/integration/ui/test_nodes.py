@@ -60,6 +60,7 @@ def test_lease_is_listed_from_its_declaration_to_its_release(ui: Ui, client: blo
     assert tab.leases["shop/billing"]["term"] == lease.term
 
 
+@pytest.mark.slow
 def test_holder_whose_time_has_run_out_is_not_shown_during_the_lock_delay(ui: Ui, client: blocking.Client) -> None:
     client.declare("shop/delayed", duration="3s", lock_delay="10m")
     client.let_expire(client.acquire("shop/delayed", "alice"))
@@ -68,6 +69,7 @@ def test_holder_whose_time_has_run_out_is_not_shown_during_the_lock_delay(ui: Ui
     assert tab.holder("shop/delayed") == ""
 
 
+@pytest.mark.slow
 def test_members_that_are_not_among_the_endpoints_are_listed(quorum: LocalQuorum, tmp_path: Path) -> None:
     with Ui(tmp_path, quorum.endpoints[:1]) as ui:
         tab = Tab(ui)
@@ -78,6 +80,7 @@ def test_members_that_are_not_among_the_endpoints_are_listed(quorum: LocalQuorum
         assert [(node["endpoint"], node["figures"]) for node in others] == [("", None)] * 2
 
 
+@pytest.mark.slow
 async def test_prefix_limits_the_list_and_sessions_do_not_depend_on_tabs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -114,6 +117,7 @@ def _sessions(tab: Tab) -> list[int]:
     return [node["figures"]["sessions"] for node in tab.state["nodes"]]
 
 
+@pytest.mark.slow
 def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
     """The server starts before the nodes. Then one node hangs, another one is killed, and both come back."""
     quorum = LocalQuorum(tmp_path, 3)
@@ -143,6 +147,7 @@ def test_holders_are_current_only_with_a_majority(tmp_path: Path) -> None:
         assert tab.holder("shop/billing") == "bob"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("frozen", [1, 2], ids=["its own node", "the other nodes"])
 async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, frozen: int
@@ -168,6 +173,7 @@ async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
             await asyncio.gather(*tasks, return_exceptions=True)
 
 
+@pytest.mark.slow
 def test_vacant_leases_that_are_only_on_disk_are_not_listed(tmp_path: Path) -> None:
     """A million of them would fill the table before it has the leases that are held."""
     with LocalQuorum(tmp_path, 1) as quorum:
@@ -181,6 +187,7 @@ def test_vacant_leases_that_are_only_on_disk_are_not_listed(tmp_path: Path) -> N
             assert len(tab.leases) == VACANT_KEPT
 
 
+@pytest.mark.slow
 def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> None:
     """The node has missed a new term and a release, and repairs its registers only after a while."""
     with LocalQuorum(tmp_path, 3) as quorum, Ui(tmp_path, quorum.endpoints) as ui:
@@ -200,6 +207,7 @@ def test_former_holders_at_a_restarted_node_are_not_shown(tmp_path: Path) -> Non
         assert (tab.holder("shop/passed"), tab.holder("shop/released")) == ("bob", "")
 
 
+@pytest.mark.slow
 def test_learner_is_shown_until_it_is_a_member(tmp_path: Path) -> None:
     with (
         LocalQuorum(tmp_path, 1) as quorum,
@@ -215,6 +223,7 @@ def test_learner_is_shown_until_it_is_a_member(tmp_path: Path) -> None:
         assert tab.state["nodes"][0]["figures"]["epoch"] == 2
 
 
+@pytest.mark.slow
 def test_leases_of_another_cluster_at_the_same_address_replace_the_old_ones(tmp_path: Path) -> None:
     """This happens when `leaderlease dev` is started again. The terms then begin at 1."""
     port = free_ports(1)[0]

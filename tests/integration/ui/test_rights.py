@@ -33,6 +33,7 @@ def serve(secured: Secured, folder: Path, text: str) -> Ui:
     return Ui(folder, secured.quorum.endpoints, "--tls-ca", secured.ca, "--token-file", folder / "token")
 
 
+@pytest.mark.slow
 def test_pod_sees_its_own_namespace_and_is_told_what_is_left_out(secured: Secured, tmp_path: Path) -> None:
     text = token(now_s=time.time())
     with serve(secured, tmp_path, text) as ui:
@@ -53,6 +54,7 @@ def test_pod_sees_its_own_namespace_and_is_told_what_is_left_out(secured: Secure
         assert text not in "".join([*tab.received, str(explanation), error, ui.output])
 
 
+@pytest.mark.slow
 def test_refused_token_is_named_and_a_new_one_is_read_without_a_restart(secured: Secured, tmp_path: Path) -> None:
     text = token(OTHER, now_s=time.time())
     with serve(secured, tmp_path, text) as ui:

@@ -2,11 +2,14 @@
 
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
 from support.browser import NARROW, assert_accessible, assert_fits
 from support.program import free_ports
 from support.ui import Ui
+
+pytestmark = pytest.mark.slow
 
 
 def open_scene(page: Page, ui: Ui, scene: str, upcoming: str) -> None:

@@ -23,6 +23,7 @@ from leaderlease.wire.reload import ClientTls, Reloader
 from leaderlease.wire.tls_dial import dial_options
 from support.certificates import write
 from support.nodes import CLUSTER
+from support.tables import first_in_ci
 from support.waiting import until_async
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
@@ -99,15 +100,17 @@ def node(tmp_path: Path, authority: trustme.CA) -> Member:
 
 @pytest.mark.parametrize(
     ("fault", "words"),
-    [
-        ({"usages": (SERVER,)}, "for a client: uns"),
-        ({"usages": (CLIENT,)}, "for a server: uns"),
-        ({"valid_s": (-1000, -10)}, "has expired"),
-        ({"valid_s": (500, 1000)}, "not yet valid"),
-        ({"names": (SERVICE,)}, f"the server {OWN}"),
-        ({"authority": "other"}, "by --tls-ca"),
-        ({"authority": "intermediate", "chain": 1}, "by --tls-ca"),
-    ],
+    first_in_ci(
+        [
+            ({"usages": (SERVER,)}, "for a client: uns"),
+            ({"usages": (CLIENT,)}, "for a server: uns"),
+            ({"valid_s": (-1000, -10)}, "has expired"),
+            ({"valid_s": (500, 1000)}, "not yet valid"),
+            ({"names": (SERVICE,)}, f"the server {OWN}"),
+            ({"authority": "other"}, "by --tls-ca"),
+            ({"authority": "intermediate", "chain": 1}, "by --tls-ca"),
+        ]
+    ),
     ids=["no client usage", "no server usage", "expired", "too early", "other name", "other CA", "incomplete chain"],
 )
 def test_old_certificate_is_kept_if_peers_would_reject_new_one(
@@ -124,6 +127,7 @@ def test_old_certificate_is_kept_if_peers_would_reject_new_one(
     assert node.shown_to(node) == node.shown_to(node, "127.0.0.1") == good
 
 
+@pytest.mark.slow
 def test_renewed_certificate_may_omit_dns_name_only_if_no_client_used_it(node: Member, authority: trustme.CA) -> None:
     node.issue(authority, names=(OWN, SERVICE, "unused.test"))
     assert node.reloader.poll()
@@ -151,6 +155,7 @@ def test_list_of_node_hostnames_excludes_ip_addresses_and_empty_hosts() -> None:
     assert own_names("a.test:1", ":2", "[::]:3", "10.0.0.1:4") == ["a.test"]
 
 
+@pytest.mark.slow
 async def test_certificate_with_a_future_start_date_is_loaded_once_it_becomes_valid(
     node: Member, authority: trustme.CA
 ) -> None:

@@ -61,6 +61,7 @@ async def test_unresponsive_address_does_not_block_other_addresses(
             one.close()
 
 
+@pytest.mark.slow
 async def test_holder_keeps_its_lease_during_failover_despite_stale_dns_records(quorum: FakeQuorum) -> None:
     """After a rolling restart of five nodes, DNS returns four stale addresses. The Service is the last endpoint."""
     leaving, service = await quorum.node(), await quorum.node()

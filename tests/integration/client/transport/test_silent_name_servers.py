@@ -56,6 +56,7 @@ def silence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("silence")
 @pytest.mark.parametrize("program", [ASYNC, BLOCKING], ids=["async", "blocking"])
 def test_program_exits_with_connection_error_while_dns_lookup_hangs(program: str) -> None:
@@ -64,6 +65,7 @@ def test_program_exits_with_connection_error_while_dns_lookup_hangs(program: str
     assert "nodes.silent" in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("silence")
 def test_run_exits_when_command_finishes_even_if_dns_lookup_hangs(tmp_path: Path) -> None:
     """The lookup of the first endpoint hangs, but the second endpoint is reachable."""

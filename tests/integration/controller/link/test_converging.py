@@ -71,6 +71,7 @@ async def test_lock_delay_is_noticed_although_no_transition_marks_its_start(node
         assert link.history(NAME).holder.name == "a"
 
 
+@pytest.mark.slow
 async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_different_times(nodes: LocalQuorum) -> None:
     """The test restarts the nodes that the operator does not watch, which delays their lease timers.
 
@@ -105,6 +106,7 @@ async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: Lo
         assert link.history(NAME).terms[0].reason == "Expired"
 
 
+@pytest.mark.slow
 async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(nodes: LocalQuorum) -> None:
     async with doomed(nodes):
         pass

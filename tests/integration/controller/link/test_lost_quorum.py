@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
+import pytest
 
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.local.quorum import LocalQuorum
@@ -32,6 +33,7 @@ class Watched:
                 await self._news.wait()
 
 
+@pytest.mark.slow
 async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
     """Nodes report blank disks on their client port, which distinguishes them from unreachable nodes."""
     options = ("--known-clusters", str(tmp_path / "known"))

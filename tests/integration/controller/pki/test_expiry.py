@@ -68,6 +68,7 @@ def test_expired_certificate_is_reported_with_reason_expired(validity: Validity,
     assert (condition.reason, condition.message.startswith(text)) == ("Expired", True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("left_days", [3, -1])
 def test_node_certificate_validity_is_read_from_tls_handshake(left_days: int) -> None:
     authority, server, client = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()

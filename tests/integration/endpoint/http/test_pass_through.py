@@ -104,6 +104,7 @@ DAMAGES: dict[str, Callable[[], bytes]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "damage", [name if at < 2 else pytest.param(name, marks=pytest.mark.slow) for at, name in enumerate(DAMAGES)]
 )
@@ -117,6 +118,7 @@ def test_l16_unusable_key_file_is_replaced(
     assert Served(stack, passing).connect().ask(request("GET", LEASE)).status == 200
 
 
+@pytest.mark.slow
 def test_works_without_a_state_directory_at_another_loopback_address(
     stack: contextlib.ExitStack, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -125,6 +127,7 @@ def test_works_without_a_state_directory_at_another_loopback_address(
     assert "--state-dir" in caplog.text
 
 
+@pytest.mark.slow
 def test_l19_cryptography_stays_out_of_the_process(tmp_path: Path) -> None:
     program = (
         "import pathlib, sys; from leaderlease.endpoint.http.pass_through import PassThrough\n"

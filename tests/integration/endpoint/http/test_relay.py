@@ -15,6 +15,7 @@ import pytest
 from leaderlease.endpoint.http import liveness, relay
 from leaderlease.endpoint.http.channel import READ_BYTES_MAX, Channel
 from support.pass_through import CHUNKED, CLAIM, LEASE, OK, ScriptedApiServer, Served, Wire, chunk, is_cut_off, request
+from support.tables import first_in_ci
 from support.waiting import until
 
 PODS = "/api/v1/pods"
@@ -326,7 +327,7 @@ def test_l17_closing_the_client_closes_its_upstream_although_its_next_request_is
     assert server.is_closed_by_peer()
 
 
-@pytest.mark.parametrize("way", ["response", "request", "tunnel down", "tunnel up"])
+@pytest.mark.parametrize("way", first_in_ci(["response", "request", "tunnel down", "tunnel up"]))
 def test_l17_slow_reader_stops_the_sender_and_loses_nothing(served: Served, api: ScriptedApiServer, way: str) -> None:
     length = f"Content-Length: {FLOOD_BYTES}"
     if way.startswith("tunnel"):
@@ -352,6 +353,7 @@ def test_l17_slow_reader_stops_the_sender_and_loses_nothing(served: Served, api:
     assert hashlib.sha256(reader.read(count)).digest() == sent.digest()
 
 
+@pytest.mark.slow
 def test_l17_back_pressure_suspends_the_timeout_for_dead_connections(
     served: Served, api: ScriptedApiServer, opened: list[Channel], monkeypatch: pytest.MonkeyPatch
 ) -> None:

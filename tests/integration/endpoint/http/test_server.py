@@ -191,6 +191,7 @@ def test_close_ends_connections_but_not_a_write(either: Served) -> None:
     until("the write is not cancelled", lambda: either.election.accepted)
 
 
+@pytest.mark.slow
 def test_l19_plain_server_loads_nothing_of_the_pass_through() -> None:
     program = "import sys, leaderlease.endpoint.http.server; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()

@@ -225,6 +225,7 @@ def test_l18_upstream_connection_has_keepalive_and_a_user_timeout(
     assert 0 < idle_s < timeout_ms / 1_000 < 45
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("most", [3, pytest.param(limits.UPSTREAM_MAX, marks=pytest.mark.slow)])
 def test_l18_beyond_the_limit_only_passed_requests_get_503(
     stack: contextlib.ExitStack,
@@ -256,6 +257,7 @@ def test_l18_beyond_the_limit_only_passed_requests_get_503(
     assert served.upstream_connections() == most
 
 
+@pytest.mark.slow
 def test_l18_busy_watches_share_a_few_reads_in_each_iteration_of_the_loop(
     served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

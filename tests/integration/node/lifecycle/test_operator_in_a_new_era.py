@@ -3,6 +3,8 @@
 import asyncio
 import shutil
 
+import pytest
+
 from leaderlease.controller.link.leadership import Leadership
 from leaderlease.controller.link.quorum_link import QuorumLink
 from support.three import Three, running
@@ -20,6 +22,7 @@ class NoReporter:
         pass
 
 
+@pytest.mark.slow
 @running
 async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three: Three) -> None:
     """Other candidates wait for the operator to declare their leases, but the operator must declare its own lease."""

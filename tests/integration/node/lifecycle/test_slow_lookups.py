@@ -18,6 +18,7 @@ def _named(three: Three) -> tuple[tuple[str, str], ...]:
     return tuple((name, address.replace("127.0.0.1", f"{name}.test")) for name, address in three.peers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay_s", [2.2, *(pytest.param(slow, marks=pytest.mark.slow) for slow in (5, 10))])
 @running
 async def test_bootstrap_and_first_connection_succeed_with_slow_dns(
@@ -43,6 +44,7 @@ async def test_bootstrap_and_first_connection_succeed_with_slow_dns(
     assert [one.failure for one in await surveying if one.standing is not None] == ["", "", ""]
 
 
+@pytest.mark.slow
 @running
 async def test_node_resolves_configured_peer_names_before_it_needs_them(
     three: Three, monkeypatch: pytest.MonkeyPatch

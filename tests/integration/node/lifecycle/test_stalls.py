@@ -50,6 +50,7 @@ def _stalled_files(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
             answers.set()
 
 
+@pytest.mark.slow
 @running
 async def test_member_keeps_serving_while_a_metadata_write_is_stalled(
     three: Three, monkeypatch: pytest.MonkeyPatch
@@ -109,6 +110,7 @@ async def test_metadata_write_fails_if_no_thread_can_start(tmp_path: Path) -> No
     assert failures == [caught.value]
 
 
+@pytest.mark.slow
 @running
 async def test_known_clusters_file_is_read_even_if_no_thread_can_be_started(three: Three, tmp_path: Path) -> None:
     await three.stop(*three.tasks)

@@ -53,6 +53,7 @@ async def test_data_moved_aside_by_older_version_prevents_second_bootstrap(three
     await three.waits(2, "has run before")
 
 
+@pytest.mark.slow
 @running
 async def test_learner_data_from_older_version_prevents_second_bootstrap(three: Three) -> None:
     _wipe(three, 2)
@@ -117,6 +118,7 @@ async def test_node_refuses_to_start_recovery_after_finding_a_member_that_still_
     assert three.nodes[2].standing().configuration.era == 1
 
 
+@pytest.mark.slow
 @running
 async def test_recovery_waits_for_longest_lease_recorded_on_surviving_disk(three: Three) -> None:
     """The lease duration stored on disk overrides a shorter --longest-grant, and the wiped nodes wait too."""
@@ -150,6 +152,7 @@ async def test_recovery_copies_lease_declarations_to_every_node_in_multiple_chun
     assert stored[0] == stored[1] == stored[2]
 
 
+@pytest.mark.slow
 @running
 async def test_waiting_candidate_acquires_lease_once_it_is_redeclared_after_recovery(
     three: Three, caplog: pytest.LogCaptureFixture
@@ -205,6 +208,7 @@ async def test_bootstrap_waits_until_permission_is_granted_for_all_members(three
     assert {node.standing().state for node in three.nodes.values()} == {"voting"}
 
 
+@pytest.mark.slow
 @running
 async def test_nodes_connect_using_addresses_supplied_by_administrator_when_dns_fails(
     three: Three, monkeypatch: pytest.MonkeyPatch
@@ -235,6 +239,7 @@ def _unknown_name(place: names.Place, on_answer: Callable[[names.Answer], None])
     asyncio.get_running_loop().call_soon(on_answer, socket.gaierror(socket.EAI_NONAME, "unknown"))
 
 
+@pytest.mark.slow
 @running
 async def test_every_node_reports_that_a_majority_of_disks_was_lost(three: Three) -> None:
     """Learners also report the lost disks, and mention them in the error that they return to clients."""
@@ -247,6 +252,7 @@ async def test_every_node_reports_that_a_majority_of_disks_was_lost(three: Three
         await asyncio.wait_for(leaderlease.connect(three.endpoints[1]).__aenter__(), WAIT_S)
 
 
+@pytest.mark.slow
 @running
 async def test_node_warns_if_the_flags_of_a_peer_would_let_it_bootstrap_a_second_quorum(three: Three) -> None:
     await three.start(2, peers=three.peers[2:])
@@ -258,6 +264,7 @@ async def test_node_warns_if_the_flags_of_a_peer_would_let_it_bootstrap_a_second
     await until_async(lambda: not three.nodes[0].standing().warnings)
 
 
+@pytest.mark.slow
 @running
 async def test_removed_node_with_bootstrap_flag_rejoins_as_learner(
     three: Three, monkeypatch: pytest.MonkeyPatch

@@ -320,6 +320,7 @@ def test_event_stream_sends_initial_state_then_leadership_changes(
     ]
 
 
+@pytest.mark.slow
 def test_event_stream_resumes_from_last_event_id(sidecars: Sidecars, listen: Callable[..., Events]) -> None:
     """If the missed events are no longer available, the stream starts with a ``resync`` event."""
     sidecar = sidecars.start("pod-a", "resume")
@@ -373,6 +374,7 @@ def test_event_streams_beyond_limit_are_rejected(leader: Sidecar, listen: Callab
     until("the places are free", is_free)
 
 
+@pytest.mark.slow
 def test_release_and_step_down_requests_return_409_if_lease_is_not_held(
     sidecars: Sidecars, leader: Sidecar, tmp_path: Path
 ) -> None:
