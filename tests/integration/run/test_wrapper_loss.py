@@ -63,7 +63,8 @@ def test_command_gets_sigterm_on_lease_loss_and_restarts_after_reelection(
     runs: Runs, paused: Callable[[], None]
 ) -> None:
     script = "trap 'echo \"ended $LEASE_TERM\"; exit 9' TERM; echo ready; while :; do sleep 0.01; done"
-    runs.declare(renew_deadline="3s", retry_period="200ms")
+    # The early deadline gives the command time for its trap. The next term begins when this one has expired.
+    runs.declare(duration="10s", renew_deadline="3s", retry_period="200ms")
     process = runs.start(*SHELL, script)
     assert next_line(process) == "ready"
     paused()
