@@ -6,7 +6,7 @@ A test directory that needs Helm imports the fixture into its ``conftest.py``.
 import json
 import shutil
 import subprocess
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -132,12 +132,6 @@ VALUES: Mapping[str, dict[str, Any]] = {
     "a long name": {"fullnameOverride": "a-name-that-somebody-chose-who-does-not-like-short-names"},
 }
 """Sets of chart values by title. Each must render, and a real API server must accept the result."""
-
-
-def cases(titles: Iterable[str]) -> list[Any]:
-    """Return a test case for each title. CI runs the first one."""
-    first, *others = titles
-    return [first, *(pytest.param(title, marks=pytest.mark.slow) for title in others)]
 
 
 class _Strict(yaml.SafeLoader):

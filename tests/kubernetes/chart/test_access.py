@@ -13,8 +13,9 @@ from chart.test_render import pods
 from leaderlease.plugin.quorums import Access
 from leaderlease.plugin.trust import account_name
 from support.apiserver import ApiServer
-from support.helm import NAMESPACE, VALUES, Helm, cases, kubectl, pick, read
+from support.helm import NAMESPACE, VALUES, Helm, kubectl, pick, read
 from support.issuer import Authority
+from support.tables import first_in_ci
 from support.waiting import until
 
 VIEWER, ADMINISTRATOR = "leaderlease-viewer", "leaderlease-administrator"
@@ -35,7 +36,7 @@ def named_to_nodes(objects: list[dict[str, Any]]) -> list[str]:
     return [one["value"] for one in variables if one["name"].endswith("_ACCOUNT")]
 
 
-@pytest.mark.parametrize("title", cases(VALUES))
+@pytest.mark.parametrize("title", first_in_ci(VALUES))
 def test_nodes_accept_the_two_accounts_which_no_pod_or_binding_uses(helm: Helm, title: str) -> None:
     objects = helm.objects(title)
     accounts = [one for one in for_access(objects) if one["kind"] == "ServiceAccount"]

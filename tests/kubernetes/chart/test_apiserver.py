@@ -7,10 +7,11 @@ import yaml
 
 from chart.test_render import pods
 from support.apiserver import ApiError, ApiServer
-from support.helm import NAMESPACE, ROOT, VALUES, Helm, cases, kubectl, pick, read
+from support.helm import NAMESPACE, ROOT, VALUES, Helm, kubectl, pick, read
+from support.tables import first_in_ci
 
 
-@pytest.mark.parametrize("title", cases(VALUES))
+@pytest.mark.parametrize("title", first_in_ci(VALUES))
 def test_rendered_objects_pass_server_side_dry_run_without_warnings(helm: Helm, api: ApiServer, title: str) -> None:
     text = helm.text(VALUES[title], "--kube-version", "{}.{}.0".format(*api.version))
     told = kubectl(api, "apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=text)
@@ -60,7 +61,7 @@ REFUSED = {"root disks", "host network"}
 """Sets of values whose pods do not meet the `restricted` Pod Security level."""
 
 
-@pytest.mark.parametrize("title", cases(title for title in VALUES if title not in REFUSED))
+@pytest.mark.parametrize("title", first_in_ci(title for title in VALUES if title not in REFUSED))
 def test_pods_pass_restricted_pod_security_level(helm: Helm, api: ApiServer, title: str) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "restricted", "labels": labels}}

@@ -12,7 +12,8 @@ import pytest
 import trustme
 import yaml
 
-from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, cases, pick, read
+from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, pick, read
+from support.tables import first_in_ci
 
 _spec = importlib.util.spec_from_file_location("charts_render", ROOT / "charts" / "render.py")
 assert _spec is not None
@@ -22,7 +23,7 @@ _spec.loader.exec_module(render)
 
 CLUSTER_WIDE = re.compile("Cluster.*|CustomResourceDefinition|MutatingWebhookConfiguration|ValidatingAdmission.*")
 """Matches the cluster-scoped kinds, whose object names can be up to 253 characters long."""
-EVERY = pytest.mark.parametrize("title", cases(VALUES))
+EVERY = pytest.mark.parametrize("title", first_in_ci(VALUES))
 
 
 def pods(objects: list[dict[str, Any]]) -> list[tuple[str, dict[str, Any]]]:
@@ -352,7 +353,7 @@ REFUSED: dict[str, tuple[dict[str, Any], str]] = {
 }
 
 
-@pytest.mark.parametrize("title", cases(REFUSED))
+@pytest.mark.parametrize("title", first_in_ci(REFUSED))
 def test_invalid_values_are_rejected_with_error_naming_the_key(helm: Helm, title: str) -> None:
     values, told = REFUSED[title]
     assert told in helm.error(values)
