@@ -44,7 +44,7 @@ from simulation.sim.timers import TimerChecker
 from simulation.sim.trace import show_write
 from simulation.sim.vacancies import Vacancies
 from support.checkers.belief import check_belief
-from support.checkers.history import Violation
+from support.checkers.history import Kind, Violation
 from support.checkers.progress import check_progress
 from support.checkers.reports import check_agreement, check_honesty
 from support.checkers.terms import check_durability, check_fence, check_tokens
@@ -199,12 +199,17 @@ class World:
 
     def _check(self, healed_ms: float) -> None:
         history = self.referee.history
-        check_belief(history)
-        check_tokens(history)
-        check_fence(history)
-        check_agreement(history)
-        # The referee has already checked, at proposal time, which values may take effect late.
-        check_honesty(history, may_be_late=True)
+        kinds = {event.kind for event in history}
+        if Kind.BELIEVE in kinds:  # otherwise check_progress fails, and names the lease
+            check_belief(history)
+            check_tokens(history)
+            # The referee has already checked, at proposal time, which values may take effect late.
+            check_honesty(history, may_be_late=True)
+        # The seed decides whether any client writes or reads.
+        if Kind.WRITE in kinds:
+            check_fence(history)
+        if Kind.CHOSEN in kinds:
+            check_agreement(history)
         wanted = {lease.name: self._patience_ms(lease) for lease in self.plan.leases}
         check_progress(history, healed_ms, wanted, PROGRESS_MS)
         check_durability(history, durable_terms(self))

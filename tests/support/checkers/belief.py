@@ -1,9 +1,9 @@
 """Checks that no two clients consider themselves the holder of the same lease at the same time."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from support.checkers.history import Event, Kind, Violation, by_lease
+from support.checkers.history import Event, Kind, Violation, by_lease, require_events
 
 
 @dataclass(slots=True)
@@ -48,12 +48,13 @@ def belief_intervals(history: Iterable[Event]) -> list[Interval]:
     return intervals
 
 
-def check_belief(history: Iterable[Event]) -> None:
+def check_belief(history: Sequence[Event]) -> None:
     """Check that no two clients consider themselves the holder of the same lease at the same time.
 
     Raises:
         Violation: Two clients held a lease during overlapping periods.
     """
+    require_events(history, "belief", Kind.BELIEVE)
     last: dict[str, Interval] = {}
     for interval in sorted(belief_intervals(history), key=lambda one: one.since_ms):
         before = last.get(interval.lease)

@@ -2,14 +2,14 @@
 
 import json
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 
 
 class Violation(AssertionError):
-    """A history that the protocol forbids. The message names the violated property and the offending events."""
+    """A history that the protocol forbids, or that has nothing to check. The message names the property."""
 
 
 class Kind(StrEnum):
@@ -87,6 +87,16 @@ def by_lease(history: Iterable[Event], *kinds: Kind) -> dict[str, list[Event]]:
         if event.kind in kinds:
             found.setdefault(event.lease, []).append(event)
     return found
+
+
+def require_events(history: Sequence[Event], check: str, *kinds: Kind) -> None:
+    """Keep ``check`` from passing on a history in which it has nothing to look at.
+
+    Raises:
+        Violation: No event is of one of these kinds.
+    """
+    if not any(event.kind in kinds for event in history):
+        raise Violation(f"{check}: nothing to check, because the history has no {' or '.join(kinds)} event")
 
 
 def show(history: Iterable[Event], last: int = 60) -> str:

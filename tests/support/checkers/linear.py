@@ -1,9 +1,9 @@
 """Checks the linearizability of replies to clients: grants, denials and reports of chosen values."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from simulation.sim.linearizability import Op, is_linearizable
-from support.checkers.history import Event, Kind, Violation, by_lease, show
+from support.checkers.history import Event, Kind, Violation, by_lease, require_events, show
 
 
 def operations(events: Iterable[Event]) -> list[Op]:
@@ -34,12 +34,13 @@ def operations(events: Iterable[Event]) -> list[Op]:
     return [*ops, *first.values(), *(op for key, op in last.items() if op is not first[key])]
 
 
-def check_linearizable(history: Iterable[Event]) -> None:
+def check_linearizable(history: Sequence[Event]) -> None:
     """Check that the operations on each lease are linearizable.
 
     Raises:
         Violation: No order that respects real time explains the replies.
     """
+    require_events(history, "linearizability", Kind.BELIEVE, Kind.DENIED, Kind.CHOSEN)
     for lease, events in by_lease(history, Kind.ASKED, Kind.BELIEVE, Kind.DENIED, Kind.CHOSEN).items():
         if not is_linearizable(operations(events)):
             raise Violation(f"linearizability: no order explains the responses to clients of {lease}\n{show(events)}")

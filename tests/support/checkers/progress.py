@@ -18,6 +18,8 @@ def check_progress(history: Iterable[Event], healed_ms: float, wanted: Mapping[s
     Raises:
         Violation: A lease had no holder between the end of the faults and the deadline.
     """
+    if not wanted:
+        raise Violation("progress: nothing to check, because no lease is wanted")
     held = belief_intervals(history)
     for lease, duration_ms in wanted.items():
         latest_ms = healed_ms + duration_ms + bound_ms

@@ -1,16 +1,17 @@
 """Checks that the chosen values reported by nodes agree with each other and with the responses to candidates."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
-from support.checkers.history import Event, Kind, Violation, by_lease
+from support.checkers.history import Event, Kind, Violation, by_lease, require_events
 
 
-def check_agreement(history: Iterable[Event]) -> None:
+def check_agreement(history: Sequence[Event]) -> None:
     """Check that nodes report only one holder as chosen for each (lease, term).
 
     Raises:
         Violation: Two different holders were reported.
     """
+    require_events(history, "agreement", Kind.CHOSEN)
     for lease, events in by_lease(history, Kind.CHOSEN).items():
         first: dict[int, Event] = {}
         for event in events:
@@ -37,7 +38,7 @@ def late_grants(history: Iterable[Event]) -> list[Event]:
     return list(late.values())
 
 
-def check_honesty(history: Iterable[Event], *, may_be_late: bool = False) -> None:
+def check_honesty(history: Sequence[Event], *, may_be_late: bool = False) -> None:
     """Check that grants match the chosen values, and that each client receives consistent outcomes.
 
     A client, identified by its nonce, holds at most one term and is not chosen for a later term. It may have been
@@ -52,7 +53,7 @@ def check_honesty(history: Iterable[Event], *, may_be_late: bool = False) -> Non
     Raises:
         Violation: One of these rules is broken.
     """
-    history = list(history)
+    require_events(history, "honesty", Kind.BELIEVE, Kind.CHOSEN)
     for event in [] if may_be_late else late_grants(history):
         raise Violation(f"honesty: {event.nonce} is chosen for {event.term} of {event.lease} after it believed")
     for lease, events in by_lease(history, Kind.BELIEVE, Kind.CHOSEN, Kind.DENIED, Kind.UNBELIEVE).items():

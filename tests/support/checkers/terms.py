@@ -1,16 +1,17 @@
 """Checks that terms only increase, that each is granted to one client, and that no acknowledged term is lost."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
-from support.checkers.history import Event, Kind, Violation, by_lease
+from support.checkers.history import Event, Kind, Violation, by_lease, require_events
 
 
-def check_tokens(history: Iterable[Event]) -> None:
+def check_tokens(history: Sequence[Event]) -> None:
     """Check that terms strictly increase in grant order, and that each term is granted to only one client.
 
     Raises:
         Violation: A term is out of order or was granted twice.
     """
+    require_events(history, "tokens", Kind.BELIEVE)
     for lease, events in by_lease(history, Kind.BELIEVE).items():
         owners: dict[int, str] = {}
         highest = 0
@@ -23,12 +24,13 @@ def check_tokens(history: Iterable[Event]) -> None:
             highest = event.term
 
 
-def check_fence(history: Iterable[Event]) -> None:
+def check_fence(history: Sequence[Event]) -> None:
     """Check that the fenced resource accepted writes in term order, and from only one client per term.
 
     Raises:
         Violation: A write is out of order, or two clients wrote under one term.
     """
+    require_events(history, "tokens", Kind.WRITE)
     for lease, events in by_lease(history, Kind.WRITE).items():
         writers: dict[int, str] = {}
         highest = 0
@@ -43,7 +45,7 @@ def check_fence(history: Iterable[Event]) -> None:
             highest = event.term
 
 
-def check_durability(history: Iterable[Event], disks: Sequence[Mapping[str, int]]) -> None:
+def check_durability(history: Sequence[Event], disks: Sequence[Mapping[str, int]]) -> None:
     """Check that every term acknowledged to a holder, or a later term, is stored on a majority of disks.
 
     Args:
@@ -53,6 +55,7 @@ def check_durability(history: Iterable[Event], disks: Sequence[Mapping[str, int]
     Raises:
         Violation: Too few disks have the term.
     """
+    require_events(history, "durability", Kind.BELIEVE)
     majority = len(disks) // 2 + 1
     for lease, events in by_lease(history, Kind.BELIEVE).items():
         acknowledged = max(event.term for event in events)

@@ -1,12 +1,15 @@
 """The history checkers reject invalid histories and accept valid ones."""
 
 import json
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from support.checkers.belief import belief_intervals, check_belief
 from support.checkers.history import Event, Kind, Violation, read_history, show
+from support.checkers.linear import check_linearizable
 from support.checkers.progress import check_progress
 from support.checkers.reports import check_agreement, check_honesty
 from support.checkers.terms import check_durability, check_fence, check_tokens
@@ -63,6 +66,25 @@ def test_all_checkers_accept_valid_history() -> None:
     check_honesty(GOOD)
     check_progress(GOOD, 1000, {LEASE: 1000}, 100)
     check_durability(GOOD, [{LEASE: 4}, {LEASE: 5}, {}])
+
+
+@pytest.mark.parametrize("history", [[], [heard(0, Kind.ASKED, "a")]], ids=["empty", "never-answered"])
+@pytest.mark.parametrize(
+    "check",
+    [
+        check_belief,
+        check_tokens,
+        check_fence,
+        check_agreement,
+        check_honesty,
+        check_linearizable,
+        pytest.param(partial(check_durability, disks=[{}]), id="check_durability"),
+        pytest.param(partial(check_progress, healed_ms=0, wanted={}, bound_ms=0), id="check_progress"),
+    ],
+)
+def test_checker_fails_if_it_has_nothing_to_check(check: Callable[[list[Event]], None], history: list[Event]) -> None:
+    with pytest.raises(Violation, match="nothing to check"):
+        check(history)
 
 
 def test_holding_interval_lasts_until_release_or_expiry() -> None:
