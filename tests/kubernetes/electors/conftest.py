@@ -1,4 +1,4 @@
-"""The fixture ``world``, and the summary of what the tests measured."""
+"""The fixture ``world``, the short selection, and the summary of what the tests measured."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +15,16 @@ def world(tmp_path: Path) -> Iterator[World]:
         yield made
         made.print_logs()  # shown if the test fails
         made.check_beliefs()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Make the whole folder slow. ``-k short_selection`` selects the cases that have no such marker of their own.
+
+    They need only Go and Python, and run each fault with one library.
+    """
+    if not item.get_closest_marker("slow"):
+        item.extra_keyword_matches.add("short_selection")
+        item.add_marker(pytest.mark.slow)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

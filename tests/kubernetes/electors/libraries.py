@@ -21,11 +21,11 @@ from support.program import Program
 from support.waiting import PATIENCE_S, until
 
 CLIENT_GO, RUNTIME, PYTHON, FABRIC8, RUST = ALL = ("client-go", "controller-runtime", "python", "fabric8", "rust")
-IN_CI = (CLIENT_GO, RUNTIME, PYTHON)
+GO_AND_PYTHON = (CLIENT_GO, RUNTIME, PYTHON)
 
 
 def command_of(library: str) -> list[str]:
-    """Return the command of the library's program. Skip the test if it has not been built."""
+    """Return the command of the library's program. Fail the test if it has not been built."""
     if library == PYTHON:
         return [sys.executable, str(Path(__file__).parent / "programs" / "elector.py")]
     path = ROOT / "build" / "electors" / library
@@ -33,9 +33,9 @@ def command_of(library: str) -> list[str]:
     return [str(path)]
 
 
-def each(*libraries: str, in_ci: Sequence[str] = ()) -> Any:
-    """Run a test with each of ``libraries``, by default all. Those that are not ``in_ci`` run nightly."""
-    cases = [pytest.param(one, marks=() if one in in_ci else pytest.mark.slow) for one in libraries or ALL]
+def each(*libraries: str, short: Sequence[str] = ()) -> Any:
+    """Run a test with each of ``libraries``, by default all. Those in ``short`` are in the short selection."""
+    cases = [pytest.param(one, marks=() if one in short else pytest.mark.slow) for one in libraries or ALL]
     return pytest.mark.parametrize("library", cases)
 
 

@@ -1,14 +1,26 @@
 """Real election libraries at real endpoints and nodes, through every fault.
 
-The fixture ``world`` checks afterwards that no two electors believed at the same time. CI runs each fault with one
-library, and the nightly tests run the whole table.
+The fixture ``world`` checks afterwards that no two electors believed at the same time. The short selection runs each
+fault with one library.
 """
 
 import signal
 
 import pytest
 
-from electors.libraries import ALL, CLIENT_GO, DEFAULT, ENDLESS, FABRIC8, IN_CI, PYTHON, RUNTIME, RUST, SHORT, each
+from electors.libraries import (
+    ALL,
+    CLIENT_GO,
+    DEFAULT,
+    ENDLESS,
+    FABRIC8,
+    GO_AND_PYTHON,
+    PYTHON,
+    RUNTIME,
+    RUST,
+    SHORT,
+    each,
+)
 from electors.tap import Request, failure
 from electors.world import World
 from leaderlease.paxos.membership import ERA_BITS
@@ -16,7 +28,7 @@ from support.sidecars import Reply
 from support.waiting import until
 
 
-@each(CLIENT_GO, RUNTIME, FABRIC8, RUST, in_ci=[CLIENT_GO])
+@each(CLIENT_GO, RUNTIME, FABRIC8, RUST, short=[CLIENT_GO])
 @pytest.mark.parametrize(
     "how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.slow)], ids=lambda one: one.name
 )
@@ -34,7 +46,7 @@ def test_l8_leader_keeps_its_term_when_the_endpoint_restarts(world: World, libra
     second.elector.until("started")
 
 
-@each(in_ci=[RUNTIME])
+@each(short=[RUNTIME])
 @pytest.mark.parametrize(
     "how", [signal.SIGSTOP, pytest.param(signal.SIGKILL, marks=pytest.mark.slow)], ids=lambda one: one.name
 )
@@ -50,7 +62,7 @@ def test_l3_leader_keeps_its_term_when_its_node_fails(world: World, library: str
     second.elector.until("started")
 
 
-@each(in_ci=[PYTHON])
+@each(short=[PYTHON])
 def test_l6_standby_follows_a_killed_program(world: World, library: str) -> None:
     first, second = world.leader_and_standby(library, SHORT)
     first.elector.kill()
@@ -58,28 +70,28 @@ def test_l6_standby_follows_a_killed_program(world: World, library: str) -> None
     assert first.endpoint.is_running
 
 
-@each(in_ci=[RUNTIME])
+@each(short=[RUNTIME])
 def test_standby_follows_a_killed_pod(world: World, library: str) -> None:
     first, second = world.leader_and_standby(library, SHORT)
     first.kill()
     second.elector.until("started")
 
 
-@each(CLIENT_GO, RUNTIME, FABRIC8, RUST, in_ci=[CLIENT_GO])
+@each(CLIENT_GO, RUNTIME, FABRIC8, RUST, short=[CLIENT_GO])
 def test_l5_standby_follows_a_program_that_releases(world: World, library: str) -> None:
     first, second = world.leader_and_standby(library, ENDLESS)
     first.elector.stop()
     second.elector.until("started")
 
 
-@each(PYTHON, in_ci=[PYTHON])
+@each(PYTHON, short=[PYTHON])
 def test_l8_standby_follows_a_deleted_pod_whose_library_cannot_release(world: World, library: str) -> None:
     first, second = world.leader_and_standby(library, ENDLESS, "--release-on-exit")
     first.delete()
     second.elector.until("started")
 
 
-@each(in_ci=[PYTHON])
+@each(short=[PYTHON])
 def test_l3_leader_that_is_cut_off_stops_before_the_standby_starts(world: World, library: str) -> None:
     first, second = world.leader_and_standby(library, SHORT)
     first.relay.cut()
@@ -91,7 +103,7 @@ def test_l3_leader_that_is_cut_off_stops_before_the_standby_starts(world: World,
     first.elector.until("started")
 
 
-@each(in_ci=[CLIENT_GO])
+@each(short=[CLIENT_GO])
 def test_l9_only_one_of_two_pods_with_equal_identities_leads(world: World, library: str) -> None:
     """This happens when a pod of a StatefulSet is deleted by force."""
     world.declare(SHORT)
@@ -105,7 +117,7 @@ def test_l9_only_one_of_two_pods_with_equal_identities_leads(world: World, libra
     second.elector.until("started")
 
 
-@each(in_ci=[RUNTIME])
+@each(short=[RUNTIME])
 def test_l1_program_that_restarts_with_a_new_identity_gets_a_new_term(world: World, library: str) -> None:
     world.declare(SHORT)
     pod = world.pod("a")
@@ -127,7 +139,7 @@ def test_l1_program_that_restarts_with_its_identity_keeps_the_term(world: World,
 
 @each(FABRIC8)
 @pytest.mark.parametrize("trial", range(3))
-def test_l9_program_that_leads_without_an_accepted_write_stops_in_a_cut(world: World, library: str, trial: int) -> None:
+def test_l9_leader_whose_writes_all_fail_stops_when_it_is_cut_off(world: World, library: str, trial: int) -> None:
     """fabric8 leads while reads show its identity, as after a restart during a cut.
 
     Until a write succeeds, it has no deadline and reads at random intervals, so one trial may miss an overlap.
@@ -148,7 +160,7 @@ def test_l9_program_that_leads_without_an_accepted_write_stops_in_a_cut(world: W
     second.elector.until("started")
 
 
-@each(in_ci=[CLIENT_GO])
+@each(short=[CLIENT_GO])
 def test_l10_libraries_elect_in_a_new_era(world: World, library: str) -> None:
     first, second = world.leader_and_standby(library, SHORT)
     world.begin_new_era()
@@ -160,7 +172,7 @@ def test_l10_libraries_elect_in_a_new_era(world: World, library: str) -> None:
 
 @pytest.mark.parametrize(
     ("libraries", "end"),
-    [(IN_CI, "delete"), *(pytest.param(ALL, end, marks=pytest.mark.slow) for end in ("delete", "kill"))],
+    [(GO_AND_PYTHON, "delete"), *(pytest.param(ALL, end, marks=pytest.mark.slow) for end in ("delete", "kill"))],
     ids=["three-delete", "five-delete", "five-kill"],
 )
 def test_different_libraries_lead_one_after_the_other(world: World, libraries: tuple[str, ...], end: str) -> None:

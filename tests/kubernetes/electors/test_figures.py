@@ -1,16 +1,18 @@
-"""Measures how long elections take and how long the libraries believe. The summary of the run has the figures."""
+"""Measures elections, and checks that the libraries stop leading in time. The summary of the run has the figures."""
 
 import time
 from collections.abc import Callable
 
 import pytest
 
-from electors.libraries import DEFAULT, FABRIC8, PYTHON, Times, each
+from electors.libraries import CLIENT_GO, DEFAULT, FABRIC8, PYTHON, Times, each
 from electors.tap import failure
 from electors.world import Pod, World
 from support.waiting import until
 
 TRIALS = 3
+LATE_S = 0.5
+"""The limits are sums of timers. A program also needs time to wake up, and to log that it has stopped."""
 PYTHON_EXAMPLE = Times(lease=17, renew=15, retry=5, granted=26)
 ENDS: dict[str, Callable[[Pod], None]] = {
     "deleted pod": Pod.delete,
@@ -50,17 +52,32 @@ def belief_s(world: World, library: str, times: Times, status: int | None = None
     return stopped.at_s - tap.renewals()[-1].at_s
 
 
-@each()
-def test_belief_in_a_cut(world: World, library: str, record_property: Record) -> None:
-    record_property(f"{library}, belief in a cut at 15/10/2 s", [belief_s(world, library, DEFAULT)])
+def limit_s(library: str, times: Times) -> float:
+    """Return how long docs/lease-endpoint.md lets a library believe. The Rust program has the timers of client-go."""
+    return times.renew + times.retry * (2 if library == PYTHON else 1)
+
+
+@each(short=[CLIENT_GO])
+def test_cut_off_leader_stops_within_the_documented_time(world: World, library: str, record_property: Record) -> None:
+    seconds = belief_s(world, library, DEFAULT)
+    record_property(f"{library}, belief in a cut at 15/10/2 s", [seconds])
+    assert seconds <= limit_s(library, DEFAULT) + LATE_S
 
 
 @each(PYTHON)
-def test_belief_with_the_times_of_the_librarys_example(world: World, library: str, record_property: Record) -> None:
-    record_property(f"{library}, belief in a cut at 17/15/5 s", [belief_s(world, library, PYTHON_EXAMPLE)])
+def test_cut_off_leader_with_the_times_of_the_librarys_example_stops_within_the_documented_time(
+    world: World, library: str, record_property: Record
+) -> None:
+    seconds = belief_s(world, library, PYTHON_EXAMPLE)
+    record_property(f"{library}, belief in a cut at 17/15/5 s", [seconds])
+    assert seconds <= limit_s(library, PYTHON_EXAMPLE) + LATE_S
 
 
 @each(FABRIC8)
-def test_belief_if_writes_are_answered_with_504(world: World, library: str, record_property: Record) -> None:
-    """The endpoint never answers so (L11)."""
-    record_property(f"{library}, belief after 504 at 15/10/2 s", [belief_s(world, library, DEFAULT, 504)])
+def test_leader_exceeds_the_documented_time_if_writes_are_answered_with_504(
+    world: World, library: str, record_property: Record
+) -> None:
+    """That is why the endpoint never answers so (L11)."""
+    seconds = belief_s(world, library, DEFAULT, 504)
+    record_property(f"{library}, belief after 504 at 15/10/2 s", [seconds])
+    assert seconds > limit_s(library, DEFAULT) + LATE_S

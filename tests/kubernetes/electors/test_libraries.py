@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from electors.libraries import CLIENT_GO, ENDLESS, FABRIC8, IN_CI, PYTHON, RUNTIME, RUST, SHORT, each
+from electors.libraries import CLIENT_GO, ENDLESS, FABRIC8, GO_AND_PYTHON, PYTHON, RUNTIME, RUST, SHORT, each
 from electors.tap import Request, failure
 from electors.world import World
 from support.checkers.history import Violation
@@ -22,7 +22,7 @@ WRITES = {
 }
 
 
-@each(in_ci=IN_CI)
+@each(short=GO_AND_PYTHON)
 def test_l13_endpoint_accepts_the_claim_and_the_renewals_in_the_librarys_format(world: World, library: str) -> None:
     pod, tap = world.tapped(ENDLESS)
     pod.start(library).until("started")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from electors.libraries import DEFAULT, ENDLESS, IN_CI, RUNTIME, each
+from electors.libraries import DEFAULT, ENDLESS, GO_AND_PYTHON, RUNTIME, each
 from electors.world import Account, Pod, World
 from support.apiserver import ApiServer, binary
 from support.installation import can_have_hosts
@@ -91,7 +91,7 @@ def test_l17_warm_standby_watches_through_the_endpoint_and_takes_over(world: Wor
     assert not any("/leases" in path for path in requested(account))
 
 
-@each(in_ci=IN_CI)
+@each(short=GO_AND_PYTHON)
 def test_l16_library_trusts_the_endpoint_with_its_in_cluster_configuration(
     world: World, account: Account, library: str, tmp_path: Path
 ) -> None:
