@@ -1,15 +1,17 @@
 """Helpers for tests of mixed-version quorums."""
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from compat.quorums import get
 from compat.shell import Shell
-from leaderlease.local.quorum import LocalNode, LocalQuorum
-from support.releases import RELEASES, V0_1_0, V0_1_1, V0_10_0, Code, Release
-from support.waiting import until
+from leaderlease.local.quorum import LocalNode
+from support.processes import Node, Place, Quorum
+from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, V0_10_0, Code, Release
 
+CLUSTER = "638d2a80-0000-4000-8000-000000000001"
+"""The cluster UUID on the disks recorded for release 0.1.1 and later."""
 CLIENTS = Path(__file__).with_name("clients")
 PROGRAMS = {
     V0_1_0: CLIENTS / "since_0_1_0.py",
@@ -19,12 +21,50 @@ PROGRAMS = {
 """Maps each release to a client program that requires at least that version of both the SDK and the node."""
 
 
+def mixed_quorum(
+    folder: Path,
+    versions: Sequence[Code] = (CURRENT, CURRENT, CURRENT),
+    *,
+    ports: Sequence[int] = (),
+    cluster: str = CLUSTER,
+    settings_of: Release = V0_1_1,
+    options: tuple[str, ...] = (),
+) -> Quorum:
+    """Return a quorum with one member for each of ``versions``, without starting it.
+
+    Args:
+        ports: The client port of each member. By default, free ports are chosen.
+        settings_of: The release that the settings files must be compatible with.
+    """
+    quorum = Quorum(folder, [Place() for _ in versions], options=options, cluster=cluster)
+    for node, code in zip(quorum.nodes, versions, strict=True):
+        node.code = code
+        if settings_of != V0_1_0:
+            node.settings = {"bootstrap-timeout": "1m30s", "known-clusters": f"{node.data}.clusters"}
+    for node, port in zip(quorum.nodes, ports, strict=False):
+        node.listen_from(port)
+    return quorum
+
+
+def stop_cleanly(node: Node) -> None:
+    """Stop a node, and check its exit code."""
+    assert node.stop() == 0, node.tail()
+
+
+def restart_as(quorum: Quorum, node: Node, code: Code = CURRENT) -> None:
+    """Restart one node with another version, and wait until all nodes are ready."""
+    stop_cleanly(node)
+    node.code = code
+    quorum.launch(node)
+    quorum.wait_ready()
+
+
 def programs_for(release: Release) -> list[Path]:
     """Return the client programs that are compatible with the given released version."""
     return [program for since, program in PROGRAMS.items() if RELEASES.index(since) <= RELEASES.index(release)]
 
 
-def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode) -> dict[str, Any]:
+def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode | Node) -> dict[str, Any]:
     """Run a program against one node, check that it used the requested SDK, and return its JSON output."""
     ran = shell.python(program, at.endpoint, code=sdk)
     assert ran.code == 0, ran.err
@@ -33,12 +73,6 @@ def run_client(shell: Shell, program: Path, *, sdk: Code, at: LocalNode) -> dict
     return printed
 
 
-def versions(quorum: LocalQuorum) -> list[str]:
+def versions(quorum: Quorum) -> list[str]:
     """Return the version that each running node reports."""
-    return [get(node, "/v1/quorum")["version"] for node in quorum.nodes if node.is_running]
-
-
-def until_connected(quorum: LocalQuorum) -> None:
-    """Wait until each of the three members is connected to the other two. Readiness requires only one peer."""
-    members = quorum.nodes[:3]
-    until("all members are connected", lambda: all(get(node, "/v1/quorum")["members_healthy"] == 3 for node in members))
+    return [node.get("/v1/quorum")[1]["version"] for node in quorum.nodes if node.is_running]

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from compat.disks import MOMENTS, PORTS, membership, reserved, terms_of
-from compat.quorums import MixedQuorum
+from compat.mixed import mixed_quorum, stop_cleanly
 from compat.sdk import KEYS, fields
 from compat.shell import Shell
 from leaderlease import blocking
-from leaderlease.local.quorum import LocalNode
 from leaderlease.wire.spec import Spec
 from support.endpoints import declare
+from support.processes import Node, Quorum
 from support.waiting import PATIENCE_S
 
 DECLARATIONS = 40
@@ -58,7 +58,7 @@ def declaration(number: int) -> dict[str, Any]:
 class History:
     """Runs lease operations on a quorum, and tracks the terms and holders that its disk snapshots should contain."""
 
-    def __init__(self, quorum: MixedQuorum, shell: Shell, copies: Path) -> None:
+    def __init__(self, quorum: Quorum, shell: Shell, copies: Path) -> None:
         self.quorum = quorum
         self.shell = shell
         self.copies = copies
@@ -100,7 +100,7 @@ class History:
             _, _, term = self.holders.pop("locks/revoked")
             client.revoke("locks/revoked", term)
 
-    def replace_and_compact(self, node: LocalNode) -> None:
+    def replace_and_compact(self, node: Node) -> None:
         """Delete a member's disk, replace the member, and then compact the quorum."""
         self.quorum.join(node)
         with blocking.connect(self.quorum.nodes[0].endpoint) as client:
@@ -120,8 +120,8 @@ class History:
         time.sleep(SETTLE_S)
         survivor, *lost = self.quorum.nodes
         for node in lost:
-            self.quorum.lose(node)
-        self.quorum.kill(survivor)
+            node.lose_disk()
+        survivor.kill()
         self.holders.clear()
         self.quorum.options = (*MOMENTS["era"], "--longest-grant", "2s", "--locks-ended")
         self.quorum.start()
@@ -137,12 +137,12 @@ class History:
             declared = {name: fields(client.declaration(name)) for name in (*client.declared(), "fleet/removed")}
             members, carried = membership(client), client.carried()
         time.sleep(SETTLE_S)
-        end = self.quorum.kill if is_killed else self.quorum.stop_node
+        end = Node.kill if is_killed else stop_cleanly
         for node in self.quorum.nodes:
             end(node)
 
         target = self.copies / moment
-        shutil.copytree(self.quorum.data, target, ignore=shutil.ignore_patterns("*.toml", "*.log"))
+        shutil.copytree(self.quorum.folder, target, ignore=shutil.ignore_patterns("*.toml", "*.log"))
         boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
         for mark in target.rglob("leaderlease.open"):
             # Replace the boot ID so that every machine, including this one, treats the disks as from an earlier boot.
@@ -177,7 +177,7 @@ def record_disks(folder: Path) -> None:
     with tempfile.TemporaryDirectory() as scratch, reserved(PORTS):
         home = Path(scratch)
         with (
-            MixedQuorum(home / "live", ports=PORTS, options=DISK_TIMEOUT) as quorum,
+            mixed_quorum(home / "live", ports=PORTS, options=DISK_TIMEOUT) as quorum,
             Shell(home, quorum.endpoints) as shell,
         ):
             history = History(quorum, shell, home / "copies")

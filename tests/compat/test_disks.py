@@ -6,11 +6,12 @@ from typing import Any, NamedTuple
 import pytest
 
 from compat.disks import MOMENTS, PORTS, membership, reserved, stored, terms_of, unpack_disks
+from compat.mixed import mixed_quorum
 from compat.promises import PROMISES
-from compat.quorums import MixedQuorum
 from compat.sdk import fields
 from compat.shell import Shell
 from leaderlease import blocking
+from support.processes import Quorum
 from support.releases import RELEASES
 from support.waiting import PATIENCE_S
 
@@ -25,7 +26,7 @@ class Opened(NamedTuple):
 
     stored: dict[str, Any]
     inspected: list[Any]
-    quorum: MixedQuorum
+    quorum: Quorum
     client: blocking.Client
 
 
@@ -39,7 +40,7 @@ def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     release, moment = request.param
     folder = tmp_path_factory.mktemp("disks")
     unpack_disks(release, folder)
-    quorum = MixedQuorum(folder / moment, ports=PORTS, options=MOMENTS[moment])
+    quorum = mixed_quorum(folder / moment, ports=PORTS, options=MOMENTS[moment])
     inspected = [Shell(folder).json("node", "inspect", node.data) for node in quorum.nodes]
     with reserved(PORTS), quorum, blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as client:
         yield Opened(stored(release)[moment], inspected, quorum, client)

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from compat.disks import stored, terms_of, unpack_disks
-from compat.mixed import until_connected
-from compat.quorums import MixedQuorum
+from compat.mixed import mixed_quorum, restart_as
 from compat.shell import Shell
 from leaderlease import blocking
 from leaderlease.errors import WrongDirectory
 from leaderlease.storage.inspect import inspect
 from support.disks import Owner
+from support.processes import wait_connected
 from support.releases import CURRENT, V0_1_0, V0_1_1, V0_10_0, Release, extract, unpack
 from support.waiting import PATIENCE_S
 
@@ -55,14 +55,14 @@ def test_opening_a_disk_in_an_older_format_does_not_change_its_format(tmp_path: 
 @pytest.mark.parametrize("release", [pytest.param(V0_1_0, marks=pytest.mark.slow), V0_1_1], ids=str)
 def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: Path, release: Release) -> None:
     code = unpack(release)
-    with MixedQuorum(tmp_path, settings_of=release) as quorum:
+    with mixed_quorum(tmp_path, settings_of=release) as quorum:
         node = quorum.nodes[2]
-        until_connected(quorum)
+        wait_connected(quorum.nodes)
         with blocking.connect(node.endpoint) as client, client.acquire("shop/a", "alice", timeout=PATIENCE_S) as lease:
             term = lease.term
-        quorum.kill(node)
+        node.kill()
         before = _files(node.data)
-        command = [*code.command, "node", "--config", str(node.data.with_suffix(".toml"))]
+        command = [*code.command, "node", "--config", str(node.log.with_suffix(".toml"))]
         if release == V0_1_1:
             command += ["--join", "--replace-damaged"]
         ran = subprocess.run(command, env=code.environment(), capture_output=True, text=True, timeout=PATIENCE_S)
@@ -70,16 +70,16 @@ def test_older_version_can_open_the_disk_only_after_a_clean_shutdown(tmp_path: P
         assert "written by a newer LeaderLease (format 3" in ran.stderr
         assert _files(node.data) == before
 
-        quorum.start_node(node)
+        quorum.launch(node)
         quorum.wait_ready()
-        quorum.upgrade(node, code)
+        restart_as(quorum, node, code)
         with blocking.connect(node.endpoint) as client, client.acquire("shop/a", "bob", timeout=PATIENCE_S) as lease:
             assert lease.term > term
 
 
 def test_release_with_format_3_opens_the_disk_of_a_killed_node(tmp_path: Path) -> None:
-    with MixedQuorum(tmp_path, [CURRENT]) as quorum, blocking.connect(quorum.endpoints) as client:
+    with mixed_quorum(tmp_path, [CURRENT]) as quorum, blocking.connect(quorum.endpoints) as client:
         term = client.acquire("shop/a", "alice", duration="never").term
-        quorum.kill(quorum.nodes[0])
-    with MixedQuorum(tmp_path, [unpack(V0_10_0)]) as quorum, blocking.connect(quorum.endpoints) as client:
+        quorum.nodes[0].kill()
+    with mixed_quorum(tmp_path, [unpack(V0_10_0)]) as quorum, blocking.connect(quorum.endpoints) as client:
         assert client.verify("shop/a", term)

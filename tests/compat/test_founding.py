@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.quorums import MixedQuorum
+from compat.mixed import mixed_quorum, stop_cleanly
 from leaderlease.client.blocking.client import connect
 from leaderlease.storage.inspect import inspect
 from support.releases import CURRENT, V0_1_1, unpack
@@ -17,12 +17,12 @@ def test_mixed_version_nodes_agree_on_membership_during_disk_loss_recovery(tmp_p
     Otherwise it would treat a peer that still has its data as empty, and bootstrap with that peer's old identity.
     """
     versions = [unpack(V0_1_1) if number == earlier else CURRENT for number in range(3)]
-    with MixedQuorum(tmp_path, versions, options=("--auto-declare",)) as quorum:
+    with mixed_quorum(tmp_path, versions, options=("--auto-declare",)) as quorum:
         for node in quorum.nodes:
-            quorum.stop_node(node)
-        quorum.lose(quorum.nodes[1])
+            stop_cleanly(node)
+        quorum.nodes[1].lose_disk()
         for node in quorum.nodes:
-            quorum.start_node(node, "--bootstrap", "--era", "1", "--longest-grant", "0")
+            quorum.launch(node, "--bootstrap", "--era", "1", "--longest-grant", "0")
         quorum.wait_ready()
         with connect(quorum.endpoints) as client, client.acquire("shop/billing", "alice") as lease:
             assert lease.term == (1 << 40) + 1

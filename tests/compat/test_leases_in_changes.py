@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from compat.mixed import until_connected
-from compat.quorums import MixedQuorum
+from compat.mixed import mixed_quorum
 from leaderlease import blocking
+from support.processes import Quorum, wait_connected
 from support.releases import CURRENT, V0_1_1, unpack
 from support.stored import until_stored
 from support.waiting import PATIENCE_S, until
@@ -18,7 +18,7 @@ SHORT_S = 3.0
 ROUNDING_S = 0.1
 
 
-def _abandon(quorum: MixedQuorum, name: str) -> tuple[int, float, float]:
+def _abandon(quorum: Quorum, name: str) -> tuple[int, float, float]:
     """Acquire a declared lease and disconnect without releasing it.
 
     Return the term, and the monotonic times before connecting and after all nodes have started their timers.
@@ -41,13 +41,13 @@ def test_leases_are_unaffected_by_adding_a_member_or_compacting(tmp_path: Path) 
 
     The upper bound on the expiry time includes the measured duration of each change, to allow for slow machines.
     """
-    with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints[:3]) as client:
+    with mixed_quorum(tmp_path) as quorum, blocking.connect(quorum.endpoints[:3]) as client:
         client.declare("jobs/dead", duration=DURATION_S, lock_delay=LOCK_DELAY_S)
         client.declare("jobs/expired", duration=SHORT_S)
         live = client.acquire("jobs/live", "alice", duration="60s")
         _, before_s, after_s = _abandon(quorum, "jobs/dead")
         expired, *_ = _abandon(quorum, "jobs/expired")
-        quorum.join(quorum.spare)
+        quorum.join(quorum.add())
         until("the lease expires", lambda: client.get("jobs/expired").state == "vacant")
         changes_s = 0.0
         for change in (lambda: client.quorum.add("node-3", timeout=PATIENCE_S), client.quorum.compact):
@@ -64,7 +64,7 @@ def test_leases_are_unaffected_by_adding_a_member_or_compacting(tmp_path: Path) 
 
 @pytest.mark.slow
 def test_lease_of_a_dead_holder_expires_despite_frequent_compactions(tmp_path: Path) -> None:
-    with MixedQuorum(tmp_path) as quorum, blocking.connect(quorum.endpoints) as client:
+    with mixed_quorum(tmp_path) as quorum, blocking.connect(quorum.endpoints) as client:
         client.declare("jobs/dead", duration="6s", lock_delay="4s")
         live = client.acquire("jobs/live", "alice", duration="8s")
         term, before_s, _ = _abandon(quorum, "jobs/dead")
@@ -85,15 +85,15 @@ def test_lease_of_a_dead_holder_expires_despite_frequent_compactions(tmp_path: P
 @pytest.mark.parametrize("earlier", [pytest.param(1, marks=pytest.mark.slow), 2])
 def test_adding_member_to_mixed_version_quorum_does_not_shorten_leases(tmp_path: Path, earlier: int) -> None:
     versions = [CURRENT] * (3 - earlier) + [unpack(V0_1_1)] * earlier
-    with MixedQuorum(tmp_path, versions) as quorum, blocking.connect(quorum.endpoints[:1]) as client:
-        until_connected(quorum)
+    with mixed_quorum(tmp_path, versions) as quorum, blocking.connect(quorum.endpoints[:1]) as client:
+        wait_connected(quorum.nodes)
         client.declare("jobs/dead", duration=DURATION_S, lock_delay=LOCK_DELAY_S)
         live = client.acquire("jobs/live", "alice", duration="60s")
         _, before_s, _ = _abandon(quorum, "jobs/dead")
-        quorum.join(quorum.spare)
+        quorum.join(spare := quorum.add())
         client.quorum.add("node-3", timeout=PATIENCE_S)
         quorum.wait_ready()
-        for node in (quorum.nodes[0], quorum.spare):
+        for node in (quorum.nodes[0], spare):
             with blocking.connect(node.endpoint, wait=PATIENCE_S) as local:
                 seen = {info.name: info for info in local.list("jobs/")}
             remaining_s = seen["jobs/dead"].remaining_ms / 1_000

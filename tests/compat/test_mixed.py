@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from compat.disks import PORTS_0_1_0, reserved, unpack_disks
-from compat.mixed import PROGRAMS, programs_for, run_client, until_connected, versions
-from compat.quorums import MixedQuorum
+from compat.mixed import PROGRAMS, mixed_quorum, programs_for, run_client, stop_cleanly, versions
 from compat.shell import Shell
 from leaderlease import LeaseRefused, NotHolder, __version__, blocking
 from leaderlease.local.quorum import LocalQuorum, remembered_quorum
 from leaderlease.wire.session import GetRequest
+from support.processes import wait_connected
 from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Release, unpack
 from support.waiting import PATIENCE_S
 
@@ -20,7 +20,7 @@ from support.waiting import PATIENCE_S
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_older_sdk_and_cli_work_with_current_nodes(release: Release, quorum: LocalQuorum, shell: Shell) -> None:
     old = unpack(release)
-    until_connected(quorum)
+    wait_connected(quorum.nodes)
     for program in programs_for(release):
         run_client(shell, program, sdk=old, at=quorum.nodes[0])
     for line in ("status", "run --lease mixed/run -- true", "get mixed/run"):
@@ -30,8 +30,8 @@ def test_older_sdk_and_cli_work_with_current_nodes(release: Release, quorum: Loc
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_current_sdk_and_cli_work_with_older_nodes(release: Release, tmp_path: Path) -> None:
-    with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
-        until_connected(quorum)
+    with mixed_quorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
+        wait_connected(quorum.nodes)
         assert versions(quorum) == [release.reported_version] * 3
         shell = Shell(tmp_path, quorum.endpoints)
         for program in programs_for(release):
@@ -47,8 +47,8 @@ def test_current_sdk_and_cli_work_with_older_nodes(release: Release, tmp_path: P
 def test_releasing_a_timed_lease_by_nonce_does_not_free_it_early_on_older_nodes(
     release: Release, tmp_path: Path
 ) -> None:
-    with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
-        until_connected(quorum)
+    with mixed_quorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
+        wait_connected(quorum.nodes)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as client:
             lease = holder.acquire("mixed/hour", "alice", duration="1h")
             lock = holder.acquire("mixed/lock", "alice", duration="never")
@@ -70,8 +70,8 @@ def test_releasing_by_nonce_does_not_undo_a_concurrent_grant_on_version_0_1_0(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name, nonce = "mixed/late", "a" * 32
-    with MixedQuorum(tmp_path, [unpack(V0_1_0)] * 3, settings_of=V0_1_0) as quorum:
-        until_connected(quorum)
+    with mixed_quorum(tmp_path, [unpack(V0_1_0)] * 3, settings_of=V0_1_0) as quorum:
+        wait_connected(quorum.nodes)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as client:
             ask = client._inner._send_request
 
@@ -92,8 +92,8 @@ def test_older_nodes_apply_the_lock_delay_when_the_holder_lets_its_lease_expire(
     release: Release, tmp_path: Path
 ) -> None:
     """These nodes do not state the lock delay in a grant."""
-    with MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
-        until_connected(quorum)
+    with mixed_quorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
+        wait_connected(quorum.nodes)
         with blocking.connect(quorum.endpoints) as holder, blocking.connect(quorum.endpoints) as other:
             holder.declare("mixed/expires", duration="2s", lock_delay="1s")
             kept = holder.acquire("mixed/kept", "alice", duration="1h")
@@ -109,11 +109,11 @@ def test_older_nodes_apply_the_lock_delay_when_the_holder_lets_its_lease_expire(
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_older_node_and_current_node_form_a_majority_that_can_renew_a_lease(release: Release, tmp_path: Path) -> None:
     """This also covers bootstrapping a quorum with mixed versions."""
-    quorum = MixedQuorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release)
+    quorum = mixed_quorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release)
     with quorum, Shell(tmp_path, quorum.endpoints[1:]) as shell:
-        until_connected(quorum)
+        wait_connected(quorum.nodes)
         holder = shell.hold("mixed/kept", "--duration", "3s", "--once")
-        quorum.stop_node(quorum.nodes[0])
+        stop_cleanly(quorum.nodes[0])
         assert versions(quorum) == [__version__, release.reported_version]
         holder.until_renewed()
         info = shell.json("get", "mixed/kept")
@@ -124,8 +124,8 @@ def test_older_node_and_current_node_form_a_majority_that_can_renew_a_lease(rele
 def test_lease_is_acquired_again_at_every_node_of_a_mixed_quorum(release: Release, tmp_path: Path) -> None:
     """A node of 0.1.1 ignores the request for the next promise, and its own ballots may start below it (S15)."""
     terms = []
-    with MixedQuorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release) as quorum:
-        until_connected(quorum)
+    with mixed_quorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release) as quorum:
+        wait_connected(quorum.nodes)
         for endpoint in quorum.endpoints * 2:
             with blocking.connect([endpoint]) as client:
                 for _ in range(3):
@@ -138,11 +138,10 @@ def test_lease_is_acquired_again_at_every_node_of_a_mixed_quorum(release: Releas
 def test_mixed_version_quorum_serves_clients_from_disks_written_by_0_1_0(tmp_path: Path) -> None:
     old = unpack(V0_1_0)
     unpack_disks(V0_1_0, tmp_path)
-    # The directory stores the cluster ID and the ports.
-    cluster, _ = remembered_quorum(tmp_path / "data")
-    quorum = MixedQuorum(tmp_path / "data", [CURRENT, CURRENT, old], cluster=cluster, settings_of=V0_1_0)
+    cluster, ports = remembered_quorum(tmp_path / "data")
+    quorum = mixed_quorum(tmp_path / "data", [CURRENT, CURRENT, old], ports=ports, cluster=cluster, settings_of=V0_1_0)
     with reserved(PORTS_0_1_0), quorum:
-        until_connected(quorum)
+        wait_connected(quorum.nodes)
         assert versions(quorum) == [__version__, __version__, V0_1_0.reported_version]
         first = run_client(Shell(tmp_path), PROGRAMS[V0_1_0], sdk=old, at=quorum.nodes[0])
         second = run_client(Shell(tmp_path), PROGRAMS[V0_1_0], sdk=CURRENT, at=quorum.nodes[2])

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from compat.quorums import MixedQuorum
+from compat.mixed import mixed_quorum, restart_as
 from leaderlease.client.queries import declare_spec
 from leaderlease.client.sdk import require_level
 from leaderlease.errors import LeaseRefused
@@ -32,7 +32,7 @@ async def read(endpoints: list[str], level: int = 0) -> Spec | None:
 
 def test_p3_replaces_waits_for_the_last_member_and_survives_its_rollback(tmp_path: Path) -> None:
     earlier = unpack(V0_1_1)
-    with MixedQuorum(tmp_path, (earlier, CURRENT, CURRENT)) as quorum:
+    with mixed_quorum(tmp_path, (earlier, CURRENT, CURRENT)) as quorum:
         old, new, third = quorum.nodes
         asyncio.run(declare(old.endpoint, CLOSED))
         assert asyncio.run(read([new.endpoint])) == CLOSED
@@ -41,14 +41,14 @@ def test_p3_replaces_waits_for_the_last_member_and_survives_its_rollback(tmp_pat
         with pytest.raises(LeaseRefused, match=old.name):
             asyncio.run(declare(new.endpoint, OPEN))
 
-        quorum.upgrade(old)
+        restart_as(quorum, old)
         asyncio.run(declare(old.endpoint, OPEN))
         # The report of a member that is down still counts.
-        quorum.kill(third)
+        third.kill()
         asyncio.run(declare(old.endpoint, CLOSED))
         asyncio.run(declare(old.endpoint, OPEN))
 
-        quorum.upgrade(old, earlier)
+        restart_as(quorum, old, earlier)
         assert asyncio.run(read([old.endpoint])) == CLOSED
         assert asyncio.run(read([old.endpoint, new.endpoint], REPLACES_LEVEL)) == OPEN
         asyncio.run(declare(old.endpoint, CLOSED))

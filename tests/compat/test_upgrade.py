@@ -5,11 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from compat.mixed import programs_for, run_client, until_connected, versions
-from compat.quorums import MixedQuorum
+from compat.mixed import mixed_quorum, programs_for, restart_as, run_client, versions
 from compat.shell import Shell
 from leaderlease import __version__
-from leaderlease.local.quorum import LocalNode
+from support.processes import Node, Quorum, wait_connected
 from support.releases import CURRENT, RELEASES, V0_1_1, Code, Release, unpack
 
 LOCK = ("--namespace", "mixed", "--lease", "lock", "--duration", "never")
@@ -18,7 +17,7 @@ LOCK = ("--namespace", "mixed", "--lease", "lock", "--duration", "never")
 class Upgrade:
     """Three nodes and two lease holders that initially run the same released version."""
 
-    def __init__(self, release: Release, quorum: MixedQuorum, shell: Shell) -> None:
+    def __init__(self, release: Release, quorum: Quorum, shell: Shell) -> None:
         self.release = release
         self.old = unpack(release)
         self.quorum = quorum
@@ -30,13 +29,13 @@ class Upgrade:
         self._terms: dict[Path, int] = {}
 
     def upgrade_next_node(self) -> None:
-        self.quorum.upgrade(self.quorum.nodes[self._upgraded])
+        restart_as(self.quorum, self.quorum.nodes[self._upgraded])
         self._upgraded += 1
-        until_connected(self.quorum)
+        wait_connected(self.quorum.nodes[:3])
         expected = [__version__] * self._upgraded + [self.release.reported_version] * (3 - self._upgraded)
         assert versions(self.quorum) == expected
 
-    def check_clients(self, *, sdk: Code, at: LocalNode) -> None:
+    def check_clients(self, *, sdk: Code, at: Node) -> None:
         """Run each client program, and assert that it gets a higher term than in its previous run."""
         for program in programs_for(self.release):
             term = run_client(self.shell, program, sdk=sdk, at=at)["term"]
@@ -49,7 +48,7 @@ class Upgrade:
         self.shell.json("verify", "mixed/kept", "1")
         assert self.sidecar.document()["token"] == 1
 
-    def try_change(self, line: str, *, by: Code, at: LocalNode) -> bool:
+    def try_change(self, line: str, *, by: Code, at: Node) -> bool:
         """Run a ``leaderlease quorum`` command, and return whether it succeeded.
 
         The only tolerated failure is that a member of 0.1.1 is too old for the change (see docs/cli.md).
@@ -62,7 +61,7 @@ class Upgrade:
 
 @pytest.fixture
 def upgrade(release: Release, tmp_path: Path) -> Iterator[Upgrade]:
-    quorum = MixedQuorum(tmp_path, [unpack(release)] * 3, settings_of=release)
+    quorum = mixed_quorum(tmp_path, [unpack(release)] * 3, settings_of=release)
     with quorum, Shell(tmp_path, quorum.endpoints) as shell:
         yield Upgrade(release, quorum, shell)
 
@@ -94,11 +93,11 @@ def test_holders_keep_their_terms_when_membership_changes_during_rolling_upgrade
     upgrade.try_change("compact", by=CURRENT, at=last)
 
     upgrade.upgrade_next_node()
-    quorum.join(quorum.spare)
+    quorum.join(spare := quorum.add())
     if upgrade.try_change("add node-3", by=CURRENT, at=first):
         quorum.wait_ready()
         assert upgrade.try_change("remove node-3", by=upgrade.old, at=last)
-    quorum.kill(quorum.spare)
+    spare.kill()
 
     upgrade.upgrade_next_node()
     assert upgrade.try_change("compact", by=upgrade.old, at=last)

@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from compat.quorums import MixedQuorum, get
+from compat.mixed import mixed_quorum, stop_cleanly
 from leaderlease import blocking
 from leaderlease.controller.link.lease_histories import LeaseHistories
 from leaderlease.load.members import write_released
 from leaderlease.paxos.unloaded import VACANT_KEPT
+from support.processes import Quorum
 from support.releases import CURRENT, V0_1_1, unpack
 from support.waiting import PATIENCE_S
 
@@ -22,19 +23,19 @@ ON_DISK = NAMES[VACANT_KEPT:]
 
 
 @pytest.fixture
-def quorum(tmp_path: Path) -> Iterator[MixedQuorum]:
+def quorum(tmp_path: Path) -> Iterator[Quorum]:
     """A quorum that has started with ``COUNT`` released leases."""
-    with MixedQuorum(tmp_path) as started:
+    with mixed_quorum(tmp_path) as started:
         for node in started.nodes:
-            started.stop_node(node)
+            stop_cleanly(node)
         asyncio.run(write_released([node.data for node in started.nodes], COUNT))
         for node in started.nodes:
-            started.start_node(node)
+            started.launch(node)
         started.wait_ready()
         yield started
 
 
-def test_clients_see_every_lease_and_the_operator_only_those_in_memory(quorum: MixedQuorum) -> None:
+def test_clients_see_every_lease_and_the_operator_only_those_in_memory(quorum: Quorum) -> None:
     async def known_to_operator() -> list[str]:
         histories = LeaseHistories("default", lambda name: False, lambda name: None)
         async with leaderlease.connect(quorum.endpoints) as client:
@@ -45,7 +46,7 @@ def test_clients_see_every_lease_and_the_operator_only_those_in_memory(quorum: M
     with blocking.connect(quorum.endpoints) as client:
         assert [info.name for info in client.list("dead/")] == NAMES
         assert [change.name for change in islice(client.watch("dead/job-99*"), 111)] == NAMES[-111:]
-        page = get(quorum.nodes[0], f"/v1/leases?after={NAMES[-1_002]}")
+        page = quorum.nodes[0].get(f"/v1/leases?after={NAMES[-1_002]}")[1]
         assert ([item["name"] for item in page["items"]], page["after"]) == (NAMES[-1_001:-1], NAMES[-2])
         assert client.get(ON_DISK[0]).term == 1
         assert client.acquire(ON_DISK[1], "bob", timeout=PATIENCE_S).term == 2
@@ -54,11 +55,12 @@ def test_clients_see_every_lease_and_the_operator_only_those_in_memory(quorum: M
 
 
 @pytest.mark.parametrize("is_earlier", [pytest.param(False, marks=pytest.mark.slow), True])
-def test_new_member_gets_the_leases_that_the_others_have_only_on_disk(quorum: MixedQuorum, is_earlier: bool) -> None:
-    quorum._versions[quorum.spare] = unpack(V0_1_1) if is_earlier else CURRENT
-    quorum.join(quorum.spare)
+def test_new_member_gets_the_leases_that_the_others_have_only_on_disk(quorum: Quorum, is_earlier: bool) -> None:
+    spare = quorum.add()
+    spare.code = unpack(V0_1_1) if is_earlier else CURRENT
+    quorum.join(spare)
     with blocking.connect(quorum.endpoints[:3]) as client:
         client.quorum.add("node-3", timeout=PATIENCE_S)
     quorum.wait_ready()
-    with blocking.connect(quorum.spare.endpoint, wait=PATIENCE_S) as client:
+    with blocking.connect(spare.endpoint, wait=PATIENCE_S) as client:
         assert [(info.name, info.term) for info in client.list("dead/")] == [(name, 1) for name in NAMES]

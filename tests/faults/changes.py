@@ -22,7 +22,7 @@ def _ask(quorum: Quorum, question: Callable[[leaderlease.Client], Awaitable[Memb
     """Retry a request until it succeeds, as an administrator would during network and node failures."""
 
     async def ask() -> Members:
-        async with leaderlease.connect(quorum.endpoints(), wait=ASK_S, timeout=ASK_S) as client:
+        async with leaderlease.connect(quorum.endpoints, wait=ASK_S, timeout=ASK_S) as client:
             return await question(client)
 
     while True:

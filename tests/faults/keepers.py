@@ -7,14 +7,12 @@ from pathlib import Path
 
 import msgspec
 
-from support.keeper import DURATION_MS, Plan, Report
+from support.keeper import Plan, Report
 from support.losses import lost_at_ms
 from support.processes import Place, Process, boot_ms
 from support.promise import Holding, Timing
 from support.waiting import until
 from support.witness import Watched
-
-TIMING = Timing(DURATION_MS)
 
 
 class Keeper(Process):
@@ -23,6 +21,7 @@ class Keeper(Process):
     def __init__(self, place: Place, folder: Path, name: str, plan: Plan) -> None:
         super().__init__(place, folder / f"{name}.log")
         self.leases = len(plan.sessions) * plan.leases
+        self.timing = Timing(plan.duration_ms)
         self._report = folder / f"{name}.report"
         path = folder / f"{name}.plan"
         path.write_bytes(msgspec.json.encode(plan))
@@ -38,7 +37,7 @@ class Keeper(Process):
 
     def holds_all(self, renewed_after_ms: float = 0.0) -> bool:
         """Return whether the process holds all its leases and has renewed each one since ``renewed_after_ms``."""
-        wanted_ms = max(boot_ms(), renewed_after_ms + DURATION_MS)
+        wanted_ms = max(boot_ms(), renewed_after_ms + self.timing.duration_ms)
         return sum(not one.lost_ms and one.valid_until_ms > wanted_ms for one in self.report().terms) == self.leases
 
     def holdings(self, report: Report) -> list[Holding]:
@@ -50,9 +49,9 @@ class Keeper(Process):
             Holding(
                 holder=self.name,
                 lease=one.lease,
-                timing=TIMING,
+                timing=self.timing,
                 since_ms=one.since_ms,
-                until_ms=lost_at_ms(TIMING, one.valid_until_ms, one.lost_ms or report.at_ms),
+                until_ms=lost_at_ms(self.timing, one.valid_until_ms, one.lost_ms or report.at_ms),
                 is_lost=bool(one.lost_ms) or one.valid_until_ms < report.at_ms,
             )
             for one in report.terms

@@ -27,7 +27,7 @@ class Watch:
     def __init__(self, field: Field) -> None:
         self._field = field
         quorum = field.quorum
-        sessions = [quorum.endpoints(*first) for first in permutations(range(len(field.nodes)), 2)]
+        sessions = [quorum.endpoints_from(*first) for first in permutations(range(len(field.nodes)), 2)]
         self.keeper = Keeper(quorum.own, quorum.folder, "keeper", Plan(sessions))
         self.witness = Witness(lambda: watched([*field.nodes, self.keeper], list(quorum.holders)))
         self.readiness = [Readiness(node.name, partial(_ready_process, node)) for node in field.nodes]

@@ -1,24 +1,25 @@
 """Tests for real nodes during disk stalls, and for restarts with a new boot ID after a power loss."""
 
 import re
-import subprocess
-import sys
 import uuid
 from pathlib import Path
 
 import pytest
 
 import leaderlease
+from leaderlease.errors import DiskFailed
+from support import messages as said
 from support.breaking import FSYNC, Tracer
 from support.checkers.history import Kind
-from support.processes import Node, Quorum, boot_ms
+from support.processes import PROBE_TIMEOUT_S, Node, Quorum, boot_ms, type_in
 from support.program import Program
+from support.stored import until_stored
 from support.waiting import PATIENCE_S, until
 
+pytestmark = pytest.mark.slow
 
-def _status(quorum: Quorum) -> str:
-    command = [sys.executable, "-m", "leaderlease", "status", "--endpoints", quorum.endpoints()]
-    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+STALL_S = 20
+"""Longer than the holder's lease, and shorter than the disk timeout."""
 
 
 def _stalled_s(node: Node) -> float:
@@ -26,14 +27,13 @@ def _stalled_s(node: Node) -> float:
     return float(found[1]) if found else 0.0
 
 
-@pytest.mark.parametrize("stall_s", [6, pytest.param(20, marks=pytest.mark.slow)])
-def test_two_remaining_nodes_keep_renewing_leases_while_their_disks_stall(own_quorum: Quorum, stall_s: int) -> None:
+def test_two_remaining_nodes_keep_renewing_leases_while_their_disks_stall(own_quorum: Quorum) -> None:
     quorum, left = own_quorum, own_quorum.nodes[:2]
     quorum.start()
-    holder = quorum.hold("disk/stall", "--duration", "3s")
-    holder.wait(Kind.BELIEVE)
+    holder = quorum.hold("disk/stall")
+    until_stored(left, "disk/stall", holder.wait(Kind.BELIEVE).term)
     quorum.nodes[2].kill()
-    delay = f"delay_enter={stall_s * 1_000_000}:when=1"
+    delay = f"delay_enter={STALL_S * 1_000_000}:when=1"
     tracers = [Tracer(node, FSYNC, delay, quorum.folder / f"{node.name}.calls") for node in left]
     try:
         newcomer = quorum.hold("disk/another", at=1)
@@ -41,14 +41,33 @@ def test_two_remaining_nodes_keep_renewing_leases_while_their_disks_stall(own_qu
             until("the stall is reported", lambda node=node: b"[!] disk" in (node.get("/readyz?verbose")[1] or b""))
             assert node.get("/readyz?verbose")[0] == node.get("/livez")[0] == 200
         for node in left:
-            until("the stall ends", lambda node=node: node.knows("the disk is responding again"), stall_s + PATIENCE_S)
+            until("the stall ends", lambda node=node: node.knows("the disk is responding again"), STALL_S + PATIENCE_S)
     finally:
         for tracer in tracers:
             tracer.detach()
-    holder.wait(Kind.RENEWED, boot_ms())
+    holder.check_kept()
     newcomer.wait(Kind.BELIEVE)
-    assert Kind.UNBELIEVE not in holder.kinds()
-    assert all(_stalled_s(node) >= stall_s for node in left)
+    assert all(_stalled_s(node) >= STALL_S for node in left)
+
+
+def test_node_exits_when_its_disk_hangs(own_quorum: Quorum) -> None:
+    """The volume may already be in use elsewhere. The node detects the hang even if no client causes a write."""
+    quorum, node = own_quorum, own_quorum.nodes[2]
+    node.environment = {"LEADERLEASE_DISK_TIMEOUT": "5s"}
+    quorum.start()
+    holder = quorum.hold("disk/hangs")
+    term = holder.wait(Kind.BELIEVE).term
+    tracer = Tracer(node, FSYNC, "delay_enter=60000000", quorum.folder / "strace.log")
+    try:
+        until("the node leaves", lambda: node.knows("leaderlease: ") and node.get("/livez", PROBE_TIMEOUT_S)[0] == 0)
+        assert said.NO_PROOF in node.tail()
+    finally:
+        tracer.detach()
+    # The process cannot exit while one of its threads is blocked on the disk.
+    assert node.exit_code() == DiskFailed.exit_code
+    holder.check_kept()
+    quorum.start(node)
+    assert quorum.verify("disk/hangs", term)
 
 
 def test_event_loop_of_running_node_performs_no_file_io(own_quorum: Quorum) -> None:
@@ -86,7 +105,6 @@ def _rebooted(folder: Path) -> tuple[str, ...]:
     return ("unshare", "--mount", "sh", "-c", script, str(boot_id))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("options", "wait_s"), [((), 50.5), (("--disk-timeout", "5s"), 10.5)])
 def test_nodes_pass_liveness_checks_while_waiting_to_start_after_a_power_loss(
     own_quorum: Quorum, options: tuple[str, ...], wait_s: float
@@ -101,10 +119,10 @@ def test_nodes_pass_liveness_checks_while_waiting_to_start_after_a_power_loss(
     began_ms = boot_ms()
     for node in quorum.nodes:
         node.wrapper = wrapper
-        quorum.launch(node)
+        quorum.launch(node, "--bootstrap")
     for node in quorum.nodes:
         until("the log names the wait", lambda node=node: node.knows(f"waiting {wait_s:g} s"))
-    assert f"waiting {wait_s:g} s" in _status(quorum)
+    assert f"waiting {wait_s:g} s" in type_in("leaderlease status", quorum.nodes).out
 
     def are_ready() -> bool:
         assert all(node.get("/livez")[0] == 200 for node in quorum.nodes)

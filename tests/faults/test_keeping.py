@@ -1,6 +1,7 @@
 """Tests that a healthy holder keeps its lease while a majority of nodes is available.
 
-Five scenarios run at both small and full scale. Each test prints its measurements and adds them to build/keeping.json.
+The slow tests are the rows of a table in docs/performance.md. Their leases of 3 s need an otherwise idle machine.
+Each test prints its measurements and adds them to build/keeping.json.
 """
 
 import itertools
@@ -10,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from faults.keepers import TIMING
 from faults.table import Row, row_of, sleep_until
 from support.breaking import ext4, frozen
 from support.issuer import Authority
@@ -22,8 +22,9 @@ from support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 
-FULL = pytest.mark.slow
 PAUSE_MS = 1_100
+CUT_OFF_MS = 13_000
+"""How long the holders are watched at least after they have lost nodes."""
 LOOKUP_MS = 5_000
 ORDERS_OF_THREE = list(itertools.permutations(range(3)))
 
@@ -42,19 +43,19 @@ def five(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Row]:
 
 def at_first_node(row: Row, sessions: int) -> list[str]:
     """Return one endpoint list per session, with node 0 first and the other two nodes in alternating order."""
-    return [row.quorum.endpoints(0, 1 + i % 2) for i in range(sessions)]
+    return [row.quorum.endpoints_from(0, 1 + i % 2) for i in range(sessions)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sessions", "leases"),
     [
-        pytest.param(1, 2_000, id="small"),
-        pytest.param(1, 10_000, id="one session", marks=FULL),
-        pytest.param(100, 100, id="100 sessions", marks=FULL),
+        pytest.param(1, 10_000, id="one session"),
+        pytest.param(100, 100, id="100 sessions"),
     ],
 )
 def test_holders_keep_leases_when_all_nodes_pause_briefly(three: Row, sessions: int, leases: int) -> None:
-    three.start(Plan([three.quorum.endpoints(i % 3) for i in range(sessions)], leases))
+    three.start(Plan([three.quorum.endpoints_from(i % 3) for i in range(sessions)], leases))
     three.begin()
     for node in three.quorum.nodes:
         node.pause(is_awaited=False)
@@ -65,37 +66,25 @@ def test_holders_keep_leases_when_all_nodes_pause_briefly(three: Row, sessions: 
     three.judge()
 
 
-@pytest.mark.parametrize(
-    ("is_every_order", "are_holders_cut"),
-    [
-        pytest.param(False, False, id="small"),
-        pytest.param(True, False, id="from the other nodes", marks=FULL),
-        pytest.param(True, True, id="from the holders, too", marks=FULL),
-    ],
-)
-def test_holders_keep_leases_when_two_of_five_nodes_are_partitioned(
-    five: Row, is_every_order: bool, are_holders_cut: bool
-) -> None:
-    """The smaller test case covers every position that the two partitioned nodes can have in an endpoint list."""
-    orders = [
-        order
-        for order in itertools.permutations(range(5))
-        if is_every_order or [i for i in order if i > 1] == [2, 3, 4]
-    ]
-    five.start(Plan([five.quorum.endpoints(*order) for order in orders]))
+@pytest.mark.slow
+@pytest.mark.parametrize("are_holders_cut", [False, True], ids=["from the other nodes", "from the holders, too"])
+def test_holders_keep_leases_when_two_of_five_nodes_are_partitioned(five: Row, are_holders_cut: bool) -> None:
+    five.start(Plan([five.quorum.endpoints_from(*order) for order in itertools.permutations(range(5))]))
     five.begin()
-    five.cut([0, 1], [2, 3, 4, five.holders_machine] if are_holders_cut else [2, 3, 4])
-    sleep_until(boot_ms() + (10_000 if five.is_full else 0))
+    five.network.cut([0, 1], [2, 3, 4, five.holders_machine] if are_holders_cut else [2, 3, 4])
+    sleep_until(boot_ms() + CUT_OFF_MS - five.timing.duration_ms)
     five.judge()
+    five.network.count()
+    assert five.network.dropped.total(), "the partition dropped no packet"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stall_ms", "kill_after_ms", "leases", "is_silent"),
     [
-        pytest.param(8_000, 2_500, 1, False, id="small"),
-        pytest.param(20_000, 0, 1, True, id="power loss at once", marks=FULL),
-        pytest.param(20_000, 3_000, 1, False, id="killed after 3 s", marks=FULL),
-        pytest.param(20_000, 12_000, 100, True, id="power loss after 12 s", marks=FULL),
+        pytest.param(20_000, 0, 1, True, id="power loss at once"),
+        pytest.param(20_000, 3_000, 1, False, id="killed after 3 s"),
+        pytest.param(20_000, 12_000, 100, True, id="power loss after 12 s"),
     ],
 )
 def test_holders_keep_leases_when_their_node_is_killed_and_other_disks_stall(
@@ -108,7 +97,7 @@ def test_holders_keep_leases_when_their_node_is_killed_and_other_disks_stall(
         node.data = volume / node.name
     three.start(Plan(at_first_node(three, 10), leases))
     # A member can renew only leases that are on its disk. The availability guarantee allows this long to catch up.
-    sleep_until(boot_ms() + TIMING.interval_ms * (CATCH_UP_RENEWALS + 10 * leases // LEASES_PER_RENEWAL))
+    sleep_until(boot_ms() + three.timing.interval_ms * (CATCH_UP_RENEWALS + 10 * leases // LEASES_PER_RENEWAL))
     three.begin()
     with frozen(volume):
         thaw_ms = boot_ms() + stall_ms
@@ -118,15 +107,16 @@ def test_holders_keep_leases_when_their_node_is_killed_and_other_disks_stall(
         answers = [node.get("/metrics")[1] or b"" for node in three.quorum.nodes[1:]]
         sleep_until(thaw_ms)
     three.judge()
-    assert all(b"\nleaderlease_disk_stalled 1" in answer for answer in answers if answer), "the disks did not stall"
+    assert all(b"\nleaderlease_disk_stalled 1" in answer for answer in answers), "the disks did not stall"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("slow_before_ms", "is_silent"),
     [
-        pytest.param(0, True, id="small"),
-        pytest.param(0, False, id="killed at once", marks=FULL),
-        pytest.param(40_000, True, id="power loss after 40 s", marks=FULL),
+        pytest.param(0, False, id="killed at once"),
+        pytest.param(0, True, id="power loss at once"),
+        pytest.param(40_000, True, id="power loss after 40 s"),
     ],
 )
 def test_holders_keep_leases_when_their_node_is_killed_and_dns_is_slow(
@@ -139,7 +129,7 @@ def test_holders_keep_leases_when_their_node_is_killed_and_dns_is_slow(
     addresses = {node.host_name: node.place.host for node in three.quorum.nodes}
     first, _ = (three.stack.enter_context(name_server(place, addresses)) for place in servers)
     resolve_at(places, servers, three.quorum.folder / "resolv.conf")
-    three.start(Plan(at_first_node(three, 10), 100 if three.is_full else 1))
+    three.start(Plan(at_first_node(three, 10), 100))
     if slow_before_ms:
         three.begin()
         first.is_dead = True
@@ -155,28 +145,28 @@ def test_holders_keep_leases_when_their_node_is_killed_and_dns_is_slow(
 
 
 @pytest.mark.parametrize(
-    ("processes", "sessions", "is_silent"),
+    ("processes", "sessions", "duration_ms", "is_silent"),
     [
-        pytest.param(1, 60, True, id="small"),
-        pytest.param(3, 300, False, id="killed", marks=FULL),
-        pytest.param(3, 300, True, id="power loss", marks=FULL),
+        pytest.param(1, 60, 15_000, True, id="small"),
+        pytest.param(3, 300, 3_000, False, id="killed", marks=pytest.mark.slow),
+        pytest.param(3, 300, 3_000, True, id="power loss", marks=pytest.mark.slow),
     ],
 )
 def test_holders_keep_leases_when_node_with_many_tls_sessions_is_killed(
-    three: Row, processes: int, sessions: int, is_silent: bool
+    three: Row, processes: int, sessions: int, duration_ms: int, is_silent: bool
 ) -> None:
     """Each node serves a third of the sessions. Like sidecars, the holders present no client certificate."""
     cert, key, ca = certificate(three)
     three.quorum.options = ("--tls-cert", cert, "--tls-key", key, "--tls-ca", ca)
-    endpoints = [three.quorum.endpoints(*ORDERS_OF_THREE[i % 6]) for i in range(sessions)]
-    three.start(*[Plan(endpoints, ca=ca)] * processes)
+    endpoints = [three.quorum.endpoints_from(*ORDERS_OF_THREE[i % 6]) for i in range(sessions)]
+    three.start(*[Plan(endpoints, ca=ca, duration_ms=duration_ms)] * processes)
     until("each holder has a connection in reserve", lambda: all_sessions(three) == 2 * processes * sessions, 120)
     status = until("node 0 answers", lambda: three.quorum.nodes[0].get("/v1/quorum")[1])
     assert status["sessions"] > 0
     print(f"\nnode 0 has {status['sessions']} of {2 * processes * sessions} connections")
     three.begin()
     three.kill(0, is_silent=is_silent)
-    sleep_until(boot_ms() + (10_000 if three.is_full else 0))
+    sleep_until(boot_ms() + CUT_OFF_MS - duration_ms)
     three.judge()
 
 

@@ -17,6 +17,7 @@ from leaderlease.node.cgroup import Cgroup, find_cgroups
 from leaderlease.node.memory import SESSIONS_MIN
 from leaderlease.open_files import raise_limit
 from leaderlease.wire import tls
+from support.prerequisites import require
 from support.waiting import until_async
 
 pytestmark = pytest.mark.slow
@@ -36,8 +37,7 @@ def _can_limit_children(group: Cgroup) -> bool:
 def cgroup() -> Iterator[Cgroup]:
     """Yield a new group with a limit, as close to the group of this process as possible."""
     parent = next(filter(_can_limit_children, find_cgroups()), None)
-    if parent is None:
-        pytest.skip("this process cannot create a control group with a memory limit")
+    require(parent, "this process cannot create a control group with a memory limit")
     made = Cgroup(parent.folder / f"leaderlease-test-{os.getpid()}", parent.files)
     made.folder.mkdir()
     try:

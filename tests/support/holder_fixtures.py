@@ -8,6 +8,7 @@ import pytest
 
 from leaderlease.local.quorum import LocalQuorum
 from support.fakenode import FakeQuorum
+from support.recipes import Recipes
 from support.sidecars import Sidecars
 from support.virtual_time import VirtualTime
 from support.wrappers import Runs
@@ -44,6 +45,15 @@ def runs(own_nodes: LocalQuorum, request: pytest.FixtureRequest, tmp_path: Path)
         yield made
     finally:
         made.close()
+
+
+@pytest.fixture
+def recipes(runs: Runs, tmp_path: Path) -> Iterator[Recipes]:
+    """A runner for the command lines in the documentation."""
+    runs.declare()
+    made = Recipes(runs, tmp_path)
+    yield made
+    made.close()
 
 
 @pytest.fixture

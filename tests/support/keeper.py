@@ -19,7 +19,6 @@ from leaderlease.client.core.campaign import Campaign
 from support.holder import boot_ms
 from support.renewals import tell_renewals
 
-DURATION_MS = 3_000
 ACQUIRES_MAX = 50
 """The maximum number of concurrent acquire requests."""
 STAGGER_S = 1.0
@@ -34,11 +33,13 @@ class Plan(msgspec.Struct):
         sessions: The endpoints of each session.
         leases: The number of leases that each session holds.
         ca: The path of the CA certificate file. If empty, TLS is disabled.
+        duration_ms: The duration of each lease.
     """
 
     sessions: list[str]
     leases: int = 1
     ca: str = ""
+    duration_ms: int = 3_000
 
 
 class Term(msgspec.Struct):
@@ -97,7 +98,7 @@ class Keeper:
         while True:
             try:
                 async with self._acquires:
-                    lease = await client.acquire(name, self._path.stem, duration=f"{DURATION_MS}ms")
+                    lease = await client.acquire(name, self._path.stem, duration=f"{self._plan.duration_ms}ms")
             except leaderlease.LeaderLeaseError as error:
                 print(f"{name} is asked for again: {error}", flush=True)
                 await asyncio.sleep(RETRY_S)

@@ -1,23 +1,20 @@
-"""Checks lease losses in real processes against the availability guarantee in ``support.promise``.
+"""Checks the lease losses of a chaos run against the availability guarantee in ``support.promise``.
 
 Such runs record many thousands of short pauses.
 """
 
 import bisect
-import math
 import random
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from leaderlease.paxos.lease import validity_ms
 from support.checkers.history import Violation
-from support.promise import Holding, Pause, Stall, Surroundings, Timing, Trouble, is_promised
+from support.promise import Holding, Pause, Stall, Surroundings, Timing, is_promised
 from support.witness import MACHINE
 
 SAMPLES = 100
 """The number of instants sampled from the held time to estimate the covered share."""
-STEP_MS = 20.0
-"""If the time of a loss is uncertain, the guarantee is checked at instants that are at most this far apart."""
 ROUND_TRIP_MS = 1.0
 """The round trip between network namespaces on one machine. CPU waits are measured separately."""
 WRITE_MS = 25.0
@@ -41,30 +38,40 @@ class Losses:
     longest_pause_ms: float
 
     def __str__(self) -> str:
-        figures = (
+        return (
             f"{len(self.broken)} losses break the promise, {len(self.excused)} are excused; it covered "
             f"{self.covered:.0%} of the held time; the longest pause took {self.longest_pause_ms:.0f} ms"
         )
-        return figures if self.covered else f"THE PROMISE WAS NOT TESTED: {figures}"
 
-    def check(self) -> None:
-        """Raise ``Violation`` if a holder lost a lease while the availability guarantee applied."""
+    def check(self, covered_min: float) -> None:
+        """Check that no holder lost a lease while the availability guarantee applied, and that it applied enough.
+
+        Args:
+            covered_min: The least value of ``covered``, above 0. A run that covers nothing excuses every loss.
+
+        Raises:
+            Violation: A loss breaks the guarantee, or the run has not tested it.
+        """
+        assert covered_min > 0
         if self.broken:
             raise Violation("\n".join([str(self), *map(str, self.broken[:10])]))
+        if self.covered < covered_min:
+            raise Violation(f"the promise must cover at least {covered_min:.0%} of the held time: {self}")
 
 
 def weigh(holdings: Sequence[Holding], around: Surroundings) -> Losses:
     """Classify every lease loss, and estimate the fraction of holding time that the availability guarantee covered."""
     cover = Cover(around)
-    verdicts = [(one, cover.rules_out(one)) for one in holdings if one.is_lost]
+    verdicts = [(one, cover.includes(one, one.until_ms)) for one in holdings if one.is_lost]
     lasting = [one for one in holdings if one.until_ms > one.since_ms]
     chance = random.Random(0)
     drawn = chance.choices(lasting, [one.until_ms - one.since_ms for one in lasting], k=SAMPLES) if lasting else []
+    pauses = [one for one in around.troubles if isinstance(one, Pause)]
     return Losses(
         broken=[one for one, is_broken in verdicts if is_broken],
         excused=[one for one, is_broken in verdicts if not is_broken],
         covered=sum(cover.includes(one, chance.uniform(one.since_ms, one.until_ms)) for one in drawn) / SAMPLES,
-        longest_pause_ms=longest_pause_ms(around.troubles),
+        longest_pause_ms=max((one.until_ms - one.since_ms for one in pauses), default=0.0),
     )
 
 
@@ -82,11 +89,6 @@ class Cover:
             if isinstance(one, Pause | Stall):
                 self._delays.setdefault(one.who, []).append(one)
 
-    def rules_out(self, lost: Holding) -> bool:
-        """Return whether the guarantee applied at every time at which the holder may have lost its lease."""
-        steps = range(math.ceil(lost.uncertain_ms / STEP_MS) + 1)
-        return all(self.includes(lost, lost.until_ms + min(step * STEP_MS, lost.uncertain_ms)) for step in steps)
-
     def includes(self, holding: Holding, at_ms: float) -> bool:
         """Return whether the holder is guaranteed to still have its lease at ``at_ms``."""
         names = {holding.holder, *(name for members in self._around.members for name in members.names)}
@@ -103,11 +105,6 @@ class Cover:
         delays = self._delays.get(name, [])
         first = bisect.bisect_left(delays, since_ms, key=lambda one: one.until_ms)
         return [one for one in delays[first:] if one.since_ms <= until_ms]
-
-
-def longest_pause_ms(troubles: Iterable[Trouble]) -> float:
-    """Return the length of the longest pause."""
-    return max((one.until_ms - one.since_ms for one in troubles if isinstance(one, Pause)), default=0.0)
 
 
 def lost_at_ms(timing: Timing, valid_until_ms: float, noticed_ms: float) -> float:

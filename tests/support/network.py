@@ -154,7 +154,7 @@ class Network:
 
 
 def require_network() -> None:
-    """Skip the test if network namespaces cannot be created."""
+    """Fail the test if network namespaces cannot be created."""
     require(os.geteuid() == 0, "not root")
     for tool in ("ip", "tc", "iptables-restore", "iptables-save"):
         require(shutil.which(tool), f"no {tool}")

@@ -1,5 +1,8 @@
 """Real node and holder processes, on loopback or in one network namespace per machine (``support.network``).
 
+Use ``Quorum`` if a test controls single nodes: their flags, peers, disks, versions or machines. A test that only needs
+a working quorum uses ``leaderlease.local.quorum.LocalQuorum``.
+
 Rule 1: no process or namespace outlives the test, whatever its outcome.
 Rule 2: every wait is for a condition and has a timeout. The timeout only stops a test that has already failed.
 """
@@ -7,32 +10,44 @@ Rule 2: every wait is for a condition and has a timeout. The timeout only stops 
 import asyncio
 import ctypes
 import http.client
-import itertools
 import json
-import os
+import shlex
+import shutil
 import signal
 import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 import leaderlease
+from leaderlease.local.ports import free_ports
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.storage.inspect import inspect
+from support.checkers.belief import check_belief
 from support.checkers.history import Event, Kind, read_history, show
-from support.program import Program, free_ports
+from support.checkers.terms import check_tokens
+from support.commands import Ran
+from support.program import Program
+from support.releases import CURRENT
 from support.vanishing import of_threads
 from support.waiting import PATIENCE_S, until
 
 T = TypeVar("T")
 TESTS = Path(__file__).parents[1]
-HTTP_TIMEOUT_S = 1.0
-ALL_PORTS = (7400, 7401, 7402)
+PROBE_TIMEOUT_S = 1.0
+"""The timeout for a request to a node that may hang."""
+COMMAND_TIMEOUT_S = 4 * PATIENCE_S
+DURATION = "15s"
+"""The duration of a holder's lease, unless expiry is the subject. A busy machine does not cost such a lease."""
+EXPIRES = ("--duration", "5s")
+"""The options of a holder whose lease the test wants to see expire."""
+IN_FLIGHT_MS = 1_000
+"""A renewal that arrives this soon after a fault may have been granted before it."""
 _CLONE_NEWNET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -69,12 +84,14 @@ class Process(Program):
     """A program that runs in a ``Place`` and can be paused and resumed.
 
     Attributes:
+        code: The version of LeaderLease, which takes effect the next time the process starts.
         stops: The start and end time of each pause that the test caused.
     """
 
     def __init__(self, place: Place, log: Path) -> None:
         super().__init__(log.stem, log)
         self.place = place
+        self.code = CURRENT
         self.stops: list[tuple[float, float]] = []
         self._stopped_ms: float | None = None
 
@@ -82,7 +99,7 @@ class Process(Program):
         self, command: Sequence[str], environment: Mapping[str, str] | None = None, cwd: Path | None = TESTS
     ) -> None:
         """Start the process without waiting. ``environment`` overrides inherited environment variables."""
-        variables = {**os.environ, **self.place.environment, **(environment or {})}
+        variables = {**self.code.environment(), **self.place.environment, **(environment or {})}
         super().launch([*self.place.prefix, *command], variables, cwd)
 
     def pause(self, *, is_awaited: bool = True) -> None:
@@ -124,22 +141,31 @@ class Process(Program):
 
 
 class Node(Process):
-    """A real node process.
+    """A real node process. A change of an attribute takes effect the next time the node starts.
 
     Attributes:
-        wrapper: A command prefix, which takes effect the next time the node starts.
-        environment: Extra environment variables, which take effect the next time the node starts.
+        peers: The nodes that its settings list, including itself.
+        settings: Further entries of its settings file.
+        wrapper: A command prefix.
+        environment: Extra environment variables.
         host_name: The hostname that clients and other members use to reach the node.
+        should_run: Whether the test has started the node, and has neither ended it nor seen it exit since.
     """
 
-    def __init__(self, name: str, data: Path, place: Place, ports: tuple[int, int, int]) -> None:
+    def __init__(self, data: Path, place: Place) -> None:
         super().__init__(place, data.with_suffix(".log"))
-        self.name = name
         self.data = data
         self.host_name = place.host
-        self.client_port, self.peer_port, self.http_port = ports
+        self.listen_from(free_ports())
+        self.peers: Sequence[Node] = [self]
+        self.settings: dict[str, str] = {}
         self.wrapper: tuple[str, ...] = ()
         self.environment: dict[str, str] = {}
+        self.should_run = False
+
+    def listen_from(self, port: int) -> None:
+        """Serve clients on ``port``, and peers and HTTP on the next two ports."""
+        self.client_port, self.peer_port, self.http_port = port, port + 1, port + 2
 
     @property
     def endpoint(self) -> str:
@@ -151,17 +177,31 @@ class Node(Process):
         """The node's address for other members."""
         return f"{self.host_name}:{self.peer_port}"
 
-    def get(self, path: str) -> tuple[int, Any]:
+    def kill(self) -> None:
+        self.should_run = False
+        super().kill()
+
+    def exit_code(self) -> int:
+        self.should_run = False
+        return super().exit_code()
+
+    def lose_disk(self) -> None:
+        """Kill the node, and delete its data directory."""
+        self.kill()
+        if self.data.exists():
+            shutil.rmtree(self.data)
+
+    def get(self, path: str, timeout_s: float = PATIENCE_S) -> tuple[int, Any]:
         """Send an HTTP GET from the node's own namespace. Return (0, None) if there is no timely response."""
-        return self.place.call(lambda: self._get(path))
+        return self.place.call(lambda: self._get(path, timeout_s))
 
     def get_from_this_thread(self, path: str) -> tuple[int, Any]:
         """Like ``get``, but without blocking other callers. Moves this thread to the node's namespace permanently."""
         self.place.enter()
-        return self._get(path)
+        return self._get(path, PROBE_TIMEOUT_S)
 
-    def _get(self, path: str) -> tuple[int, Any]:
-        connection = http.client.HTTPConnection(self.place.host, self.http_port, timeout=HTTP_TIMEOUT_S)
+    def _get(self, path: str, timeout_s: float) -> tuple[int, Any]:
+        connection = http.client.HTTPConnection(self.place.host, self.http_port, timeout=timeout_s)
         try:
             connection.request("GET", path)
             answer = connection.getresponse()
@@ -176,7 +216,7 @@ class Node(Process):
         """Return whether ``/readyz`` responds with 200."""
         if not self.is_running:
             raise AssertionError(f"{self.name} ended:\n{self.tail()}")
-        return self.get("/readyz")[0] == 200
+        return self.get("/readyz", PROBE_TIMEOUT_S)[0] == 200
 
     def knows(self, text: str) -> bool:
         """Return whether the node's output contains ``text``."""
@@ -218,6 +258,13 @@ class Holder(Process):
         assert event is not None
         return event
 
+    def check_kept(self) -> None:
+        """Wait for a new renewal, and assert that the holder has never lost its lease."""
+        since_ms = boot_ms() + IN_FLIGHT_MS
+        until(f"{self.name} renews", lambda: Kind.RENEWED in self.kinds(since_ms) or Kind.UNBELIEVE in self.kinds())
+        assert Kind.UNBELIEVE not in self.kinds(), show(self.history())
+        assert len({event.term for event in self.history() if event.kind is not Kind.ASKED}) == 1
+
     def kinds(self, since_ms: float = 0.0) -> set[Kind]:
         """Return the kinds of events recorded since ``since_ms``."""
         return {event.kind for event in self.history() if event.at_ms >= since_ms}
@@ -225,75 +272,114 @@ class Holder(Process):
 
 @dataclass
 class Quorum:
-    """A set of real node processes, together with the lease holders that use them.
+    """Real nodes, and the holders that use them. A ``with`` block starts the nodes, and kills every process at its end.
+
+    Each node starts from a settings file, as in docs/cli.md, and admits undeclared leases.
 
     Attributes:
-        places: The network location of each node.
+        folder: The directory for data and logs.
+        places: The network location of each of the first members.
         own: The network location of the test's own client.
         environment: Environment variables for every process.
         options: Command-line flags for every node.
-        folder: The directory for data and logs.
     """
 
     folder: Path
-    places: Sequence[Place]
+    places: Sequence[Place] = field(default_factory=lambda: [Place(), Place(), Place()])
     own: Place = field(default_factory=Place)
-    nodes: list[Node] = field(default_factory=list)
-    holders: list[Holder] = field(default_factory=list)
     environment: dict[str, str] = field(default_factory=dict)
     options: tuple[str, ...] = ()
     cluster: str = field(default_factory=lambda: str(uuid.uuid4()))
-    _numbers: Iterator[int] = field(default_factory=itertools.count)
 
     def __post_init__(self) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
-        free = free_ports(3 * len(self.places))
-        for i, place in enumerate(self.places):
-            ports = ALL_PORTS if place.prefix else (free[3 * i], free[3 * i + 1], free[3 * i + 2])
-            self.nodes.append(Node(f"node-{i}", self.folder / f"node-{i}", place, ports))
+        self.nodes = [Node(self.folder / f"node-{i}", place) for i, place in enumerate(self.places)]
+        self.holders: list[Holder] = []
+        for node in self.nodes:
+            node.peers = list(self.nodes)
 
-    def endpoints(self, *first: int) -> str:
-        """Return the client endpoints of all nodes, starting with those in ``first``."""
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, *unused: object) -> None:
+        self.close()
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The client endpoint of each node."""
+        return [node.endpoint for node in self.nodes]
+
+    def endpoints_from(self, *first: int) -> str:
+        """Return the client endpoints of all nodes as one string, starting with those in ``first``."""
         order = [*first, *(i for i in range(len(self.nodes)) if i not in first)]
         return ",".join(self.nodes[i].endpoint for i in order)
 
+    def add(self) -> Node:
+        """Return one more node on loopback, without starting it. Its peers are those of the first node."""
+        node = Node(self.folder / f"node-{len(self.nodes)}", Place())
+        node.peers = [*self.nodes[0].peers, node]
+        self.nodes.append(node)
+        return node
+
     def command(self, node: Node, *options: str) -> list[str]:
-        """Return the command line that starts ``node``."""
-        peers = ",".join(f"{other.name}={other.peer_address}" for other in self.nodes)
-        return [
-            *node.wrapper,
-            *(sys.executable, "-m", "leaderlease", "node", "--name", node.name, "--data", str(node.data)),
-            *("--peers", peers, "--cluster", self.cluster, "--bootstrap", "--auto-declare"),
-            *("--listen-client", f"{node.place.host}:{node.client_port}"),
-            *("--listen-peer", f"{node.place.host}:{node.peer_port}"),
-            *("--listen-http", f"{node.place.host}:{node.http_port}", *self.options, *options),
-        ]
+        """Write the settings file of ``node``, and return the command line that starts the node."""
+        settings = {
+            "name": node.name,
+            "data": str(node.data),
+            "cluster": self.cluster,
+            "auto-declare": True,
+            "listen-client": f"{node.place.host}:{node.client_port}",
+            "listen-peer": f"{node.place.host}:{node.peer_port}",
+            "listen-http": f"{node.place.host}:{node.http_port}",
+            **node.settings,
+        }
+        peers = {peer.name: peer.peer_address for peer in node.peers}
+        file = node.log.with_suffix(".toml")
+        file.write_text(f"{_toml(settings)}[peers]\n{_toml(peers)}")
+        return [*node.wrapper, *node.code.command, "node", "--config", str(file), *self.options, *options]
+
+    def launch(self, node: Node, *options: str) -> None:
+        """Start one node without waiting for it."""
+        node.launch(self.command(node, *options), {**self.environment, **node.environment})
+        node.should_run = True
 
     def start(self, *nodes: Node) -> None:
-        """Start the given nodes, or all by default, and wait until every running node is ready."""
+        """Start the given nodes, or all by default, with ``--bootstrap``, and wait until they are ready."""
         for node in nodes or self.nodes:
-            self.launch(node)
+            self.launch(node, "--bootstrap")
         self.wait_ready()
 
-    def launch(self, node: Node) -> None:
-        """Start one node without waiting for it."""
-        node.launch(self.command(node), {**self.environment, **node.environment})
+    def join(self, node: Node, *options: str) -> None:
+        """Start a node with an empty disk, and wait until its running peers list it as a learner."""
+        node.lose_disk()
+        others = [peer for peer in node.peers if peer.should_run]
+        self.launch(node, "--join", *options)
+
+        def is_listed_by(other: Node) -> bool:
+            assert node.is_running, f"{node.name} ended:\n{node.tail()}"
+            listed = [(one["name"], one["role"], one["is_reachable"]) for one in other.get("/v1/members")[1]["nodes"]]
+            return (node.name, "Learner", True) in listed
+
+        assert others, f"{node.name} has no running peer"
+        until(f"{node.name} is a learner", lambda: all(map(is_listed_by, others)))
 
     def wait_ready(self) -> None:
-        """Wait until every running node is ready."""
-        for node in [node for node in self.nodes if node.is_running]:
-            until(f"{node.name} is ready", node.is_ready)
+        """Wait until every node that should run is ready."""
+        for node in self.nodes:
+            if node.should_run:
+                until(f"{node.name} is ready", node.is_ready)
 
-    def hold(self, lease: str, *options: str, at: int = 0, others: bool = True) -> Holder:
-        """Start a holder process on the same machine as node ``at``.
-
-        The holder tries that node first, and tries the other nodes only if ``others`` is true.
-        """
-        holder = Holder(self.places[at], self.folder, next(self._numbers))
-        endpoints = self.endpoints(at) if others else self.nodes[at].endpoint
+    def hold(self, lease: str, *options: str, at: int = 0) -> Holder:
+        """Start a holder process on the same machine as node ``at``, which it tries first."""
+        holder = Holder(self.nodes[at].place, self.folder, len(self.holders))
         command = [
-            *(sys.executable, "-m", "support.holder", "--endpoints", endpoints, "--lease", lease),
-            *("--log", str(holder.events), "--identity", holder.events.stem, *options),
+            *(sys.executable, "-m", "support.holder", "--endpoints", self.endpoints_from(at), "--lease", lease),
+            *("--log", str(holder.events), "--identity", holder.events.stem, "--duration", DURATION, *options),
         ]
         holder.launch(command, self.environment)
         self.holders.append(holder)
@@ -303,7 +389,7 @@ class Quorum:
         """Call the function ``question`` with a new client, and return its result."""
 
         async def ask() -> T:
-            async with leaderlease.connect(self.endpoints(*first), wait=PATIENCE_S) as client:
+            async with leaderlease.connect(self.endpoints_from(*first), wait=PATIENCE_S) as client:
                 return await question(client)
 
         return self.own.call(lambda: asyncio.run(ask()))
@@ -328,10 +414,44 @@ class Quorum:
         files = [holder.events for holder in self.holders if holder.events.exists()]
         return read_history([*files, *self.folder.glob("*.writes.jsonl")])
 
+    def check_holders(self) -> None:
+        """Fail if two holders overlapped, if terms did not increase, or if no holder ever led."""
+        history = self.history()
+        check_belief(history)
+        check_tokens(history)
+
     def close(self) -> None:
         """Kill all holders and nodes."""
         for process in (*self.holders, *self.nodes):
             process.kill()
+
+
+def wait_connected(members: Sequence[Node]) -> None:
+    """Wait until each of these nodes reaches all of them. Readiness requires only a majority."""
+
+    def healthy(node: Node) -> int:
+        return node.get("/v1/quorum")[1]["members_healthy"] if node.is_ready() else 0
+
+    until("all members are connected", lambda: {healthy(node) for node in members} == {len(members)})
+
+
+def type_in(line: str, nodes: Sequence[Node] = ()) -> Ran:
+    """Run a line that begins with ``leaderlease``, with the endpoints of these nodes on loopback."""
+    endpoints = ("--endpoints", ",".join(node.endpoint for node in nodes)) if nodes else ()
+    command = [*CURRENT.python, "-m", *shlex.split(line), *endpoints]
+    done = subprocess.run(command, env=CURRENT.environment(), capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S)
+    return Ran(done.returncode, done.stdout, done.stderr)
+
+
+def succeed(line: str, nodes: Sequence[Node] = ()) -> Ran:
+    """Like ``type_in``, and assert that the command exits with code 0."""
+    ran = type_in(line, nodes)
+    assert ran.code == 0, ran
+    return ran
+
+
+def _toml(table: Mapping[str, object]) -> str:
+    return "".join(f"{key} = {json.dumps(value)}\n" for key, value in table.items())
 
 
 def enter_network(namespace: Path) -> None:

@@ -76,7 +76,6 @@ class Holding:
 
     Attributes:
         holder: The name of the process, as used in ``Trouble`` records.
-        uncertain_ms: How much later than ``until_ms`` the loss may have been, if another process observed it.
     """
 
     holder: str
@@ -85,7 +84,6 @@ class Holding:
     since_ms: float
     until_ms: float
     is_lost: bool
-    uncertain_ms: float = 0.0
 
 
 @dataclass(frozen=True)

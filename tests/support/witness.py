@@ -9,7 +9,7 @@ import math
 import os
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -105,18 +105,13 @@ class Witness(Repeating):
 
     Args:
         processes: Returns the processes to monitor now, by PID.
-
-    Attributes:
-        foreign: The CPU time of all other processes, as (start, end, milliseconds used) for each sample.
     """
 
     def __init__(self, processes: Callable[[], Mapping[int, Watched]]) -> None:
         super().__init__(PERIOD_S)
         self.troubles: list[Pause | Stall] = []
-        self.foreign: list[tuple[float, float, float]] = []
         self._processes = processes
         self._ran_ms: dict[str, float] = {}
-        self._busy_ms = _machine_ms()[0]
         self._waits: dict[int, _Counters] = {}
         self._runnable: dict[int, dict[str, float]] = {}
         """For each PID, the threads that were runnable at the last sample, and since when each has not run."""
@@ -126,9 +121,7 @@ class Witness(Repeating):
     def look(self) -> None:
         """Record the pauses and disk stalls since the last sample. The kernel counts a wait only after it ends."""
         before_ms, self._looked_ms = self._looked_ms, boot_ms()
-        busy_ms, stolen_ms = _machine_ms()
-        foreign_ms, self._busy_ms = busy_ms - self._busy_ms, busy_ms
-        self._note(MACHINE, self._stolen.take(stolen_ms))
+        self._note(MACHINE, self._stolen.take(_stolen_ms()))
         for pid, watched in self._processes().items():
             threads = list(_threads(pid))
             # Every thread counts, because it may hold the GIL while it waits.
@@ -140,19 +133,7 @@ class Witness(Repeating):
                 self.troubles.append(Stall(watched.name, before_ms, self._looked_ms))
             if watched.writes_journal and str(pid) in blocked:
                 self.troubles.append(Pause(watched.name, before_ms, self._looked_ms))
-            for thread in threads:
-                foreign_ms -= thread.ran_ms - self._ran_ms.get(thread.id, thread.ran_ms)
-                self._ran_ms[thread.id] = thread.ran_ms
-        self.foreign.append((before_ms, self._looked_ms, foreign_ms))
-
-    def caused_by_others(self) -> list[Pause | Stall]:
-        """Return the pauses and stalls, excluding time in which the monitored processes only delayed each other."""
-
-        def shortened(pause: Pause) -> Pause:
-            used_ms = sum(ms for since, until, ms in self.foreign if since < pause.until_ms and until > pause.since_ms)
-            return replace(pause, since_ms=max(pause.since_ms, pause.until_ms - max(0.0, used_ms)))
-
-        return [shortened(one) if isinstance(one, Pause) and one.who != MACHINE else one for one in self.troubles]
+            self._ran_ms |= {thread.id: thread.ran_ms for thread in threads}
 
     def _follow_runnable(self, pid: int, name: str, threads: list[_Thread]) -> None:
         """Remember the runnable threads, and record the last wait of those that ended, whose counters are gone."""
@@ -191,10 +172,10 @@ def _read(path: str) -> bytes:
         os.close(file)
 
 
-def _machine_ms() -> tuple[float, dict[str, float]]:
-    """Return the total CPU time of all processes, and the steal time of each CPU."""
-    total, *rows = (line.split() for line in Path("/proc/stat").read_text().splitlines() if line.startswith("cpu"))
-    return sum(map(int, total[1:4])) * TICK_MS, {row[0]: int(row[8]) * TICK_MS for row in rows}
+def _stolen_ms() -> dict[str, float]:
+    """Return the steal time of each CPU."""
+    _, *rows = (line.split() for line in Path("/proc/stat").read_text().splitlines() if line.startswith("cpu"))
+    return {row[0]: int(row[8]) * TICK_MS for row in rows}
 
 
 class Readiness(Repeating):
@@ -207,8 +188,8 @@ class Readiness(Repeating):
         ask: Returns the node's PID if it is ready now, or 0.
     """
 
-    def __init__(self, name: str, ask: Callable[[], int], period_s: float = READY_PERIOD_S) -> None:
-        super().__init__(period_s)
+    def __init__(self, name: str, ask: Callable[[], int]) -> None:
+        super().__init__(READY_PERIOD_S)
         self._name = name
         self._ask = ask
         self._lives: dict[int, tuple[float, float]] = {}

@@ -1,70 +1,81 @@
 """Clients keep running while real nodes change hosts or addresses, and while the quorum is recovered (F5, F11)."""
 
 import asyncio
-import contextlib
-import shutil
-import sys
+import shlex
 from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
+import trustme
 
 import leaderlease
 from leaderlease import blocking
 from leaderlease.client.sdk import NodeClient
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.paxos.membership import ERA_BITS
-from support import holder
-from support.checkers.belief import check_belief
-from support.checkers.history import Kind, read_history
-from support.checkers.terms import check_tokens
-from support.hosts import COMMAND, ENVIRONMENT, Host, Hosts
+from support.certificates import issue_files
+from support.checkers.history import Kind
+from support.commands import Ran
+from support.processes import DURATION, Node, Place, Quorum, type_in, wait_connected
 from support.program import Program, free_ports
 from support.relay import Relay
+from support.releases import CURRENT
 from support.sidecars import Sidecar
 from support.waiting import PATIENCE_S, until, until_async
 
-DURATION = "6s"
-TESTS = Path(__file__).parents[2]
+TLS_FLAGS = ("--tls-cert", "--tls-key", "--tls-ca")
 
 
 @pytest.fixture
-def hosts(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Hosts]:
-    with Hosts(tmp_path, has_tls=getattr(request, "param", False)) as made:
+def stack() -> Iterator[ExitStack]:
+    """Ends the test's processes."""
+    with ExitStack() as made:
         yield made
 
 
-def start_sidecar(hosts: Hosts, home: Path, members: list[Host], duration: str = DURATION) -> Sidecar:
-    options = ["--lease", "shop/sidecar", "--duration", duration, "--endpoints", ",".join(hosts.endpoints(*members))]
-    sidecar = Sidecar(home, "sidecar", [*options, *hosts.tls_options])
-    hosts.programs.append(sidecar)
+def found(stack: ExitStack, folder: Path, size: int, *, has_tls: bool = False) -> Quorum:
+    """Start a quorum. Its options are the TLS flags, which clients accept too. The certificate is for ``localhost``."""
+    quorum = Quorum(folder, [Place() for _ in range(size)])
+    if has_tls:
+        files = issue_files(trustme.CA(), folder, "localhost")
+        quorum.options = tuple(word for flag, path in zip(TLS_FLAGS, files, strict=True) for word in (flag, str(path)))
+        for node in quorum.nodes:
+            node.host_name = "localhost"
+    stack.enter_context(quorum)
+    wait_connected(quorum.nodes)
+    return quorum
+
+
+def tls_of(quorum: Quorum) -> tuple[str, ...] | None:
+    return quorum.options[1::2] or None
+
+
+def cli(quorum: Quorum, node: Node, words: str) -> Ran:
+    """Run a command with this node as its only endpoint."""
+    return type_in(f"leaderlease {words} --timeout 30s {shlex.join(quorum.options)}", [node])
+
+
+def start_sidecar(stack: ExitStack, quorum: Quorum, duration: str = DURATION) -> Sidecar:
+    options = ["--lease", "shop/sidecar", "--duration", duration, "--endpoints", quorum.endpoints_from()]
+    sidecar = Sidecar(quorum.folder, "sidecar", [*options, *quorum.options])
+    stack.callback(sidecar.kill)
     return sidecar.start()
 
 
-def start_wrapper(hosts: Hosts, home: Path, members: list[Host], *options: str) -> Program:
+def start_wrapper(stack: ExitStack, quorum: Quorum, *options: str) -> Program:
     """Start ``leaderlease run`` with a command that prints its term and then sleeps."""
-    wrapper = Program("wrapper", home / "wrapper.log")
-    hosts.programs.append(wrapper)
-    lease = ("--lease", "shop/wrapper", "--endpoints", ",".join(hosts.endpoints(*members)), *hosts.tls_options)
+    wrapper = Program("wrapper", quorum.folder / "wrapper.log")
+    stack.callback(wrapper.kill)
+    lease = ("--lease", "shop/wrapper", "--endpoints", quorum.endpoints_from(), *quorum.options)
     script = "echo works under $LEASE_TERM; exec sleep 600"
-    wrapper.launch([*COMMAND, "run", *lease, *options, "--", "sh", "-c", script], ENVIRONMENT)
+    wrapper.launch([*CURRENT.command, "run", *lease, *options, "--", "sh", "-c", script], CURRENT.environment())
     return wrapper
 
 
-def start_candidate(hosts: Hosts, log: Path, members: list[Host]) -> Program:
-    """Start a candidate that logs the periods in which it considers itself the lease holder."""
-    candidate = Program(log.stem, log.with_suffix(".out"))
-    hosts.programs.append(candidate)
-    log.touch()
-    options = ["--endpoints", ",".join(hosts.endpoints(*members)), "--lease", "shop/sdk", "--duration", DURATION]
-    command = [sys.executable, holder.__file__, *options, "--log", str(log), *hosts.tls_options]
-    candidate.launch(command, {**ENVIRONMENT, "PYTHONPATH": str(TESTS)})
-    return candidate
-
-
-@contextlib.asynccontextmanager
-async def operator_link(hosts: Hosts, members: list[Host]) -> AsyncIterator[QuorumLink]:
-    link = QuorumLink("default", hosts.endpoints(*members), {"tls": hosts.tls}, lambda _: None, lambda _: None)
+@asynccontextmanager
+async def operator_link(quorum: Quorum) -> AsyncIterator[QuorumLink]:
+    link = QuorumLink("default", quorum.endpoints, {"tls": tls_of(quorum)}, lambda _: None, lambda _: None)
     link.start()
     try:
         await until_async(lambda: link.view.is_available)
@@ -73,54 +84,53 @@ async def operator_link(hosts: Hosts, members: list[Host]) -> AsyncIterator[Quor
         await link.stop()
 
 
-def replace_each(hosts: Hosts, members: list[Host]) -> list[Host]:
+def replace_each(quorum: Quorum) -> None:
     """Replace the members one at a time. Each command is sent to the node that it removes, which is then killed."""
-    for old in members:
-        new = hosts.join(old.name, members)
-        done = hosts.cli(old, "quorum", "replace", old.name)
-        assert done.returncode == 0, done.stderr
-        assert "unreachable" not in done.stdout
-        members = [new if one is old else one for one in members]
-        hosts.until_healthy(members)
+    members = list(quorum.nodes)
+    for old in list(members):
+        new = quorum.add()
+        new.name, new.host_name = old.name, old.host_name
+        new.peers = members = [new if one is old else one for one in members]
+        quorum.join(new)
+        until("the old member lists the learner", lambda old=old: old.get("/v1/quorum")[1]["learners"])
+        done = cli(quorum, old, f"quorum replace {old.name}")
+        assert done.code == 0, done.err
+        assert "unreachable" not in done.out
+        wait_connected(members)
         old.kill()
-    return members
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "hosts", [pytest.param(False, marks=pytest.mark.slow), True], ids=["plain", "TLS"], indirect=True
-)
-async def test_holders_keep_their_leases_while_all_members_move_to_new_hosts(hosts: Hosts, tmp_path: Path) -> None:
-    members, logs = hosts.found("abc"), [tmp_path / "alice.jsonl", tmp_path / "bob.jsonl"]
-    alice = start_candidate(hosts, logs[0], members)
-    wrapper = start_wrapper(hosts, tmp_path, members, "--duration", DURATION)
-    sidecar = start_sidecar(hosts, tmp_path, members)
-    until("alice leads", lambda: any(event.kind is Kind.BELIEVE for event in read_history(logs[:1])))
-    start_candidate(hosts, logs[1], members[::-1])
-    until("bob waits", logs[1].read_text)
+@pytest.mark.parametrize("has_tls", [False, True], ids=["plain", "TLS"])
+async def test_holders_keep_their_leases_while_all_members_move_to_new_hosts(
+    stack: ExitStack, tmp_path: Path, has_tls: bool
+) -> None:
+    quorum = found(stack, tmp_path, 3, has_tls=has_tls)
+    alice = quorum.hold("shop/sdk", *quorum.options)
+    wrapper = start_wrapper(stack, quorum, "--duration", DURATION)
+    sidecar = start_sidecar(stack, quorum)
+    assert alice.wait(Kind.BELIEVE).term == 1
+    bob = quorum.hold("shop/sdk", *quorum.options, at=2)
+    bob.wait(Kind.ASKED)
     until("the command runs", lambda: "works under 1" in wrapper.output)
     sidecar.until_leader()
 
-    def terms() -> list[int]:
-        return [event.term for event in read_history(logs) if event.kind is Kind.BELIEVE]
-
-    with blocking.connect(hosts.endpoints(members[0]), tls=hosts.tls) as client:
+    with blocking.connect(quorum.endpoints[0], tls=tls_of(quorum)) as client:
         lease = client.acquire("shop/blocking", "carol", duration=DURATION)
-        async with operator_link(hosts, members) as link:
+        async with operator_link(quorum) as link:
             operators = await link._require_client().acquire("shop/operator", "operator", duration=DURATION)
-            await asyncio.to_thread(replace_each, hosts, members)
+            await asyncio.to_thread(replace_each, quorum)
             await until_async(lambda: link.view.is_available and link.view.epoch == 4)
             # Wait until the last renewals at the old hosts have expired, so all holders depend on the new hosts.
             await outlast_one_duration(link._require_client())
             assert not operators.lost.is_set()
         assert not lease.lost.is_set()
     assert (sidecar.document()["token"], wrapper.is_running, wrapper.output.count("works under")) == (1, True, 1)
-    assert terms() == [1]
-    assert not any(event.kind is Kind.UNBELIEVE for event in read_history(logs))
+    assert Kind.UNBELIEVE not in alice.kinds()
+    assert bob.kinds() == {Kind.ASKED}
     alice.stop()
-    until("bob, who has only waited, leads", lambda: terms() == [1, 2])
-    check_belief(read_history(logs))
-    check_tokens(read_history(logs))
+    assert bob.wait(Kind.BELIEVE).term == 2
+    quorum.check_holders()
 
 
 async def outlast_one_duration(client: leaderlease.Client) -> None:
@@ -131,100 +141,108 @@ async def outlast_one_duration(client: leaderlease.Client) -> None:
     await until_async(lambda: loop.time() > first_end_s and lease.remaining() > 0)
 
 
-def test_quorum_works_after_members_swap_or_change_addresses(hosts: Hosts) -> None:
-    members = a, b, c = hosts.found("abc")
+def test_quorum_works_after_members_swap_or_change_addresses(stack: ExitStack, tmp_path: Path) -> None:
+    quorum = found(stack, tmp_path, 3)
+    members = a, b, c = quorum.nodes
     for one in members:
         one.kill()
     a.peer_port, b.peer_port, c.peer_port = b.peer_port, a.peer_port, free_ports(1)[0]
     for one in members:
-        hosts.start(one, members)
-    hosts.until_healthy(members)
-    with blocking.connect(hosts.endpoints(a)) as client:
+        quorum.launch(one)
+    wait_connected(members)
+    with blocking.connect(a.endpoint) as client:
         assert client.acquire("shop/x", "alice", timeout=PATIENCE_S).term == 1
         shown = {node.name: node.address for node in client.quorum.members().nodes}
     assert shown == {one.name: f"127.0.0.1:{one.peer_port}" for one in members}
 
 
 @pytest.mark.slow
-def test_moved_member_reconnects_although_peers_have_its_old_address(hosts: Hosts) -> None:
-    members = hosts.found("abc")
+def test_moved_member_reconnects_although_peers_have_its_old_address(stack: ExitStack, tmp_path: Path) -> None:
+    quorum = found(stack, tmp_path, 3)
+    members = quorum.nodes
     members[2].kill()
     members[2].peer_port = free_ports(1)[0]
-    hosts.start(members[2], members)
-    hosts.until_healthy(members)
+    quorum.launch(members[2])
+    wait_connected(members)
 
 
 @pytest.mark.slow
-def test_removing_a_member_succeeds_when_client_can_reach_only_that_member(hosts: Hosts) -> None:
-    members = hosts.found("abc")
-    with Relay(hosts.endpoints(members[0])) as relay, blocking.connect(relay.endpoints) as client:
-        assert sorted(node.name for node in client.quorum.remove("a").nodes) == ["b", "c"]
+def test_removing_a_member_succeeds_when_client_can_reach_only_that_member(stack: ExitStack, tmp_path: Path) -> None:
+    quorum = found(stack, tmp_path, 3)
+    with Relay(quorum.endpoints[:1]) as relay, blocking.connect(relay.endpoints) as client:
+        assert sorted(node.name for node in client.quorum.remove("node-0").nodes) == ["node-1", "node-2"]
 
 
 @pytest.mark.slow
-def test_watchdog_can_release_the_lease_after_the_quorum_moves_to_a_new_host(hosts: Hosts, tmp_path: Path) -> None:
-    members = hosts.found("a")
-    wrapper = start_wrapper(hosts, tmp_path, members, "--duration", "10m", "--release-on-death")
+def test_watchdog_can_release_the_lease_after_the_quorum_moves_to_a_new_host(stack: ExitStack, tmp_path: Path) -> None:
+    quorum = found(stack, tmp_path, 1)
+    wrapper = start_wrapper(stack, quorum, "--duration", "10m", "--release-on-death")
     until("the command runs", lambda: "works under 1" in wrapper.output)
-    new = hosts.join("b", members)
-    for words in (("add", "b"), ("remove", "a")):
-        assert hosts.cli(members[0], "quorum", *words).returncode == 0
-    assert members[0].exit_code() == 79
+    old, new = quorum.nodes[0], quorum.add()
+    quorum.join(new)
+    for words in ("quorum add node-1", "quorum remove node-0"):
+        assert cli(quorum, old, words).code == 0
+    assert old.exit_code() == 79
     wrapper.kill()
-    with blocking.connect(hosts.endpoints(new)) as client:
+    with blocking.connect(new.endpoint) as client:
         assert client.acquire("shop/wrapper", "bob", timeout=PATIENCE_S).term == 2
 
 
 @pytest.mark.slow
-async def test_two_new_nodes_can_replace_the_only_member_in_one_membership_change(hosts: Hosts) -> None:
-    """The two joining nodes do not list each other in ``--peers``. Node b listens on 0.0.0.0 with an ephemeral port."""
-    (first,) = hosts.found("a")
-    learners = [hosts.join("b", [first], "--listen-client", "0.0.0.0:0"), hosts.join("c", [first])]
-    until("both are learners", lambda: hosts.status(first, "learners") == 2)
-    async with leaderlease.connect(hosts.endpoints(first), timeout=PATIENCE_S) as client:
+async def test_two_new_nodes_can_replace_the_only_member_in_one_membership_change(
+    stack: ExitStack, tmp_path: Path
+) -> None:
+    """The two joining nodes do not list each other in ``--peers``. The first listens on 0.0.0.0, on any free port."""
+    quorum = found(stack, tmp_path, 1)
+    first, learners = quorum.nodes[0], [quorum.add(), quorum.add()]
+    quorum.join(learners[0], "--listen-client", "0.0.0.0:0")
+    quorum.join(learners[1])
+    async with leaderlease.connect(first.endpoint, timeout=PATIENCE_S) as client:
         lease = await client.acquire("shop/x", "alice", duration="30s")
-        await client.quorum.change(add=["b", "c"], remove=["a"])
+        await client.quorum.change(add=["node-1", "node-2"], remove=["node-0"])
         await until_async(lambda: len(client._session.routes.learned) == 2)
         learners[1].kill()
         first.kill()
-        await until_async(lambda: client.endpoint not in ("", *hosts.endpoints(first, learners[1])))
-        assert ((await client.status()).name, lease.lost.is_set()) == ("b", False)
+        await until_async(lambda: client.endpoint not in ("", first.endpoint, learners[1].endpoint))
+        assert ((await client.status()).name, lease.lost.is_set()) == ("node-1", False)
 
 
 @pytest.mark.slow
-async def test_status_request_for_a_specific_node_does_not_fail_over(hosts: Hosts) -> None:
-    members = hosts.found("abc")
-    endpoints = hosts.endpoints(members[0])
+async def test_status_request_for_a_specific_node_does_not_fail_over(stack: ExitStack, tmp_path: Path) -> None:
+    quorum = found(stack, tmp_path, 3)
+    members = quorum.nodes
+    endpoints = quorum.endpoints[:1]
     async with NodeClient(endpoints, timeout=1) as pinned, leaderlease.connect(endpoints) as client:
-        assert (await pinned.status()).name == (await client.status()).name == "a"
+        assert (await pinned.status()).name == (await client.status()).name == "node-0"
         members[0].kill()
-        assert (await client.status()).name in ("b", "c")
+        assert (await client.status()).name in ("node-1", "node-2")
         assert [type(answer) for answer in (await client.status_all()).values()] == [leaderlease.ConnectionFailed]
         with pytest.raises(leaderlease.ConnectionFailed):
             await pinned.status()
-    assert hosts.cli(members[0], "status").returncode == 69
+    assert cli(quorum, members[0], "status").code == 69
 
 
 @pytest.mark.slow
 async def test_running_clients_switch_to_recovered_quorum_and_reject_the_old_quorum(
-    hosts: Hosts, tmp_path: Path
+    stack: ExitStack, tmp_path: Path
 ) -> None:
     """The old node restarts with its disk intact, unaware that the quorum was recovered on another host."""
-    (old,), new = hosts.found("a"), hosts.host("a")
-    sidecar = start_sidecar(hosts, tmp_path, [old, new], "2s")
+    quorum = found(stack, tmp_path, 1)
+    old, new = quorum.nodes[0], quorum.add()
+    new.name, new.peers = old.name, [new]
+    sidecar = start_sidecar(stack, quorum, "2s")
     sidecar.until_leader()
-    async with operator_link(hosts, [old, new]) as link, leaderlease.connect(hosts.endpoints(old, new)) as client:
+    async with operator_link(quorum) as link, leaderlease.connect(quorum.endpoints) as client:
         lease = await client.acquire("shop/x", "alice", duration="2s")
         old.kill()
         await lease.lost.wait()
         await until_async(lambda: "the client keeps trying" in sidecar.output and not link.view.is_known)
-        hosts.start(new, [new], "--bootstrap", "--era", "1", "--longest-grant", "2s")
+        quorum.launch(new, "--bootstrap", "--era", "1", "--longest-grant", "2s")
         assert (await client.acquire("shop/x", "alice", timeout=PATIENCE_S)).term > 1 << ERA_BITS
         await until_async(lambda: (sidecar.document()["token"] or 0) > 1 << ERA_BITS)
         await until_async(lambda: link.view.era == 1 and link.is_history_known)
-        new.kill()
-        shutil.rmtree(new.data)
-        hosts.start(old, [old])
+        new.lose_disk()
+        quorum.launch(old)
         for session in (client._session, link._require_client()._session):
             await until_async(lambda session=session: "was given up" in str(session.unreachable()))  # type: ignore[misc]
         await until_async(lambda: "was given up" in sidecar.output and not sidecar.is_leader())

@@ -3,6 +3,8 @@
 import re
 import signal
 
+import pytest
+
 from support.checkers.history import Kind
 from support.processes import Node, Quorum
 from support.waiting import until
@@ -17,6 +19,7 @@ def renewed(node: Node) -> float:
     return float(found[1])
 
 
+@pytest.mark.slow
 def test_stopping_node_keeps_voting_while_its_leases_move_to_another_node(quorum: Quorum) -> None:
     """One node is frozen, so the node that takes over the lease needs the vote of the stopping node."""
     leaver, taker, frozen = quorum.nodes

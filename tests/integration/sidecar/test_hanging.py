@@ -4,7 +4,6 @@ import contextlib
 import fcntl
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -18,14 +17,12 @@ import pytest
 
 import leaderlease.blocking
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.sidecar import FILE_TERMINATING
 from support.application import Application
 from support.durations import LONG_LEASE, SHORT_LEASE, SHORT_LEASE_S
 from support.hanging import HangingFile
 from support.pipes import Pipe
-from support.prerequisites import require
 from support.processes import boot_ms
-from support.program import Program, free_ports
+from support.program import free_ports
 from support.sidecars import Sidecar, Sidecars, ask
 from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
@@ -151,27 +148,6 @@ def test_h18_release_request_is_not_sent_until_it_is_recorded_on_disk(
     assert _is_held(nodes, f"test/{lease}")
     record.close()
     until("it is released", lambda: not _is_held(nodes, f"test/{lease}"))
-
-
-@pytest.mark.slow
-def test_sidecar_keeps_renewing_the_lease_while_file_reads_hang(
-    sidecars: Sidecars, nodes: LocalQuorum, tmp_path: Path
-) -> None:
-    require(os.geteuid() == 0 and shutil.which("strace"), "not root, or no strace")
-    (port,), lock = free_ports(1), tmp_path / "app.lock"
-    options = ("--lock-file", str(lock), "--app-port", str(port), "--drain", f"tcp://127.0.0.1:{port}")
-    sidecar = _lead(sidecars, "polls", *SHORT, *options)
-    pid, calls = sidecar.process.pid, tmp_path / "calls"
-    paths = (lock, sidecar.state / FILE_TERMINATING, "/proc/net/tcp", f"/proc/{pid}/task")
-    tracer = Program("strace", tmp_path / "strace")
-    words = ["strace", "-f", "-o", str(calls), "-e", "inject=all:delay_enter=600s", "-p", str(pid)]
-    tracer.launch([*words, *(f"--trace-path={path}" for path in paths)])
-    try:
-        until("all hang", lambda: calls.exists() and all(str(path) in calls.read_text() for path in paths))
-        _renews(nodes, "test/polls")
-        assert sidecar.document()["token"] == 1
-    finally:
-        tracer.kill()
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """Tests for deciding, from measured process pauses, whether a lost lease violates the availability guarantee."""
 
 import math
+from dataclasses import replace
 
 import pytest
 
@@ -21,7 +22,7 @@ def around(*troubles: Trouble) -> Surroundings:
 )
 def test_lease_loss_is_a_violation_if_the_recorded_pause_cannot_explain_it(pause: Pause) -> None:
     with pytest.raises(Violation, match="shop/a"):
-        weigh([LOST], around(pause)).check()
+        weigh([LOST], around(pause)).check(covered_min=0.01)
 
 
 @pytest.mark.parametrize("who", ["app", "n1", MACHINE])
@@ -30,9 +31,23 @@ def test_lease_loss_during_long_pause_is_not_a_violation(who: str) -> None:
     assert (losses.broken, losses.excused, losses.longest_pause_ms) == ([], [LOST], 6_000)
 
 
-def test_run_is_reported_as_not_tested_if_availability_guarantee_never_applied() -> None:
-    assert "NOT TESTED" in str(weigh([LOST], around(Down("n1", 0), Down("n2", 0))))
-    assert "NOT TESTED" not in str(weigh([LOST], around()))
+def test_check_fails_if_ten_leases_are_lost_and_no_member_was_observed() -> None:
+    lost = [replace(LOST, lease=f"shop/{number}") for number in range(10)]
+    with pytest.raises(Violation, match="covered 0%"):
+        weigh(lost, Surroundings([])).check(covered_min=0.01)
+
+
+def test_check_fails_if_no_lease_was_held() -> None:
+    with pytest.raises(Violation, match="covered 0%"):
+        weigh([], around()).check(covered_min=0.01)
+
+
+def test_check_passes_only_if_the_guarantee_covered_enough_of_the_held_time() -> None:
+    """The majority is down for the second half of the time."""
+    losses = weigh([LOST], around(Down("n1", 10_000), Down("n2", 10_000)))
+    losses.check(covered_min=0.3)
+    with pytest.raises(Violation, match="at least 70%"):
+        losses.check(covered_min=0.7)
 
 
 def test_lease_counts_as_lost_no_later_than_the_time_its_holder_must_stop_work() -> None:

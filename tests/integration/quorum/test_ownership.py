@@ -1,37 +1,18 @@
-"""Tests that a node exits after a disk hang or a long pause, so that no member runs in two processes (R9)."""
+"""Tests that a node exits after a long pause and waits after a move, so that no member runs twice (R9)."""
 
 import json
+
+import pytest
 
 from leaderlease.errors import DiskFailed
 from leaderlease.storage.opening import NAME
 from support import messages as said
-from support.breaking import FSYNC, Tracer
-from support.checkers.history import Kind
 from support.processes import Quorum, boot_ms
 from support.waiting import until
 
+pytestmark = pytest.mark.slow
+
 SHORT = {"LEADERLEASE_DISK_TIMEOUT": "5s"}
-
-
-def test_node_exits_when_its_disk_hangs(own_quorum: Quorum) -> None:
-    """The volume may already be in use elsewhere. The node detects the hang even if no client causes a write."""
-    quorum, node = own_quorum, own_quorum.nodes[2]
-    node.environment = SHORT
-    quorum.start()
-    holder = quorum.hold("disk/hangs", "--duration", "3s")
-    term = holder.wait(Kind.BELIEVE).term
-    tracer = Tracer(node, FSYNC, "delay_enter=60000000", quorum.folder / "strace.log")
-    try:
-        until("the node leaves", lambda: node.knows("leaderlease: ") and node.get("/livez")[0] == 0)
-        assert said.NO_PROOF in node.tail()
-    finally:
-        tracer.detach()
-    # The process cannot exit while one of its threads is blocked on the disk.
-    assert node.exit_code() == DiskFailed.exit_code
-    holder.wait(Kind.RENEWED, boot_ms())
-    assert Kind.UNBELIEVE not in holder.kinds()
-    quorum.start(node)
-    assert quorum.verify("disk/hangs", term)
 
 
 def test_node_exits_after_being_paused_longer_than_disk_timeout(own_quorum: Quorum) -> None:
