@@ -71,7 +71,7 @@ def test_json_output_of_read_only_quorum_commands_is_backward_compatible(unchang
 
 @pytest.mark.parametrize(("line", "code"), [("remove nobody", 2), (f"recover --give-up {CLUSTER}", 77)])
 def test_exit_code_of_a_rejected_quorum_command_is_backward_compatible(unchanged: Quorum, line: str, code: int) -> None:
-    ran = Shell(unchanged.data, unchanged.endpoints[:2]).run("quorum", *line.split())
+    ran = Shell(unchanged.folder, unchanged.endpoints[:2]).run("quorum", *line.split())
     assert ran.code == code, ran.err
 
 

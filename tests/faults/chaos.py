@@ -44,6 +44,8 @@ PAUSE_S = (0.05, 1.5)
 """The range of delays between the starts of two faults."""
 CALM_S = 6.0
 """The recovery time between faults, which ensures that the availability guarantee applies to the next fault."""
+BURST_S = 15.0
+"""How long faults overlap before a recovery time. Without it, some schedules never leave a majority."""
 FIVE_NODES = 0.25
 """The fraction of runs that use five nodes instead of three."""
 AT_ONCE = {3: (1, 2, 3), 5: (2, 3, 4)}
@@ -125,7 +127,7 @@ def plan(seed: int, seconds: float) -> Schedule:
     kinds = [kind for kind in KINDS if chance.random() < IN_USE] or list(KINDS)
     weights = [chance.choice(WEIGHTS) for _ in kinds]
     first = chance.sample(kinds, len(kinds))
-    at_s = 0.0
+    at_s, burst_end_s = 0.0, BURST_S
     while at_s < seconds:
         active = [fault for fault in schedule.faults if fault.end_s >= at_s]
         kind = first[-1] if first else chance.choices(kinds, weights)[0]
@@ -136,6 +138,9 @@ def plan(seed: int, seconds: float) -> Schedule:
             del first[-1:]
             schedule.faults.append(drawn)
         at_s += chance.uniform(*PAUSE_S)
+        if at_s > burst_end_s:
+            at_s = max(at_s, *(fault.end_s + CALM_S for fault in schedule.faults))
+            burst_end_s = at_s + BURST_S
     return schedule
 
 

@@ -215,7 +215,7 @@ def test_upstream_that_closes_right_after_the_handshake_gives_502(
 def test_l18_upstream_connection_has_keepalive_and_a_user_timeout(
     served: Served, api: ScriptedApiServer, opened: list[Channel]
 ) -> None:
-    """``process/test_endpoint_dead_link.py`` waits for their effect."""
+    """``faults/test_endpoint_dead_link.py`` waits for their effect."""
     pass_one(served.connect(), api)
     connection = opened[0].socket
     assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
