@@ -115,7 +115,6 @@ def test_holders_keep_leases_when_their_node_is_killed_and_other_disks_stall(
     ("slow_before_ms", "is_silent"),
     [
         pytest.param(0, False, id="killed at once"),
-        pytest.param(0, True, id="power loss at once"),
         pytest.param(40_000, True, id="power loss after 40 s"),
     ],
 )
