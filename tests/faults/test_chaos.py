@@ -52,7 +52,7 @@ def recorded(folder: Path, field: Field, history: list[Event], spans: list[Span]
     finally:
         history = history or field.quorum.history()
         folder.mkdir(parents=True, exist_ok=True)
-        which = f"make chaos SEED={SEED}{', FAILED' if failed else ''}"
+        which = f"CHAOS_SEED={SEED}{', FAILED' if failed else ''}"
         title = f"Who believed that it leads, while everything broke ({which})"
         whole = picture(title, field, history, spans)
         (folder / "beliefs.svg").write_text(whole.draw())

@@ -7,7 +7,7 @@ import pytest
 
 from leaderlease.local.quorum import LocalQuorum
 from support.holder_fixtures import nodes, own_nodes, quorum, recipes, runs, sidecars, virtual_time
-from support.wrappers import signal_nodes
+from support.wrappers import Runs, signal_nodes
 
 __all__ = ["nodes", "own_nodes", "quorum", "recipes", "runs", "sidecars", "virtual_time"]
 
