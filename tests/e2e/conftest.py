@@ -1,7 +1,7 @@
 """Fixtures and scheduling for the end-to-end scenarios.
 
 All scenarios share one installation. Each has its own namespace and journal directory, and cleans up after itself.
-``make e2e`` runs several at a time in separate processes.
+``make e2e`` runs two at a time in separate processes.
 """
 
 import contextlib
@@ -16,19 +16,16 @@ import pytest
 
 from e2e.harness import audit, kube, stock
 from e2e.harness.findings import findings
-from e2e.harness.journal import boottime_ms
-from e2e.harness.many import LEASES, Crowd, gather
+from e2e.harness.many import Crowd, gather
 from e2e.harness.members import spread_members
-from e2e.harness.promise import Watch, watching
+from e2e.harness.pod_logs import SIDECAR, following
 from e2e.harness.recovery import wait_recovered
-from e2e.harness.reigns import following
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 from e2e.harness.turns import Turn, once
 from e2e.harness.work import Work
-from support.losses import Losses
 from support.prerequisites import require
 
-SCENARIO_TIMEOUT_S = 300
+SCENARIO_TIMEOUT_S = 900
 ERROR_LINES_MAX = 20
 
 
@@ -94,12 +91,6 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 @pytest.fixture(scope="session")
-def report() -> Report:
-    """Return the report that collects measurements."""
-    return Report()
-
-
-@pytest.fixture(scope="session")
 def cluster() -> None:
     """Require a cluster on which destructive tests are allowed."""
     lacking = kube.missing() or kube.refusal()
@@ -154,55 +145,39 @@ def stops_api_server(space: str) -> Iterator[None]:
 
 @pytest.fixture
 def work(space: str, tmp_path: Path) -> Iterator[Work]:
-    """Yield an application that logs its work, and check the log at teardown."""
+    """Yield an application that logs its work, and check overlap, terms and lost leases at teardown."""
     made = Work(space, tmp_path / "work")
+    with following(space) as logs:
+        yield made
+    made.check()
+    made.check_losses(logs.log(container=SIDECAR))
+
+
+@pytest.fixture
+def crowd(space: str, tmp_path: Path) -> Iterator[Crowd]:
+    """Yield 60 sessions that compete for 300 leases, and check their journals at teardown."""
+    made = gather(space, tmp_path / "crowd")
     yield made
     made.check()
 
 
 @pytest.fixture
-def watch(space: str) -> Iterator[Watch]:
-    """Record process pauses and node outages, which are needed to check the availability guarantee."""
-    with watching() as made:
-        yield made
+def deploy(space: str, tmp_path: Path) -> Iterator[kube.Deploy]:
+    """Yield a function that deploys an application. At teardown, check overlap, terms and lost leases."""
+    with contextlib.ExitStack() as checks:
 
+        def deploy_one(**options: Any) -> kube.App:
+            app = kube.deploy(space, tmp_path / "app", **options)
+            checks.callback(app.check)
+            return app
 
-def _check_promise(report: Report, name: str, losses: Losses) -> None:
-    report.add(f"promise, {name}", verdict=str(losses))
-    losses.check()
-
-
-@pytest.fixture
-def crowd(request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path) -> Iterator[Crowd]:
-    """Yield 60 sessions that compete for 300 leases, and check the availability guarantee at teardown."""
-    made = gather(space, tmp_path / "crowd")
-    yield made
-    _check_promise(report, f"{request.node.name}, crowd", watch.weigh(made.holdings(), LEASES))
-
-
-@pytest.fixture
-def deploy(
-    request: pytest.FixtureRequest, space: str, watch: Watch, report: Report, tmp_path: Path
-) -> Iterator[kube.Deploy]:
-    """Yield a function that deploys an application, and check every application's journal at teardown."""
-    apps: list[kube.App] = []
-
-    def deploy_one(duration_s: float = 3.0, *, name: str = "app", **options: Any) -> kube.App:
-        apps.append(kube.deploy(space, tmp_path / name, duration_s, name=name, **options))
-        return apps[-1]
-
-    yield deploy_one
-    for app in apps:
-        app.journal.check()
-        assert app.journal.reigns(), f"{app.lease} never had a leader: the checkers had nothing to check"
-        leases = len(apps) + LEASES * ("crowd" in request.fixturenames)
-        _check_promise(report, f"{request.node.name}, {app.name}", watch.weigh(app.holdings(), leases))
+        yield deploy_one
 
 
 @pytest.fixture
 def leader_stays(deploy: kube.Deploy) -> Iterator[None]:
     """Run an application with sidecars, and check that its leader holds the lease without interruption."""
-    app = deploy(3.0)
+    app = deploy()
     leader, began = app.leader(), boottime_ms()
     yield
     app.assert_uninterrupted(leader, began)

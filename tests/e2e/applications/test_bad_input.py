@@ -1,9 +1,7 @@
 """User mistakes on a real cluster, and the error messages shown where users look first.
 
-Covered elsewhere: invalid chart values (tests/chart/test_render.py), invalid labels and annotations and an expired
-webhook certificate (tests/apiserver/test_inject.py), LeaderLeases that the schema rejects
-(tests/apiserver/test_crd.py), and expired tokens, which a cluster does not issue
-(tests/node/engine/requests/test_auth.py).
+Tests without a cluster cover invalid chart values, labels, annotations and LeaderLeases, and expired certificates and
+tokens.
 """
 
 import json
@@ -26,7 +24,7 @@ from leaderlease.errors import LeaderLeaseError
 from support import messages as said
 from support.refusals import names
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 CLIENTS = f"leaderlease.{kube.NAMESPACE}.svc:7400"
 WRONG_DIRECTORY = 78
@@ -95,7 +93,7 @@ def test_sidecar_reports_denied_access_to_lease_in_another_namespace(
 
     Labels and annotations cannot refer to another namespace, so the test edits the container's arguments.
     """
-    app = deploy(3.0)
+    app = deploy()
     leader = app.leader()
     with kube.namespace(f"{space}-other") as other:
         by_hand = kube.run(
@@ -141,7 +139,7 @@ async def refusal(ca: Path, token: str, lease: str) -> dict[str, str]:
 
 
 async def test_every_node_rejects_invalid_tokens_with_specific_reason(deploy: Deploy, tmp_path: Path) -> None:
-    app, ca = deploy(3.0), authority(tmp_path)
+    app, ca = deploy(), authority(tmp_path)
     genuine = issued(app)
     kid = str(jwt.get_unverified_header(genuine)["kid"])
     assert set((await refusal(ca, genuine, app.lease)).values()) == {""}, "a valid token was rejected"
@@ -165,7 +163,6 @@ async def test_every_node_rejects_invalid_tokens_with_specific_reason(deploy: De
 
 
 @pytest.mark.usefixtures("installed")
-@pytest.mark.variant
 def test_node_exits_when_its_volume_belongs_to_another_cluster() -> None:
     """The node uses a dedicated exit code, and `kubectl describe pod` shows both cluster UIDs."""
     with kube.namespace(f"e2e-moved-{int(time.time()) % 100_000}") as space:
@@ -192,7 +189,7 @@ def release(space: str, cluster: str, *extra: str) -> None:
         "fullnameOverride": "moved",
         "crds": {"enabled": False},
         "quorum": {"name": "moved", "clusterUID": cluster},
-        "node": {**kube.values()["node"], "replicas": 1},
+        "node": {"replicas": 1},
         "operator": {"replicas": 0},
     }
     kube.run(

@@ -1,55 +1,56 @@
-"""How the application's health check determines which pods may lead."""
+"""How health checks and priorities determine which pod leads."""
 
 import pytest
 
-from e2e.harness.journal import boottime_ms
+from e2e.harness import kube
 from e2e.harness.kube import Deploy
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
-HEALTH = {
-    "leaderlease.dev/health-http": "8080/healthz",
-    "leaderlease.dev/health-period-seconds": "0.5",
-    "leaderlease.dev/health-timeout-seconds": "0.5",
-    "leaderlease.dev/health-failures": "3",
-    "leaderlease.dev/step-down-grace-seconds": "1",
-}
-BUDGET_S = 3 * (0.5 + 0.5)
-GRACE_S = 1.0
-SLACK_S = 0.5
+HEALTH = {"leaderlease.dev/health-http": "8080/healthz"}
+PRIORITY = "leaderlease.dev/priority"
 
 
-def test_unhealthy_leader_steps_down_and_unhealthy_candidate_is_not_elected(deploy: Deploy, report: Report) -> None:
+def test_unhealthy_leader_steps_down_and_unhealthy_candidate_is_not_elected(deploy: Deploy) -> None:
     """An unhealthy candidate is not elected even if there is no other candidate."""
-    app = deploy(3.0, annotations=HEALTH)
+    app = deploy(annotations=HEALTH)
     leader = app.leader()
-    standbys = sorted({line.pod for line in app.journal.latest.values()} - {leader.pod})
-    sick, sound = standbys
+    sick, sound = sorted({line.pod for line in app.journal.latest.values()} - {leader.pod})
     app.mark(sick, True)
-    app.journal.wait("the sick candidate is out", lambda line: line.pod == sick and line.state == "unhealthy", 30)
+    app.journal.wait("the sick candidate is out", lambda line: line.pod == sick and line.state == "unhealthy")
 
-    began = boottime_ms()
     app.mark(leader.pod, True)
-    stopped = app.journal.wait(
-        "the leader stops", lambda line: line.uid == leader.uid and not line.believes, BUDGET_S + 10
-    )
-    after = app.journal.next_reign(leader.term, GRACE_S + 10)
-    yielded, taken = (stopped.at - began) / 1000, (after.at - began) / 1000
-    report.add(
-        "8 health gate",
-        yielded_s=round(yielded, 3),
-        bound_yield=BUDGET_S,
-        next_leader_s=round(taken, 3),
-        bound_next=BUDGET_S + GRACE_S + SLACK_S,
-    )
+    after = app.journal.next_reign(leader.term)
     assert after.pod == sound
 
     app.mark(sound, True)
-    app.journal.wait("nobody leads", lambda line: line.pod == sound and not line.believes, BUDGET_S + 10)
+    app.journal.wait("nobody leads", lambda line: line.pod == sound and not line.believes)
     alone = boottime_ms()
-    app.journal.wait("time passes", lambda line: line.at > alone + 2 * app.duration_s * 1000, 30)
+    app.journal.wait("time passes", lambda line: line.at > alone + 2 * kube.DURATION_S * 1000)
     assert app.journal.terms(alone) == []
 
     app.mark(sick, False)
-    assert app.journal.next_reign(after.term, 30).pod == sick
+    assert app.journal.next_reign(after.term).pod == sick
+
+
+def test_pod_with_higher_priority_takes_over_the_lease(deploy: Deploy) -> None:
+    app = deploy(annotations={PRIORITY: "1"}, spec={"preference": {"policy": "Priority"}})
+    leader, began = app.leader(), boottime_ms()
+    template = kube.get("deployment", app.name, "-n", app.namespace)["spec"]["template"]
+    name = f"{app.name}-preferred"
+    metadata = {
+        "name": name,
+        "namespace": app.namespace,
+        "labels": template["metadata"]["labels"],
+        "annotations": {PRIORITY: "5"},
+    }
+    kube.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
+    preferred = app.journal.next_reign(leader.term)
+    assert (preferred.pod, preferred.term) == (name, leader.term + 1)
+    waits = app.journal.wait("the one before waits", lambda line: line.uid == leader.uid and line.leader == name)
+    app.force_delete(name)
+    after = app.journal.next_reign(preferred.term)
+    assert not waits.believes
+    assert after.pod != name
+    assert app.journal.terms(began) == [leader.term, preferred.term, after.term]

@@ -8,9 +8,10 @@ import pytest
 
 from e2e.harness import monitors
 from e2e.harness.kube import Deploy
-from e2e.harness.report import Report
 from support import dashboard, panels
 from support.prometheus import Prometheus
+
+pytestmark = pytest.mark.slow
 
 SCRAPES = 20
 """The number of scrapes to wait for after the failover, so that every rate has enough samples."""
@@ -20,14 +21,12 @@ HEALTHY = {"leaderlease.dev/health-http": "8080/healthz"}
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
 FAILOVER = "increase(leaderlease_failover_seconds_count[10m]) > 0"
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
-
 
 @pytest.fixture
 def watched(deploy: Deploy, tmp_path: Path) -> Iterator[Prometheus]:
     """Yield a Prometheus that has scraped elections, a failover, a spec change, health checks and a leader Service."""
     with monitors.prometheus(tmp_path) as prometheus:
-        app = deploy(1.0, annotations=HEALTHY, spec={"leaderService": {"name": "app-leader", "ports": PORTS}})
+        app = deploy(annotations=HEALTHY, spec={"leaderService": {"name": "app-leader", "ports": PORTS}})
         for metric, count in PARTS.items():
             prometheus.until(f"{count} pods with {metric}", lambda m=metric, c=count: seen(prometheus, m, c), 60)
         app.crash(app.leader())
@@ -45,9 +44,8 @@ def seen(prometheus: Prometheus, metric: str, count: int) -> list[dict[str, Any]
     return prometheus.query(f"count(count by (pod) ({metric})) >= {count}")
 
 
-def test_every_panel_has_data_and_distinct_legends(watched: Prometheus, report: Report) -> None:
+def test_every_panel_has_data_and_distinct_legends(watched: Prometheus) -> None:
     """The queries run after an election, a failover and a change to the LeaderLease."""
-    report.add("dashboard", queries=len(list(dashboard.queries(panels.WINDOW_S))))
     for selection in ({}, panels.select_every_value(watched)):
         assert panels.faults(watched, selection, lambda expression: not panels.is_rare(expression)) == []
     assert watched.query_range("leaderlease_host_failures_tolerated"), "no data for a metric that an alert uses"

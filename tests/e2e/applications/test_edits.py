@@ -5,15 +5,15 @@ import json
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.journal import Line, boottime_ms
+from e2e.harness.journal import Line
 from e2e.harness.kube import App, Deploy
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
-DELETION_S = 10.0
-QUIET_S = 3.0
-"""How long to verify that there is no leader: three times the lease duration."""
+LONGER_S = kube.DURATION_S + 5
+QUIET_S = LONGER_S + 10
+"""How long to verify that there is no leader. The last lease expires well before that."""
 
 
 def declared(app: App) -> None:
@@ -29,56 +29,49 @@ def declared(app: App) -> None:
 def assert_nobody_follows(app: App, leader: Line) -> None:
     """Delete the leader's pod, and assert that no successor is elected."""
     app.force_delete(leader.pod)
-    app.journal.wait("the leader ends", lambda line: line.uid == leader.uid and not line.believes, 10)
+    app.journal.wait("the leader ends", lambda line: line.uid == leader.uid and not line.believes)
     gone = boottime_ms()
     kube.sleep_until(gone + QUIET_S * 1000)
     assert app.journal.terms(gone) == []
 
 
-def test_edits_to_the_leaderlease_spec_take_effect(deploy: Deploy, report: Report) -> None:
+def test_edits_to_the_leaderlease_spec_take_effect(deploy: Deploy) -> None:
     """A new duration applies from the next grant.
 
     The holder steps down when it is no longer an allowed candidate, but keeps the lease when the lease is paused.
     """
-    app = deploy(3.0)
+    app = deploy()
     leader, began = app.leader(), boottime_ms()
-    app.patch({"leaseDuration": "1s", "renewDeadline": "600ms", "retryPeriod": "150ms"})
+    app.patch({"leaseDuration": f"{LONGER_S:g}s"})
     declared(app)
     app.assert_uninterrupted(leader, began)
     app.force_delete(leader.pod)
-    after = app.journal.next_reign(leader.term, 10)
-    assert after.until - after.asked <= 1000
+    after = app.journal.next_reign(leader.term)
+    assert kube.DURATION_S < (after.until - after.asked) / 1000 <= LONGER_S
     app.wait_ready()
 
-    figures = {}
     nobody, anybody = ({"candidates": {"serviceAccountNames": names}} for names in (["nobody"], []))
-    for name, edit, undo in (("candidates", nobody, anybody), ("paused", {"mode": "Paused"}, {"mode": "Active"})):
+    for edit, undo in ((nobody, anybody), ({"mode": "Paused"}, {"mode": "Active"})):
         leader, began = app.leader(), boottime_ms()
         app.patch(edit)
         declared(app)
         if edit is nobody:
-            app.journal.wait("it steps down", lambda line, uid=leader.uid: line.uid == uid and not line.believes, 30)
+            app.journal.wait("it steps down", lambda line, uid=leader.uid: line.uid == uid and not line.believes)
         else:
             app.assert_uninterrupted(leader, began)
         assert_nobody_follows(app, leader)
-        admitted = boottime_ms()
         app.patch(undo)
-        after = app.journal.next_reign(leader.term, 30)
-        figures[f"{name}_admitted_again_s"] = round((after.at - admitted) / 1000, 3)
+        app.journal.next_reign(leader.term)
         app.wait_ready()
-    report.add("9 edits", **figures)
 
 
-@pytest.mark.variant
-def test_elections_resume_with_a_higher_term_when_a_deleted_lease_is_recreated(deploy: Deploy, report: Report) -> None:
-    app = deploy(1.0)
-    leader, body, began = app.leader(), app.leaderlease(), boottime_ms()
-    kube.kubectl("delete", "ll", app.name, "-n", app.namespace, f"--timeout={DELETION_S:g}s")
-    deleted = (boottime_ms() - began) / 1000
+def test_elections_resume_with_a_higher_term_when_a_deleted_lease_is_recreated(deploy: Deploy) -> None:
+    app = deploy()
+    leader, body = app.leader(), app.leaderlease()
+    kube.kubectl("delete", "ll", app.name, "-n", app.namespace)
     assert_nobody_follows(app, leader)
     metadata = {"name": app.name, "namespace": app.namespace}
     kube.kubectl("create", "-f", "-", stdin=json.dumps({**body, "metadata": metadata}))
-    after = app.journal.next_reign(leader.term, 30)
-    report.add("9 deletion", seconds=round(deleted, 3), bound=DELETION_S, terms=[leader.term, after.term])
+    after = app.journal.next_reign(leader.term)
     assert after.term > leader.term
     kube.until("the status shows it", lambda: app.status().get("term") == after.term, 30)

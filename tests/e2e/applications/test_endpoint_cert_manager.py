@@ -2,7 +2,6 @@
 
 import base64
 import json
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,12 +10,11 @@ import yaml
 from cryptography import x509
 
 from e2e.harness import kube, stock
-from e2e.harness.reigns import following
-from e2e.harness.report import Report
+from e2e.harness.pod_logs import following
 from e2e.harness.stock import Controller
 from support.prerequisites import require
 
-pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.alone, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 BUILT = kube.ROOT / "build" / "cert-manager-controller"
 NAME = "cert-manager"
@@ -59,9 +57,9 @@ def cert_manager(space: str, tmp_path: Path) -> Iterator[Controller]:
             kube.upgrade("--set-json", "leaseEndpoint.allow=[]")
 
 
-def issue(controller: Controller, name: str) -> float:
-    """Ask for a certificate, check it, and return how many seconds that took."""
-    began, host = time.monotonic(), f"{name}.example.com"
+def issue(controller: Controller, name: str) -> None:
+    """Ask for a certificate, and check it."""
+    host = f"{name}.example.com"
     common = {"apiVersion": "cert-manager.io/v1", "metadata": {"name": name, "namespace": controller.namespace}}
     spec = {"secretName": name, "commonName": host, "dnsNames": [host], "issuerRef": {"name": name}}
     kube.apply(
@@ -71,12 +69,11 @@ def issue(controller: Controller, name: str) -> float:
     secret = kube.get("secret", name, "-n", controller.namespace)
     certificate = x509.load_pem_x509_certificate(base64.b64decode(secret["data"]["tls.crt"]))
     assert certificate.subject.rfc4514_string() == f"CN={host}"
-    return round(time.monotonic() - began, 2)
 
 
-def test_cert_manager_issues_certificates(cert_manager: Controller, report: Report) -> None:
+def test_cert_manager_issues_certificates(cert_manager: Controller) -> None:
     cert_manager.leader(has_endpoint=False)
-    before_s = issue(cert_manager, "before")
+    issue(cert_manager, "before")
 
     cert_manager.declare(DURATION_S)
     cert_manager.wait_reason("NotAllowed")
@@ -85,24 +82,15 @@ def test_cert_manager_issues_certificates(cert_manager: Controller, report: Repo
     marks = cert_manager.marks()
     roll_out(cert_manager, podLabels=marks["labels"], podAnnotations=marks["annotations"])
     first = cert_manager.leader(has_endpoint=True)
-    through_s = issue(cert_manager, "through")
+    issue(cert_manager, "through")
     assert cert_manager.writes(STEADY_S) == []
     assert cert_manager.reigns.current() is first
-    memory = stock.memory_mib(stock.endpoint_of(first))
 
     cert_manager.kubectl("delete", "pod", first.pod)
-    second = cert_manager.leader(has_endpoint=True, after=first)
+    cert_manager.leader(has_endpoint=True, after=first)
     issue(cert_manager, "successor")
 
     roll_out(cert_manager)
     outside = cert_manager.leader(has_endpoint=False)
     issue(cert_manager, "after")
-    report.add(
-        "34 Lease endpoint, cert-manager",
-        issued_at_api_server_s=before_s,
-        issued_through_endpoint_s=through_s,
-        leaderless_in_s=cert_manager.gap_before(first),
-        handover_s=cert_manager.gap_before(second),
-        leaderless_out_s=cert_manager.gap_before(outside),
-        memory_mib=memory,
-    )
+    print(f"seconds without a leader: {cert_manager.gap_before(first)} in, {cert_manager.gap_before(outside)} out")

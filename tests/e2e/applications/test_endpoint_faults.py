@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from e2e.harness import audit, kube, stock
-from e2e.harness.reigns import Reign, process_in
-from e2e.harness.report import Report
+from e2e.harness.pod_logs import process_in
+from e2e.harness.reigns import Reign, boottime_ms
 from e2e.harness.stock import Controller, Start
 
-pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.slow
 
 AWAY_S = 60.0
 STEADY_S = 60.0
@@ -27,7 +27,6 @@ TOKEN_S = 600
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 POLL_MAX_S = 4.5
 """A client-go standby reads the Lease every 2 to 4.4 s."""
-GRACE_S = 2.0
 
 
 def tools() -> dict[str, Any]:
@@ -63,7 +62,7 @@ def wait_campaigning(controller: Controller) -> None:
 
 
 @pytest.mark.timeout(2 * TOKEN_S)
-def test_rotated_tokens(manager: Start, report: Report) -> None:
+def test_rotated_tokens(manager: Start) -> None:
     """Both tokens of the pod expire: that for the API server, and that for the quorum."""
     sources = [
         {"serviceAccountToken": {"path": "token", "expirationSeconds": TOKEN_S}},
@@ -79,7 +78,6 @@ def test_rotated_tokens(manager: Start, report: Report) -> None:
         beside=[tools()],
     )
     leader = controller.leader(has_endpoint=True)
-    memory = stock.memory_mib(stock.endpoint_of(leader))
 
     def claims() -> Any:
         return json.loads(
@@ -109,7 +107,6 @@ def test_rotated_tokens(manager: Start, report: Report) -> None:
         ],
     )
     controller.leader(has_endpoint=True)
-    report.add("33 Lease endpoint, tokens", rotated_after_s=second["iat"] - first["iat"], memory_mib=memory)
 
 
 def test_exec_and_websocket_watch(manager: Start) -> None:
@@ -132,19 +129,14 @@ def test_exec_and_websocket_watch(manager: Start) -> None:
 
 
 @pytest.mark.alone
-def test_steady_state_and_restart_of_the_endpoint(manager: Start, report: Report) -> None:
+def test_steady_state_and_restart_of_the_endpoint(manager: Start) -> None:
     controller = manager(has_endpoint=True)
     leader = controller.leader(has_endpoint=True)
     controller.wait_reason("QuorumElects")
-    writes = controller.writes(STEADY_S)
-    memory = stock.memory_mib(stock.endpoint_of(leader))
-    report.add("33 Lease endpoint, steady", seconds=STEADY_S, lease_writes=len(writes), memory_mib=memory)
-    assert writes == []
+    assert controller.writes(STEADY_S) == []
 
     os.kill(stock.endpoint_of(leader), signal.SIGKILL)
-    killed = time.monotonic()
     kube.until("it listens again", lambda: controller.reigns.log(leader.pod, "leaderlease").count("(--listen)") == 2)
-    report.add("33 Lease endpoint, restart", away_s=round(time.monotonic() - killed, 2))
     time.sleep(stock.DURATION_S + POLL_MAX_S)
     assert restarts(controller, leader.pod) == {"leaderlease": 1, "manager": 0}
     assert controller.reigns.all == [leader] == [controller.reigns.current()]
@@ -162,21 +154,14 @@ def kill_program(_: Controller, leader: Reign) -> None:
 
 @pytest.mark.alone
 @pytest.mark.parametrize(
-    ("end", "trials", "bound_s"),
+    ("end", "trials"),
     [
-        pytest.param(delete_pod, 6, GRACE_S + POLL_MAX_S, id="pod deleted"),
-        pytest.param(kill_program, 3, stock.DURATION_S + POLL_MAX_S, id="program killed"),
-        pytest.param(stock.lose_pod, 3, stock.DURATION_S + POLL_MAX_S, id="pod lost"),
+        pytest.param(delete_pod, 6, id="pod deleted"),
+        pytest.param(kill_program, 3, id="program killed"),
+        pytest.param(stock.lose_pod, 3, id="pod lost"),
     ],
 )
-def test_successor(
-    request: pytest.FixtureRequest,
-    manager: Start,
-    report: Report,
-    end: Callable[[Controller, Reign], None],
-    trials: int,
-    bound_s: float,
-) -> None:
+def test_successor(manager: Start, end: Callable[[Controller, Reign], None], trials: int) -> None:
     controller = manager(has_endpoint=True)
     leader, gaps = controller.leader(has_endpoint=True), []
     for _ in range(trials):
@@ -184,12 +169,12 @@ def test_successor(
         end(controller, leader)
         leader = controller.leader(has_endpoint=True, after=leader)
         gaps.append(controller.gap_before(leader))
-    report.add_trials(f"33 Lease endpoint, {request.node.callspec.id}", "s without a leader", gaps, bound=bound_s)
+    print(f"seconds without a leader: {sorted(gaps)}")
 
 
 @pytest.mark.alone
 @pytest.mark.usefixtures("stops_api_server")
-def test_api_server_stopped(manager: Start, report: Report) -> None:
+def test_api_server_stopped(manager: Start) -> None:
     """The same program runs three times: at the API server, at the quorum, and at the quorum with a killed leader."""
     direct, kept, killed = controllers = [
         manager(name, has_endpoint=name != "direct") for name in ("direct", "kept", "killed")
@@ -200,23 +185,17 @@ def test_api_server_stopped(manager: Start, report: Report) -> None:
         # The program exits if it cannot start its controllers.
         kube.until("its controllers run", lambda one=one: "Caches are synced" in one.reigns.log())
     with kube.broken(("api", "stop"), ("api", "start")):
-        stopped = time.time()
+        stopped = boottime_ms()
         time.sleep(AWAY_S / 4)
         kube.kill_processes(leaders["killed"].uid)
-        time.sleep(stopped + AWAY_S - time.time())
-        ended = time.time()
+        kube.sleep_until(stopped + AWAY_S * 1000)
+        ended = boottime_ms()
     _, successor, *_ = killed.reigns.all
-    report.add(
-        "33 Lease endpoint, API server away",
-        away_s=AWAY_S,
-        stepped_down_at_api_server_s=round(leaders["direct"].until - stopped, 2),
-        stepped_down_at_quorum=kept.reigns.current() is not leaders["kept"],
-        killed_leader_replaced_s=killed.gap_before(successor),
-        successor_ran_s=round(min(successor.until, ended) - successor.since, 2),
-    )
-    assert leaders["direct"].until < ended
-    assert [one for one in direct.reigns.all if stopped < one.since < ended] == []
-    assert successor.since < ended
+    print(f"seconds until the leader at the API server exits: {(leaders['direct'].until_ms - stopped) / 1000:.1f}")
+    print(f"seconds until the killed leader is replaced: {killed.gap_before(successor)}")
+    assert leaders["direct"].until_ms < ended
+    assert [one for one in direct.reigns.all if stopped < one.since_ms < ended] == []
+    assert successor.since_ms < ended
     for one in controllers:
         one.leader()
     assert kept.reigns.all == [leaders["kept"]] == [kept.reigns.current()]

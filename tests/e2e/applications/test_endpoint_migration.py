@@ -10,11 +10,10 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube, plugin, stock
-from e2e.harness.report import Report
 from e2e.harness.stock import Controller, Start
 from leaderlease.controller.kube.endpoint_names import LABEL_SEALED
 
-pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.slow
 
 NEVER_S = 590
 """A minReadySeconds that halts a rolling update. It must be less than the default progressDeadlineSeconds."""
@@ -43,7 +42,7 @@ def undo_from_halfway(controller: Controller) -> None:
     controller.wait_reason("ApiServerElects")
 
 
-def test_undo_halfway(manager: Start, report: Report) -> None:
+def test_undo_halfway(manager: Start) -> None:
     """First while the old leader lives, then after the quorum has taken over beside old pods."""
     controller = manager(has_endpoint=False)
     old = controller.leader()
@@ -57,15 +56,14 @@ def test_undo_halfway(manager: Start, report: Report) -> None:
     stop_halfway(controller)
     # The operator and the old standby race for the Lease, and either may win.
     races, leader = 0, old
-    while not leader.has_endpoint:
+    while not controller.reigns.has_endpoint(leader):
         races += 1
         assert races <= RACES_MAX, "the old pods always win"
         controller.kubectl("delete", "pod", leader.pod, "--wait=false")
         leader = controller.leader(after=leader)
     wait_logged(controller, LABEL_SEALED)
     undo_from_halfway(controller)
-    back = controller.leader(has_endpoint=False)
-    report.add("32 Lease endpoint, undone halfway", races=races, leaderless_out_s=controller.gap_before(back))
+    controller.leader(has_endpoint=False)
 
 
 def test_deleted_leaderlease_works_until_the_rollback(manager: Start) -> None:
@@ -105,7 +103,7 @@ def test_pod_that_missed_the_webhook(manager: Start) -> None:
     assert [one["reason"] for one in found["candidates"] if name in one.values()] == ["InjectionMissed"]
 
     controller.kubectl("delete", "pod", first.pod)
-    assert controller.leader(after=first).has_endpoint
+    assert controller.reigns.has_endpoint(controller.leader(after=first))
     controller.patch(replicas=0)
     assert controller.leader(has_endpoint=False).pod == name
 
@@ -181,7 +179,7 @@ def operator_pods() -> list[str]:
 
 
 @pytest.mark.alone
-def test_operator_killed_at_each_step(manager: Start, report: Report) -> None:
+def test_operator_killed_at_each_step(manager: Start) -> None:
     controller = manager(has_endpoint=False, replicas=1)
     controller.leader()
     controller.declare()
@@ -232,4 +230,3 @@ def test_operator_killed_at_each_step(manager: Start, report: Report) -> None:
     controller.leader(has_endpoint=False)
     controller.wait_reason("ApiServerElects")
     controller.kubectl("delete", "leaderlease", controller.name, "--timeout=60s")
-    report.add("32 Lease endpoint, operator killed", **found)

@@ -8,24 +8,22 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
-from e2e.harness.report import Report
-from e2e.harness.work import Caller, example, load
+from e2e.harness.reigns import boottime_ms
+from e2e.harness.work import Caller, example
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 QUIET_MS = 3_000
 """Long enough for a pending step-down request to appear in the log."""
-NIGHTLY = [pytest.mark.nightly, pytest.mark.timeout(900)]
-ALONE = pytest.mark.alone
+TRIALS = 5
 
 
 @pytest.mark.parametrize(
     "changes",
     [
         pytest.param({}, id="shipped"),
-        pytest.param({"readinessProbe": None}, id="no-probe", marks=NIGHTLY),
-        pytest.param({"readinessProbe": {"tcpSocket": {"port": 8080}}}, id="default-period", marks=NIGHTLY),
+        pytest.param({"readinessProbe": None}, id="no-probe"),
+        pytest.param({"readinessProbe": {"tcpSocket": {"port": 8080}}}, id="default-period"),
     ],
 )
 def test_first_leader_of_new_deployment_keeps_lease(space: str, changes: dict[str, Any]) -> None:
@@ -76,27 +74,18 @@ def drain(space: str) -> None:
     kube.settle()
 
 
-@pytest.mark.parametrize(
-    ("event", "trials"),
-    [
-        pytest.param(rollout, 1, marks=pytest.mark.variant),
-        (transfer, 1),
-        pytest.param(rollout, 5, marks=NIGHTLY),
-        pytest.param(transfer, 5, marks=NIGHTLY),
-        pytest.param(drain, 5, marks=[*NIGHTLY, ALONE]),
-    ],
-)
+@pytest.mark.parametrize("event", [rollout, transfer, pytest.param(drain, marks=pytest.mark.alone)])
 def test_service_recovers_after_a_rollout_a_lease_transfer_or_a_node_drain(
-    space: str, tmp_path: Path, report: Report, event: Callable[[str], None], trials: int
+    space: str, tmp_path: Path, event: Callable[[str], None]
 ) -> None:
-    """The number of failed requests is recorded in the report but not asserted."""
+    """The number of failed requests depends on the machine, so it is only printed."""
     server = kube.ROOT / "examples" / "python" / "leader_only_server.py"
     kube.kubectl("create", "configmap", "web", f"--from-file={server}", "-n", space)
     kube.apply(*example("web.yaml", space))
     wait_rolled_out(space)
     caller = Caller(space, tmp_path / "requests", "web-leader:80")
     failed = []
-    for trial in range(trials):
+    for trial in range(TRIALS):
         if event is drain and trial:
             rollout(space)  # spreads the pods again
             caller.wait_steady()
@@ -104,5 +93,4 @@ def test_service_recovers_after_a_rollout_a_lease_transfer_or_a_node_drain(
         event(space)
         failed.append(caller.failed(began_ms))
         assert holder(space)["podUID"] != before["podUID"]
-    name = f"19 failed requests in a {event.__name__} of the example, {trials} times"
-    report.add_trials(name, "requests", failed, bound_p50=3, load=load())
+    print(f"failed requests in each {event.__name__}: {sorted(failed)}")

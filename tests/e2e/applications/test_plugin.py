@@ -6,7 +6,6 @@ import re
 import shlex
 import signal
 import sys
-import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,7 +16,6 @@ import pytest
 
 from e2e.harness import audit, kube, plugin
 from e2e.harness.kube import Deploy
-from e2e.harness.report import Report
 from leaderlease.cli.survey import survey
 from leaderlease.plugin import access
 from leaderlease.plugin.kubectl import Kubectl
@@ -25,8 +23,6 @@ from support.documented import shown, type_in
 from support.program import Program
 from support.refusals import refused
 from support.waiting import PATIENCE_S, until_async
-
-pytestmark = [pytest.mark.e2e, pytest.mark.xdist_group("s29_plugin")]
 
 PODS = [f"leaderlease-node-{ordinal}" for ordinal in range(3)]
 
@@ -82,7 +78,7 @@ def is_running(process: Path) -> bool:
 def test_rights_come_from_rbac_and_no_secret_is_read(
     deploy: Deploy, space: str, programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    app = deploy(3.0)
+    app = deploy()
     leader = app.leader()
     others = sorted({pod["metadata"]["name"] for pod in app.pods()} - {leader.pod})
     began = audit.now()
@@ -116,7 +112,7 @@ def test_rights_come_from_rbac_and_no_secret_is_read(
         refused(run("get", user=stranger), 77, (stranger.name, "get leaderquorums", "clusterrolebinding"))
 
         assert run("transfer", "app", "--to", others[0], user=administrator).code == 0
-        assert app.journal.next_reign(leader.term, PATIENCE_S).pod == others[0]
+        assert app.journal.next_reign(leader.term).pod == others[0]
         refused(run("verify", app.lease, str(leader.term), user=administrator), 76, app.lease)
 
     calls = [call for call in audit.calls(began) if call.account.startswith(f"{space}:")]
@@ -126,7 +122,7 @@ def test_rights_come_from_rbac_and_no_secret_is_read(
     assert tokens == [plugin.ADMINISTRATOR, plugin.VIEWER]
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_commands_that_the_errors_print_grant_the_missing_rights(space: str, tmp_path: Path) -> None:
     bindings = []
     with plugin.user("newcomer", space, tmp_path) as newcomer:
@@ -140,7 +136,7 @@ def test_commands_that_the_errors_print_grant_the_missing_rights(space: str, tmp
             kube.kubectl("delete", "-n", kube.NAMESPACE, *bindings, is_checked=False)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_documented_bindings_and_fallback_work(installed: None) -> None:
     try:
         type_in(shown("kubectl.md", "create rolebinding"))
@@ -154,7 +150,7 @@ def test_documented_bindings_and_fallback_work(installed: None) -> None:
     assert "3 of 3" in type_in(shown("kubectl.md", " exec "))
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 async def test_long_command_connects_with_a_renewed_token(installed: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(access, "TOKEN_RENEWAL_S", 0.0)
     monkeypatch.setattr(access, "TOKEN_CHECK_S", 1.0)
@@ -167,10 +163,10 @@ async def test_long_command_connects_with_a_renewed_token(installed: None, monke
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.alone
 def test_watch_and_page_continue_after_all_pods_were_killed_or_recreated(deploy: Deploy, tmp_path: Path) -> None:
-    app = deploy(3.0)
+    app = deploy()
     with (
         running(tmp_path, plugin.environment(), "get", "-n", app.namespace, "-w", "-o", "json") as watch,
         running(tmp_path, plugin.environment(), "ui", "--listen", "127.0.0.1:0") as page,
@@ -191,9 +187,9 @@ def test_watch_and_page_continue_after_all_pods_were_killed_or_recreated(deploy:
     assert "Traceback" not in watch.output + page.output
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.alone
-def test_pod_on_a_dead_host_is_unreachable_and_fails_no_command(space: str, report: Report, tmp_path: Path) -> None:
+def test_pod_on_a_dead_host_is_unreachable_and_fails_no_command(space: str, tmp_path: Path) -> None:
     """The host of the first pod loses power, because a command prefers that pod."""
     host = kube.get("pod", PODS[0], "-n", kube.NAMESPACE)["spec"]["nodeName"]
     lease = f"{kube.NAMESPACE}/operator"
@@ -201,13 +197,9 @@ def test_pod_on_a_dead_host_is_unreachable_and_fails_no_command(space: str, repo
         kube.until("the watch has begun", lambda: lease in watch.output)
         with kube.broken(("node", "kill", host), ("node", "start", host)):
             kube.until("the others miss the node", lambda: kube.quorum_healthy() == 2)
-            seconds = {}
             for command in ("quorum members", f"get {lease}", f"why {lease}", "status -o json"):
-                began_s = time.monotonic()
                 done = plugin.run(*command.split())
-                seconds[command.split()[0]] = round(time.monotonic() - began_s, 1)
                 assert (done.code, done.err, "127.0.0.1" in done.out) == (0, "", False)
-            report.add("29 plugin with a dead host", **seconds)
             states = [(node["name"], node["state"]) for node in json.loads(done.out)["nodes"]]
             assert states == list(zip(PODS, ("unreachable", "voting", "voting"), strict=True))
             lines = len(watch.output.splitlines())

@@ -6,7 +6,7 @@ import yaml
 from e2e.harness import kube
 from e2e.harness.work import SERVICE, Caller, Work
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 ROLE = "leaderlease.dev/role"
 
@@ -27,7 +27,6 @@ def test_slow_starting_leader_hands_over_to_ready_pod(work: Work) -> None:
     assert (job.pod, job.term) == ("quick", 2)
 
 
-@pytest.mark.variant
 def test_leader_loses_the_lease_when_its_pod_labels_no_longer_match(work: Work) -> None:
     """If the injection label is removed, the pod also loses its role label."""
     work.declare(leaderService=SERVICE)
@@ -47,7 +46,6 @@ def test_leader_loses_the_lease_when_its_pod_labels_no_longer_match(work: Work) 
     assert after.pod not in roles(work)
 
 
-@pytest.mark.variant
 def test_pod_copies_created_by_kubectl_debug_start_but_never_become_leader(work: Work) -> None:
     """The copied pods are not elected even though any pod may hold the lease and it is vacant for a while."""
     work.declare(candidates={})
@@ -61,7 +59,7 @@ def test_pod_copies_created_by_kubectl_debug_start_but_never_become_leader(work:
     assert work.next_job(after=job).term == job.term + 1
 
 
-@pytest.mark.parametrize("port", [4040, pytest.param(4041, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("port", [4040, 4041])
 def test_pod_is_rejected_if_its_application_uses_the_same_port_as_the_sidecar(work: Work, port: int) -> None:
     """The error message names the annotation that changes the sidecar's port."""
     work.declare(leaderService={**SERVICE, "ports": [{"name": "http", "port": 80, "targetPort": port}]})

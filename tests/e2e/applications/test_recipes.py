@@ -14,7 +14,7 @@ from e2e.harness.work import COMMAND, IMAGE, PROBE, SERVICE, Caller, Job, Work
 from support.manual import block
 from support.program import Program
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 PAGE = "recipes.md"
 WAIT = block(PAGE, "python", "/leader")
@@ -62,7 +62,6 @@ def test_documented_port_forward_reaches_leader(work: Work, tmp_path: Path) -> N
         forward.kill()
 
 
-@pytest.mark.variant
 def test_parallel_job_pods_lead_one_at_a_time_and_job_completes(work: Work) -> None:
     """The lease is too long to expire during the test, so the first pod must release it."""
     work.declare("10m")
@@ -75,7 +74,6 @@ def test_parallel_job_pods_lead_one_at_a_time_and_job_completes(work: Work) -> N
     kube.until("no pod has a role", lambda: not kube.get("pods", "-n", work.space, "-l", "leaderlease.dev/role"))
 
 
-@pytest.mark.variant
 def test_ordinal_preference_elects_pod_zero_before_and_after_rolling_update(work: Work) -> None:
     work.declare(**spec("Ordinal"))
     first = work.start(work.template(), kind="StatefulSet", serviceName="app", podManagementPolicy="OrderedReady")
@@ -85,7 +83,6 @@ def test_ordinal_preference_elects_pod_zero_before_and_after_rolling_update(work
     kube.until("the new pod 0 works", lambda: (job := work.jobs()[-1]).pod == "app-0" and job.uid != first.uid)
 
 
-@pytest.mark.nightly
 def test_statefulset_fails_over_when_only_leader_pod_is_ready(work: Work) -> None:
     work.declare()
     work.apply(
@@ -102,7 +99,6 @@ def test_statefulset_fails_over_when_only_leader_pod_is_ready(work: Work) -> Non
     assert work.next_job(after=job).uid != job.uid
 
 
-@pytest.mark.variant
 def test_init_container_recipe_starts_application_only_in_leader_pod(work: Work) -> None:
     work.declare()
     template = work.template()

@@ -1,4 +1,4 @@
-"""A namespace with a quota, and one restored from a backup. ``apiserver/test_obstacles.py`` covers more cases."""
+"""A namespace with a quota, and one restored from a backup."""
 
 import json
 
@@ -8,7 +8,7 @@ from e2e.harness import kube
 from e2e.harness.work import SERVICE, Caller, Work
 from support.tenant import write_failure
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 BACKED_UP = "configmaps,serviceaccounts,services,deployments,endpointslices,leaderleases,leases"
 
@@ -27,7 +27,6 @@ def test_exhausted_service_quota_is_reported_without_blocking_election(work: Wor
     kube.until("it is ready", lambda: kube.says_ready(work.status()))
 
 
-@pytest.mark.nightly
 def test_lease_and_service_work_after_namespace_is_restored_from_backup(work: Work) -> None:
     """The backup has no owner references or status, and its EndpointSlice points to a deleted pod."""
     work.declare(leaderService=SERVICE)

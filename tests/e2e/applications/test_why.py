@@ -12,7 +12,7 @@ import pytest
 from e2e.harness import kube, plugin
 from leaderlease.controller.leases.facts import cause_in
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.slow
 
 INJECT = "leaderlease.dev/inject"
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -130,9 +130,8 @@ def why(space: str, name: str, user: plugin.User | None = None) -> dict[str, Any
 
 
 @pytest.mark.alone
-@pytest.mark.variant
 def test_why_explains_each_mistake(space: str, tmp_path: Path) -> None:
-    """It runs alone, because its pods and commands would take the processors from scenarios with short leases."""
+    """It runs alone, because its pods and commands would take the processors from other scenarios."""
     with plugin.user("tenant", space, tmp_path, views_namespace=True) as tenant:
         kube.until("the default account exists", lambda: kube.get("serviceaccount", "default", "-n", space))
         apply(space, *mistakes(space))
@@ -162,13 +161,12 @@ def test_why_explains_a_lock_delay(space: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.alone
-@pytest.mark.nightly
 def test_tenant_sees_the_real_leader_while_no_operator_updates_the_status(deploy: kube.Deploy, tmp_path: Path) -> None:
-    app = deploy(3.0, replicas=2)
+    app = deploy(replicas=2)
     before = app.leader()
     with plugin.user("tenant", app.namespace, tmp_path, views_namespace=True) as tenant, kube.operators_away():
         assert plugin.run("transfer", app.lease).code == 0
-        after = app.journal.next_reign(before.term, 60)
+        after = app.journal.next_reign(before.term)
         assert app.status()["term"] == before.term
         answer = why(app.namespace, app.name, tenant)
     assert (answer["holder"]["name"], answer["term"]) == (after.pod, after.term)

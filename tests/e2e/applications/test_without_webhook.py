@@ -10,7 +10,7 @@ import yaml
 from e2e.harness import kube
 from support.documented import ROOT, shown, type_in
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 EXAMPLES = ROOT / "examples"
 COMMENTED = re.compile(r"^#   (kubectl (?:get leaderquorum|create) .*)$", re.MULTILINE)

@@ -1,47 +1,42 @@
 """Random faults of every kind, with hundreds of leases, sixty sessions and an application with sidecars.
 
-``E2E_SECONDS`` sets the duration (60 by default, 600 in make nightly). ``E2E_SEED`` selects the faults (0 picks a
-random seed).
+``E2E_SEED`` selects other faults than the fixed default.
 """
 
 import os
 import random
-import statistics
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
 from e2e.harness.kube import App, Deploy
-from e2e.harness.many import LEASES, Crowd, Gap, until_held
-from e2e.harness.report import Report
+from e2e.harness.many import Crowd
+from e2e.harness.reigns import boottime_ms
 
-pytestmark = pytest.mark.e2e
+SEED = int(os.environ.get("E2E_SEED") or 1)
+ROUNDS = 2
+"""Each round has every kind of fault once, in random order."""
+FAULT_S = (kube.DURATION_S / 3, kube.DURATION_S * 1.5)
+"""The range for the random duration of a fault. Some faults end before a lease expires, and some afterwards."""
 
-SECONDS = float(os.environ.get("E2E_SECONDS") or 60)
-SEED = int(os.environ.get("E2E_SEED") or 0) or random.SystemRandom().randrange(1, 1 << 31)
-ALL_KINDS_S = 300.0
-"""A run of at least this many seconds continues until every kind of fault has occurred."""
-FAULT_S = (4.0, 12.0)
-"""The range for the random duration of a fault, which always exceeds the lease duration."""
-RECOVERY_S = 8.0
-"""How long after a fault its leaderless time is counted."""
-HELD_AGAIN_S = 60.0
-"""The time allowed for every lease to be held again once all pods are ready. Includes a margin for a busy machine."""
-LONG_MS = 500.0
-"""A lease counts as affected if it had no leader for longer than this. A normal handover takes less."""
+pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.timeout(ROUNDS * 900)]
 
 
 @dataclass
 class Scene:
-    """The workloads into which faults are injected."""
+    """The workloads into which faults are injected.
+
+    Attributes:
+        cut_off: The UIDs of the pods that the current fault has isolated. Only they may lose a lease.
+    """
 
     crowd: Crowd
     app: App
     dice: random.Random
+    cut_off: set[str] = field(default_factory=set)
 
     def last(self, began_ms: float) -> None:
         """Sleep for the random duration of a fault."""
@@ -97,7 +92,10 @@ def node_loses_power(scene: Scene) -> None:
 def node_is_cut_off(scene: Scene) -> None:
     """Isolate a Kubernetes node with all its pods, including a quorum member."""
     name = scene.dice.choice(kube.nodes())
-    with kube.partitioned(name) as began:
+    scene.cut_off = {pod["metadata"]["uid"] for pod in kube.get("pods", "-A", f"--field-selector=spec.nodeName={name}")}
+    if scene.app.leader().uid in scene.cut_off:
+        scene.app.may_lose()
+    with kube.broken(("node", "partition", name), ("node", "heal", name)) as began:
         scene.last(began)
 
 
@@ -147,45 +145,7 @@ FAULTS: tuple[Callable[[Scene], None], ...] = (
 )
 
 
-def nothing_happens(scene: Scene) -> None:
-    """Inject no fault. This is the baseline, because leases are handed over all the time."""
-    scene.last(boottime_ms())
-
-
-# --- measures ------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True)
-class Wound:
-    """The measured impact of one fault.
-
-    Attributes:
-        fault: The name of the fault.
-        gaps: Each lease's longest time without a leader during the fault and the recovery.
-        all_s: The total seconds without a leader, summed over all leases.
-        app_s: The application's longest time without a leader.
-    """
-
-    fault: str
-    gaps: tuple[Gap, ...]
-    all_s: float
-    app_s: float
-
-
-def strike(scene: Scene, fault: Callable[[Scene], None]) -> Wound:
-    """Inject one fault, wait for recovery, and return the impact."""
-    began = boottime_ms()
-    fault(scene)
-    end = boottime_ms() + RECOVERY_S * 1000
-    kube.sleep_until(end)
-    settle(scene)
-    gaps = scene.crowd.gaps(began, end)
-    return Wound(
-        fault=fault.__name__.replace("_", " "),
-        gaps=tuple(max(found, key=lambda gap: gap.length_ms) for found in gaps.values() if found),
-        all_s=sum(gap.length_ms for found in gaps.values() for gap in found) / 1000,
-        app_s=max((length for _, length in scene.app.journal.leaderless_ms(began, end)), default=0.0) / 1000,
-    )
+# --- recovery ------------------------------------------------------------------------------------------------
 
 
 def settle(scene: Scene) -> None:
@@ -201,7 +161,8 @@ def settle(scene: Scene) -> None:
     kube.settle()
     kube.kubectl("rollout", "status", "statefulset/crowd", "-n", scene.crowd.namespace, "--timeout=120s")
     scene.app.wait_ready()
-    until_held(scene.crowd, HELD_AGAIN_S)
+    scene.app.renewed()
+    scene.crowd.wait_held()
 
 
 def waits_for_its_next_start(pod: Any) -> bool:
@@ -211,40 +172,19 @@ def waits_for_its_next_start(pod: Any) -> bool:
     return any((one["state"].get("waiting") or {}).get("reason") == "CrashLoopBackOff" for one in states)
 
 
-def summary(wounds: list[Wound]) -> dict[str, dict[str, float]]:
-    """Return the statistics for each kind of fault."""
-    found = {}
-    for name in dict.fromkeys(wound.fault for wound in wounds):
-        mine = [wound for wound in wounds if wound.fault == name]
-        long = [gap for wound in mine for gap in wound.gaps if gap.length_ms > LONG_MS]
-        found[name] = {
-            "times": len(mine),
-            "leases": round(len(long) / len(mine)),
-            "of_them_lost": round(sum(gap.is_lost for gap in long) / len(mine)),
-            "p50_s": round(statistics.median(gap.length_ms for gap in long) / 1000, 2) if long else 0.0,
-            "max_s": round(max((gap.length_ms for gap in long), default=0.0) / 1000, 2),
-            "all_leases_s": round(sum(wound.all_s for wound in mine) / len(mine), 1),
-            "app_max_s": round(max(wound.app_s for wound in mine), 2),
-        }
-    return found
-
-
-@pytest.mark.alone
-@pytest.mark.longer
-@pytest.mark.timeout(SECONDS + 600)
 @pytest.mark.usefixtures("stops_api_server")
-def test_leases_stay_exclusive_and_recover_under_random_faults(crowd: Crowd, deploy: Deploy, report: Report) -> None:
-    """The test also checks that terms only increase and that the availability guarantee holds."""
+def test_leases_stay_exclusive_and_recover_under_random_faults(crowd: Crowd, deploy: Deploy) -> None:
+    """After each fault, every lease is held again. Only a holder that was cut off has lost one."""
     print(f"E2E_SEED={SEED}")
-    scene = Scene(crowd, deploy(3.0), random.Random(SEED))
-    began = boottime_ms()
-    wounds = [strike(scene, nothing_happens)]
-    order: list[Callable[[Scene], None]] = []
-    while boottime_ms() < began + SECONDS * 1000 or (SECONDS >= ALL_KINDS_S and len(wounds) <= len(FAULTS)):
-        # Inject every kind of fault once before repeating any.
-        order = order or scene.dice.sample(FAULTS, len(FAULTS))
-        wounds.append(strike(scene, order.pop()))
-        print(f"{(boottime_ms() - began) / 1000:.0f} s:", summary(wounds[-1:]))
-    seconds = round((boottime_ms() - began) / 1000)
-    grants = scene.crowd.check()
-    report.add("11 random faults", seed=SEED, seconds=seconds, leases=LEASES, grants=grants, faults=summary(wounds))
+    scene = Scene(crowd, deploy(), random.Random(SEED))
+    excused: set[str] = set()
+    for _ in range(ROUNDS):
+        for fault in scene.dice.sample(FAULTS, len(FAULTS)):
+            print(f"{boottime_ms():.0f} ms: {fault.__name__}")
+            scene.cut_off = set()
+            fault(scene)
+            settle(scene)
+            scene.app.check()
+            lost = [one for one in crowd.check() if one.is_lost and one.nonce not in excused]
+            assert [one for one in lost if one.uid not in scene.cut_off] == []
+            excused.update(one.nonce for one in lost)

@@ -8,10 +8,9 @@ import json
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.report import Report
-from e2e.harness.work import IMAGE, Work, load, overlap_ms
+from e2e.harness.work import IMAGE, Work
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 JOB_S = 12
 APPLICATIONS = {
@@ -30,7 +29,6 @@ ENDINGS = {
     "long-prestop": ((), 2, LONG_HOOK),
 }
 """The options of ``kubectl delete`` (None for an eviction), the grace period, and the container's fields."""
-IN_CI = ("force", "no-port")
 
 
 def _evict(work: Work, pod: str) -> None:
@@ -39,17 +37,9 @@ def _evict(work: Work, pod: str) -> None:
     kube.kubectl("create", "--raw", f"/api/v1/namespaces/{work.space}/pods/{pod}/eviction", "-f", str(body))
 
 
-@pytest.mark.parametrize(
-    ("ending", "application"),
-    [
-        pytest.param(ending, application, marks=() if (ending, application) == IN_CI else pytest.mark.nightly)
-        for ending in ENDINGS
-        for application in APPLICATIONS
-    ],
-)
-def test_no_pod_works_beside_the_job_of_a_pod_that_ends(
-    work: Work, report: Report, ending: str, application: str
-) -> None:
+@pytest.mark.parametrize("application", APPLICATIONS)
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_no_pod_works_beside_the_job_of_a_pod_that_ends(work: Work, ending: str, application: str) -> None:
     options, grace_s, hook = ENDINGS[ending]
     variables, fields = APPLICATIONS[application]
     template = work.template({"JOB_S": JOB_S, **variables}, **fields, **hook)
@@ -63,17 +53,10 @@ def test_no_pod_works_beside_the_job_of_a_pod_that_ends(
     after = work.next_job(after=job)
     kube.until("the old pod has no process", lambda: not kube.processes_of(job.uid))
     last = [one for one in work.jobs() if one.uid == job.uid][-1]
-    report.add(
-        f"36 end of the leader's pod during a job, lease of 20s: {ending}, {application}",
-        two_work_s=round(overlap_ms(work.jobs()) / 1000, 3),
-        nobody_works_s=round((after.began_ms - last.last_ms) / 1000, 3),
-        load=load(),
-    )
     assert last.last_ms < after.began_ms
     assert bool(last.ended_ms) is (grace_s > JOB_S and not options), "the job is killed only without enough time"
 
 
-@pytest.mark.nightly
 def test_no_pod_works_beside_the_init_container_of_a_deleted_pod(work: Work) -> None:
     """The kubelet signals the sidecar together with the init container, and gives both the whole grace period."""
     template = work.template({"JOB_S": JOB_S, "PORT": 0}, readinessProbe=None)
@@ -87,15 +70,11 @@ def test_no_pod_works_beside_the_init_container_of_a_deleted_pod(work: Work) -> 
     assert 0 < [one for one in work.jobs() if one.uid == job.uid][-1].ended_ms < after.began_ms
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("duration", ["3s", "10m"])
 @pytest.mark.parametrize("application", ["open-port", "no-port"])
-def test_lease_is_released_after_a_clean_shutdown_without_proof(
-    work: Work, report: Report, duration: str, application: str
-) -> None:
+def test_lease_is_released_after_a_clean_shutdown_without_proof(work: Work, application: str) -> None:
     """The lease of 10 minutes would outlast the test."""
     variables, fields = APPLICATIONS[application]
-    work.declare(duration)
+    work.declare("10m")
     work.start(work.template(variables, **fields))
     taken = []
     for _ in range(5):
@@ -104,5 +83,4 @@ def test_lease_is_released_after_a_clean_shutdown_without_proof(
         work.kubectl("delete", "pod", job.pod, "--wait=false")
         after = work.next_job(after=job)
         taken.append((after.began_ms - max(one.last_ms for one in work.jobs() if one.uid == job.uid)) / 1000)
-    name = f"36 clean shutdown without proof, lease of {duration}, {application}, until another works"
-    report.add_trials(name, "s", taken, bound_p50=3.5, load=load())
+    print(f"seconds until another pod works: {sorted(round(one, 1) for one in taken)}")

@@ -7,11 +7,9 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube, many
-from e2e.harness.journal import boottime_ms
-from e2e.harness.report import Report
 from e2e.harness.work import SERVICE, Caller, Work
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 START_S = 12.0
 """How long the application takes to start."""
@@ -19,26 +17,20 @@ LEASES = 200
 PORTS = [{"name": "http", "port": 8080}]
 
 
-@pytest.mark.variant
-def test_service_routes_to_new_leader_after_rollout_of_slow_starting_application(work: Work, report: Report) -> None:
-    """The application never releases the lease itself. The report counts its 503 responses as failed requests."""
+def test_service_routes_to_new_leader_after_rollout_of_slow_starting_application(work: Work) -> None:
+    """The application never releases the lease itself."""
     work.declare(leaderService=SERVICE)
     work.start(work.template({"START_S": START_S}), replicas=3)
     old = {pod["metadata"]["name"] for pod in work.pods()}
     caller = Caller(work.space, work.folder)
-    began = boottime_ms()
     work.kubectl("rollout", "restart", "deployment/app")
     work.kubectl("rollout", "status", "deployment/app", "--timeout=240s")
     work.wait_ready(3)
-    lost, during = caller.failed(began), caller.answers(began)
-    name = f"13 rollout of an application that starts in {START_S:.0f} s"
-    report.add(name, requests=len(during), lost=lost, leaders=len(set(during) - {""}))
     assert work.next_job().pod == caller.wait_steady() not in old
 
 
 @pytest.mark.alone
-@pytest.mark.variant
-def test_every_service_routes_to_its_new_leader_after_a_host_is_lost(space: str, report: Report) -> None:
+def test_every_service_routes_to_its_new_leader_after_a_host_is_lost(space: str) -> None:
     """The operator must update every EndpointSlice, regardless of its other pending writes."""
     kube.apply(*_leases(space))
     kube.apply(*_holders(space))
@@ -48,20 +40,15 @@ def test_every_service_routes_to_its_new_leader_after_a_host_is_lost(space: str,
     victim = max(set(before.values()), key=list(before.values()).count)
     pod = next(pod for pod in kube.get("pods", "-n", space) if pod["metadata"]["name"] == victim)
     waiting = {name for name, leader in before.items() if leader == victim}
-    moved: list[float] = []
 
     def all_moved() -> bool:
         now = _endpoints(space)
-        done = {name for name in waiting if now.get(name, victim) != victim}
-        moved.extend([(boottime_ms() - began) / 1000] * len(done))
-        waiting.difference_update(done)
-        return not waiting
+        return all(now.get(name, victim) != victim for name in waiting)
 
     node = pod["spec"]["nodeName"]
-    with kube.broken(("node", "kill", node), ("node", "start", node)) as began:
+    with kube.broken(("node", "kill", node), ("node", "start", node)):
         kube.until("every endpoint has moved", all_moved)
     kube.settle()
-    report.add_trials(f"13 host lost with {len(moved)} of {LEASES} leaders, endpoints follow after", "s", moved)
 
 
 def _endpoints(space: str) -> dict[str, str]:

@@ -1,40 +1,18 @@
-"""Reads the journals that the applications of a scenario write, and runs the checkers on them.
-
-``support.checkers`` works with nonces, but applications do not see them. So each uninterrupted period of a pod's
-leadership counts as one nonce. The token check uses the pod instead, because a sidecar may resume its term after a
-restart.
-"""
+"""Reads the journals in which ``programs/app.py`` logs each response of its sidecar."""
 
 import json
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from e2e.harness.reigns import Reign, boottime_ms, check_reigns, new_lines
 from leaderlease.client.core.campaign import LATE
 from leaderlease.sidecar.candidate import PAUSE_AFTER_YIELD_S
-from support.checkers.belief import belief_intervals, check_belief
-from support.checkers.history import Event, Kind
-from support.checkers.terms import check_tokens
 
 POLL_S = 0.02
-
-
-def boottime_ms() -> float:
-    """Read the clock that this process shares with all pods."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
-
-
-def new_lines(folder: Path, offsets: dict[Path, int]) -> Iterator[tuple[Path, bytes]]:
-    """Yield the complete lines of each JSONL file after its offset, and advance the offset."""
-    for path in sorted(folder.glob("*.jsonl")):
-        with path.open("rb") as file:
-            file.seek(offsets.get(path, 0))
-            data = file.read()
-        complete = data[: data.rfind(b"\n") + 1]
-        offsets[path] = offsets.get(path, 0) + len(complete)
-        for line in complete.splitlines():
-            yield path, line
+TIMEOUT_S = 180.0
+"""Long enough for the nodes to be installed again. It is not a limit for speed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,19 +44,6 @@ class Line:
 
 
 @dataclass(slots=True)
-class Reign:
-    """An uninterrupted period in which one pod considered itself the leader."""
-
-    lease: str
-    pod: str
-    uid: str
-    node: str
-    term: int
-    since_ms: float
-    until_ms: float
-
-
-@dataclass(slots=True)
 class Journal:
     """Reads the journal files in one directory incrementally.
 
@@ -105,86 +70,43 @@ class Journal:
         now = boottime_ms()
         return next((line for line in self.latest.values() if line.believes and line.until > now), None)
 
-    def wait(self, what: str, is_it: Callable[[Line], bool], timeout_s: float) -> Line:
+    def wait(self, what: str, is_it: Callable[[Line], bool]) -> Line:
         """Wait for the first unread line that satisfies ``is_it``, and return it.
 
         Raises:
             AssertionError: No such line arrived in time. The message shows the latest line of every pod.
         """
-        deadline = time.monotonic() + timeout_s
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
             for line in self.read():
                 if is_it(line):
                     return line
             if time.monotonic() > deadline:
                 shown = "\n".join(map(str, self.latest.values()))
-                raise AssertionError(f"timed out after {timeout_s:g} s: {what}; latest entry of each pod:\n{shown}")
+                raise AssertionError(f"timed out after {TIMEOUT_S:g} s: {what}; latest entry of each pod:\n{shown}")
             time.sleep(POLL_S)
 
-    def next_reign(self, term: int, timeout_s: float) -> Line:
+    def next_reign(self, term: int) -> Line:
         """Wait for the first journal line from a leader whose term is higher than ``term``."""
-        return self.wait(f"a leader of a term after {term}", lambda line: line.believes and line.term > term, timeout_s)
-
-    # --- judgement -------------------------------------------------------------------------------------------
+        return self.wait(f"a leader of a term after {term}", lambda line: line.believes and line.term > term)
 
     def reigns(self) -> list[Reign]:
         """Return all periods of leadership, sorted by start time."""
         self.read()
-        events, who = self._events()
-        found = []
-        for interval in belief_intervals(events):
-            line = who[interval.nonce]
-            found.append(
-                Reign(
-                    interval.lease, line.pod, line.uid, line.node, interval.term, interval.since_ms, interval.until_ms
-                )
-            )
-        return sorted(found, key=lambda reign: reign.since_ms)
-
-    def tenures(self) -> Iterator[tuple[Line, Line, Line | None]]:
-        """Yield the first and last journal line that each pod wrote as the leader of each term.
-
-        The third item of each tuple is the pod's next line if it lost the lease, and None otherwise.
-        """
-        self.read()
         by_pod: dict[str, list[Line]] = {}
         for line in self.lines:
             by_pod.setdefault(line.uid, []).append(line)
-        for lines in by_pod.values():
-            places: dict[int, list[int]] = {}
-            for place, line in enumerate(lines):
-                if line.believes:
-                    places.setdefault(line.term, []).append(place)
-            for found in places.values():
-                last, *later = lines[found[-1] :]
-                yield lines[found[0]], last, later[0] if _is_lost(last, later) else None
+        return sorted((one for lines in by_pod.values() for one in _reigns(lines)), key=lambda one: one.since_ms)
 
-    def check(self) -> None:
-        """Check that no two leaders overlapped and that terms increased.
+    def check(self) -> list[Reign]:
+        """Check overlap and terms, and return the reigns."""
+        return check_reigns(self.reigns)
 
-        Raises:
-            Violation: Two pods considered themselves the leader at the same time, or terms did not increase.
-        """
-        self.read()
-        # The holder can change between the reads of two files. A second read completes the history up to this time.
-        until_ms = max((line.at for line in self.lines), default=0.0)
-        self.read()
-        events = [event for event in self._events()[0] if event.at_ms <= until_ms]
-        check_belief(events)
-        seen: set[tuple[str, str, int]] = set()
-        grants = []
-        for event in events:
-            key = (event.lease, event.nonce.split("/")[0], event.term)
-            if event.kind is Kind.BELIEVE and key not in seen:
-                seen.add(key)
-                grants.append(Event(event.at_ms, Kind.BELIEVE, event.lease, f"{key[1]}/{event.term}", event.term))
-        check_tokens(grants)
-
-    def leaderless_ms(self, since_ms: float, until_ms: float, lease: str | None = None) -> list[tuple[float, float]]:
+    def leaderless_ms(self, since_ms: float, until_ms: float) -> list[tuple[float, float]]:
         """Return the periods without a leader in a time range, as (start, length)."""
         gaps, covered = [], since_ms
         for reign in self.reigns():
-            if (lease is not None and reign.lease != lease) or reign.until_ms <= since_ms:
+            if reign.until_ms <= since_ms:
                 continue
             start = min(reign.since_ms, until_ms)
             if start > covered:
@@ -194,22 +116,28 @@ class Journal:
             gaps.append((covered, until_ms - covered))
         return gaps
 
-    def terms(self, since_ms: float = 0.0, lease: str | None = None) -> list[int]:
+    def terms(self, since_ms: float = 0.0) -> list[int]:
         """Return the distinct terms that were held after ``since_ms``, in chronological order."""
-        found = [r.term for r in self.reigns() if r.until_ms > since_ms and lease in (None, r.lease)]
+        found = [r.term for r in self.reigns() if r.until_ms > since_ms]
         return list(dict.fromkeys(found))
 
-    def _events(self) -> tuple[list[Event], dict[str, Line]]:
-        events: list[Event] = []
-        who: dict[str, Line] = {}
-        by_pod: dict[tuple[str, str], list[Line]] = {}
-        for line in self.lines:
-            by_pod.setdefault((line.uid, line.lease if line.kind == "answer" else ""), []).append(line)
-        for (uid, lease), lines in by_pod.items():
-            if lease:
-                marks = by_pod.get((uid, ""), [])
-                events += _beliefs(sorted([*lines, *marks], key=lambda line: line.at), who, lease)
-        return sorted(events, key=lambda event: event.at_ms), who
+
+def _reigns(lines: Sequence[Line]) -> list[Reign]:
+    """Return the reigns in the journal of one pod."""
+    found: list[Reign] = []
+    last_of_term: dict[int, tuple[Reign, int]] = {}
+    for place, line in enumerate(lines):
+        if found and not (line.believes and line.term == found[-1].term):
+            # This includes a start line: the previous process is dead, so it no longer acts as the leader.
+            found[-1].until_ms = min(found[-1].until_ms, line.at)
+        if line.believes and line.until > line.at:  # ignore a response that had expired on arrival
+            if not found or line.at >= found[-1].until_ms:
+                found.append(Reign(line.lease, line.pod, line.uid, line.term, line.at, line.until))
+            found[-1].until_ms = max(found[-1].until_ms, line.until)
+            last_of_term[line.term] = (found[-1], place)
+    for reign, place in last_of_term.values():
+        reign.is_lost = _is_lost(lines[place], lines[place + 1 :])
+    return found
 
 
 def _is_lost(last: Line, later: Sequence[Line]) -> bool:
@@ -225,33 +153,9 @@ def _is_lost(last: Line, later: Sequence[Line]) -> bool:
             return True
         if line.at > last.asked + PAUSE_AFTER_YIELD_S * 1000:
             return False
-        if line.believes or line.state == "waiting":
+        if (line.believes and line.term != last.term) or line.state == "waiting":
             return True
     return False
-
-
-def _beliefs(lines: Iterable[Line], who: dict[str, Line], lease: str) -> list[Event]:
-    events: list[Event] = []
-    stint, nonce, until, term = 0, "", 0.0, 0
-    for line in lines:
-        if not line.believes:
-            # This includes a start line: the previous process is dead, so it no longer acts as the leader.
-            if nonce:
-                events.append(Event(line.at, Kind.UNBELIEVE, lease, nonce, term))
-            nonce = ""
-        elif line.until > line.at:  # ignore a response that had expired on arrival
-            if nonce and (line.at >= until or line.term != term):
-                nonce = ""
-            if nonce:
-                if line.until > until:
-                    events.append(Event(line.at, Kind.RENEWED, lease, nonce, term, line.until))
-            else:
-                stint, term = stint + 1, line.term
-                nonce = f"{line.uid}/{lease}/{term}/{stint}"
-                who[nonce] = line
-                events.append(Event(line.at, Kind.BELIEVE, lease, nonce, term, line.until))
-            until = max(until, line.until)
-    return events
 
 
 def _line(text: bytes) -> Line:

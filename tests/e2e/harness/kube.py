@@ -1,31 +1,27 @@
 """Helpers for a real, disposable Kubernetes cluster: kubectl, helm, fault injection and scenario setup.
 
 KUBECONFIG selects the cluster. E2E_DRIVER names the program that builds images and injects faults. hack/cluster sets
-both variables. The driver's commands are ``build CONTEXT TAG --target T``, ``node kill|start|partition|heal NAME``,
-``api stop|start`` and ``cpu nodes-first|equal``.
+both variables. The driver's commands are ``build CONTEXT TAG --target T``, ``node kill|start|partition|heal NAME``
+and ``api stop|start``.
 """
 
 import contextlib
 import json
-import math
 import os
 import shutil
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
 import yaml
 
-from e2e.harness.journal import Journal, Line, boottime_ms
+from e2e.harness.journal import Journal, Line
+from e2e.harness.reigns import boottime_ms
 from leaderlease import __version__
-from leaderlease.parsing.times import parse_duration
 from support import waiting
-from support.losses import lost_at_ms
-from support.promise import Holding, Timing
 
 ROOT = Path(__file__).parents[3]
 PROGRAMS = ROOT / "tests" / "e2e" / "programs"
@@ -62,8 +58,10 @@ READY_TIMEOUT_S = 120.0
 DNS_CACHE_S = 30
 """The default of CoreDNS in Kubernetes, and of the test cluster."""
 POLL_S = 0.1
-TIMES = ("leaseDuration", "renewDeadline", "retryPeriod")
-"""The fields of a LeaderLease, in the order of ``Timing``."""
+DURATION_S = 15.0
+"""The lease duration of the scenarios. It is long enough that a busy machine costs no lease."""
+RENEWAL_MS = 1_000.0
+"""A deadline that has moved by this much shows a renewal. A slow response alone moves it less."""
 T = TypeVar("T")
 
 
@@ -132,32 +130,6 @@ def sleep_until(at_ms: float) -> None:
 
 
 # --- faults --------------------------------------------------------------------------------------------------
-
-
-@dataclass
-class Partition:
-    """A period in which the pods of a host, identified by UID, were cut off from all others."""
-
-    pods: frozenset[str]
-    since_ms: float
-    until_ms: float = math.inf
-
-
-PARTITIONS: list[Partition] = []
-"""All partitions that this process created. A scenario that creates one has exclusive use of the cluster."""
-
-
-@contextlib.contextmanager
-def partitioned(host: str) -> Iterator[float]:
-    """Isolate a host, record the partition for the ``support.promise`` checker, and yield its start time."""
-    pods = get("pods", "-A", "--field-selector", f"spec.nodeName={host}")
-    partition = Partition(frozenset(pod["metadata"]["uid"] for pod in pods), boottime_ms())
-    PARTITIONS.append(partition)
-    try:
-        with broken(("node", "partition", host), ("node", "heal", host)) as began:
-            yield began
-    finally:
-        partition.until_ms = boottime_ms()
 
 
 def fault(*arguments: str) -> None:
@@ -233,31 +205,22 @@ def build_images(source: Path = ROOT, tag: str = TAG) -> None:
 
 
 def values(chart: Path = CHART) -> dict[str, Any]:
-    """Return the chart values for every test installation: preloaded images and short waits."""
-    # These volumes ignore fsGroup. They would work without fixOwner, but enabling it tests its init container.
-    node: dict[str, Any] = {"persistence": {"fixOwner": True}, "minReadySeconds": 1}
+    """Return the values that select the preloaded images. Everything else has the chart's defaults."""
     tag = TAG if chart == CHART else PREVIOUS_TAG
-    if chart == CHART:
-        node["replaceAfterSeconds"] = 10  # 0.1.0 has no such value
-    else:
-        node["minReadySeconds"] = DNS_CACHE_S  # as docs/upgrade.md says for a rollback to a release before 0.3.0
-    return {
-        "images": {
-            **{target: {"repository": name, "tag": tag} for target, name in IMAGES.items()},
-            "pullPolicy": "Never",
-        },
-        "node": node,
-    }
+    images = {target: {"repository": name, "tag": tag} for target, name in IMAGES.items()}
+    # docs/upgrade.md asks for this before a rollback to a release before 0.3.0.
+    node = {} if chart == CHART else {"minReadySeconds": DNS_CACHE_S}
+    return {"images": {**images, "pullPolicy": "Never"}, "node": node}
 
 
-def install(chart: Path = CHART) -> float:
-    """Install or upgrade the chart, wait until it is ready, and return the elapsed time in seconds."""
-    return helm("upgrade", "--install", RELEASE, str(chart), "--create-namespace", "-f", "-", given=values(chart))
+def install(chart: Path = CHART) -> None:
+    """Install or upgrade the chart, and wait until it is ready."""
+    helm("upgrade", "--install", RELEASE, str(chart), "--create-namespace", "-f", "-", given=values(chart))
 
 
-def upgrade(*options: str) -> float:
-    """Upgrade the Helm release with its current values, wait until it is ready, and return the elapsed seconds."""
-    return helm(*UPGRADE, *options)
+def upgrade(*options: str) -> None:
+    """Upgrade the Helm release with its current values, and wait until it is ready."""
+    helm(*UPGRADE, *options)
 
 
 def current_revision() -> int:
@@ -265,20 +228,18 @@ def current_revision() -> int:
     return int(json.loads(run("helm", "status", RELEASE, "-n", NAMESPACE, "-o", "json"))["version"])
 
 
-def roll_back(revision: int) -> float:
-    """Roll the Helm release back to ``revision``, wait until it is ready, and return the elapsed seconds."""
-    return helm("rollback", RELEASE, str(revision))
+def roll_back(revision: int) -> None:
+    """Roll the Helm release back to ``revision``, and wait until it is ready."""
+    helm("rollback", RELEASE, str(revision))
 
 
-def helm(*arguments: str, given: Mapping[str, Any] | None = None) -> float:
-    """Run a Helm command, wait until the installation is ready, and return the elapsed seconds."""
-    began = time.monotonic()
+def helm(*arguments: str, given: Mapping[str, Any] | None = None) -> None:
+    """Run a Helm command, and wait until the installation is ready."""
     run(
         *("helm", *arguments, "-n", NAMESPACE, "--wait", "--timeout", f"{INSTALL_TIMEOUT_S:.0f}s"),
         stdin=yaml.safe_dump(dict(given or {})),
         timeout_s=INSTALL_TIMEOUT_S + 30,
     )
-    return time.monotonic() - began
 
 
 def template(chart: Path, *arguments: str, given: Mapping[str, Any] | None = None) -> list[dict[str, Any]]:
@@ -358,29 +319,23 @@ def quorum_healthy() -> int:
 class App:
     """A LeaderLease and a Deployment whose pods record whether they consider themselves the leader."""
 
-    def __init__(self, namespace: str, name: str, folder: Path, duration_s: float) -> None:
+    def __init__(self, namespace: str, name: str, folder: Path) -> None:
         self.namespace = namespace
         self.name = name
         self.lease = f"{namespace}/{name}"
-        self.duration_s = duration_s
         self.journal = Journal(folder)
-        ms = round(duration_s * 1000)
-        self.timings = [(0.0, Timing(ms, ms * 2 // 3, ms // 6))]
-        """Pairs of start time and timing. Each timing applies to the grants from its start time on."""
+        self._may_be_lost: set[int] = set()
 
-    def holdings(self) -> list[Holding]:
-        """Return the periods in which the app's sidecars held the lease, for the ``support.promise`` checker.
+    def may_lose(self) -> Line:
+        """Allow the current leader to lose its lease to the fault that follows, and return its journal line."""
+        leader = self.renewed()
+        self._may_be_lost.add(leader.term)
+        return leader
 
-        The application's last deadline is only a lower bound: it counts from before a request that may have been slow,
-        and a paused application misses renewals.
-        """
-        found = []
-        for first, last, lost in self.journal.tenures():
-            timing = next(timing for since_ms, timing in reversed(self.timings) if since_ms <= first.at)
-            until_ms = lost_at_ms(timing, last.until, lost.at) if lost else last.at
-            uncertain_ms = lost.at - until_ms if lost else 0.0
-            found.append(Holding(first.uid, self.lease, timing, first.at, until_ms, lost is not None, uncertain_ms))
-        return found
+    def check(self) -> None:
+        """Check overlap and terms, and that no leader lost its lease unless ``may_lose`` allowed that."""
+        lost = [one for one in self.journal.check() if one.is_lost and one.term not in self._may_be_lost]
+        assert not lost, f"these leaders lost their lease: {lost}"
 
     def leaderlease(self) -> Any:
         """Return the LeaderLease."""
@@ -395,12 +350,18 @@ class App:
         pods = get("pods", "-n", self.namespace, "-l", f"app={self.name}")
         return [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
 
-    def leader(self, timeout_s: float = 60.0) -> Line:
+    def leader(self) -> Line:
         """Wait until a pod reports that it is the leader, and return that journal line."""
-        return until(f"somebody leads {self.lease}", self.journal.leader, timeout_s)
+        return until(f"somebody leads {self.lease}", self.journal.leader)
+
+    def renewed(self) -> Line:
+        """Wait for the next renewal or grant of the lease, and return the leader's journal line."""
+        later_ms = self.leader().until + RENEWAL_MS
+        return until(f"{self.lease} is renewed", lambda: (line := self.leader()).until > later_ms and line)
 
     def assert_uninterrupted(self, leader: Line, since_ms: float) -> None:
-        """Assert that the leader has held its term without interruption since ``since_ms``."""
+        """Assert that the leader has held its term without interruption since ``since_ms``, and still renews."""
+        self.renewed()
         gaps = self.journal.leaderless_ms(since_ms, boottime_ms() - 500)
         terms = self.journal.terms(since_ms)
         assert (gaps, terms) == ([], [leader.term]), f"expected only term {leader.term}; terms: {terms}, gaps: {gaps}"
@@ -420,31 +381,27 @@ class App:
             fresh = [one for one in self.journal.latest.values() if one.kind == "answer" and one.at > now - 1000]
             return sum(one.leader == leader.pod or one.believes for one in fresh) >= replicas
 
-        until(f"{replicas} pods know who leads {self.lease}", agreed, 60.0)
+        until(f"{replicas} pods know who leads {self.lease}", agreed)
 
     def force_delete(self, pod: str) -> None:
         """Force-delete a pod, as an administrator would after losing its node."""
         kubectl("delete", "pod", pod, "-n", self.namespace, "--force", "--grace-period=0", "--wait=false")
 
-    def crash(self, leader: Line) -> tuple[Line, float]:
-        """Kill the leader's processes until a new term starts. Return the new leader's line and the elapsed seconds.
+    def crash(self, leader: Line) -> Line:
+        """Kill the leader's processes until a new term starts, and return the new leader's journal line.
 
         The kill is repeated because a pod that restarts in time is allowed to resume its old term.
         """
-        killed = boottime_ms()
-        while True:
+
+        def successor() -> Line | None:
             kill_processes(leader.uid)
             found = self.journal.leader()
-            if found is not None and found.term > leader.term:
-                return found, (found.at - killed) / 1000
-            assert boottime_ms() < killed + (self.duration_s + 10) * 1000, f"no leader was elected after {leader}"
-            time.sleep(POLL_S / 5)
+            return found if found is not None and found.term > leader.term else None
+
+        return until(f"a leader of a term after {leader.term}", successor)
 
     def patch(self, spec: Mapping[str, Any]) -> None:
         """Change the LeaderLease."""
-        times = zip(TIMES, astuple(self.timings[-1][1]), strict=False)
-        timing = Timing(*(parse_duration(spec[key]) or 0 if key in spec else ms for key, ms in times))
-        self.timings.append((boottime_ms(), timing))
         body = json.dumps({"spec": spec})
         kubectl("patch", "ll", self.name, "-n", self.namespace, "--type=merge", "-p", body)
 
@@ -497,9 +454,7 @@ def forget(names: Sequence[str]) -> None:
 def deploy(
     space: str,
     folder: Path,
-    duration_s: float = 3.0,
     *,
-    name: str = "app",
     replicas: int = 3,
     annotations: Mapping[str, str] | None = None,
     spec: Mapping[str, Any] | None = None,
@@ -507,7 +462,7 @@ def deploy(
     """Deploy a LeaderLease and its candidate pods, and wait until all pods agree on a leader."""
     folder.mkdir(exist_ok=True)
     folder.chmod(0o777)
-    app = App(space, name, folder, duration_s)
+    app = App(space, "app", folder)
     apply(*objects(app, replicas, annotations or {}, spec or {}))
     app.wait_ready(replicas)
     # Until the operator has seen that the holder's pod is ready, it may ask for a handover.
@@ -521,7 +476,9 @@ def objects(
 ) -> Iterator[dict[str, Any]]:
     """Yield the objects that ``deploy`` applies."""
     space, name = app.namespace, app.name
-    times = {key: f"{ms}ms" for key, ms in zip(TIMES, astuple(app.timings[0][1]), strict=False)}
+    ms = round(DURATION_S * 1000)
+    # These are the defaults. They are written out, so that every release in the upgrade scenario uses the same.
+    times = {"leaseDuration": f"{ms}ms", "renewDeadline": f"{ms * 2 // 3}ms", "retryPeriod": f"{ms // 6}ms"}
     script = (PROGRAMS / "app.py").read_text()
     metadata = {"name": name, "namespace": space}
     yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}

@@ -1,4 +1,4 @@
-"""Runs many leases and sessions on the cluster, and analyzes the clients' journals."""
+"""Runs many leases and sessions on the cluster, and reads the clients' journals."""
 
 import base64
 from collections.abc import Iterator
@@ -7,53 +7,16 @@ from pathlib import Path
 from typing import Any
 
 from e2e.harness import kube
-from e2e.harness.journal import new_lines
-from support.checkers.belief import check_belief
+from e2e.harness.reigns import Reign, boottime_ms, check_reigns, new_lines
+from support.checkers.belief import belief_intervals
 from support.checkers.history import Event, Kind, parse_event
-from support.checkers.terms import check_tokens
-from support.losses import lost_at_ms
-from support.promise import Holding, Timing
 
 PODS = 3
 CLIENTS = 20
 """The number of sessions in each pod."""
 LEASES = 300
-DURATION_S = 3.0
-TIMING = Timing(DURATION_S * 1000, DURATION_S * 1000 * 2 / 3, DURATION_S * 1000 / 6)
-"""The timing that the operator derives from the duration."""
-SILENT_MS = 1_500.0
-"""A process with leases writes a hundred renewals in this time."""
 POLL_S = 1.0
 """The interval between reads of the journals."""
-
-
-@dataclass(frozen=True, slots=True)
-class Gap:
-    """A period in which a lease had no holder.
-
-    Attributes:
-        is_lost: The previous holder did not release the lease: it died, or the lease expired.
-    """
-
-    length_ms: float
-    is_lost: bool
-
-
-@dataclass(slots=True)
-class Belief:
-    """A period in which one client held a lease.
-
-    Attributes:
-        is_over: The client logged that it stopped holding the lease.
-        is_released: The client released the lease voluntarily.
-    """
-
-    lease: str
-    since_ms: float
-    until_ms: float
-    valid_until_ms: float
-    is_over: bool = False
-    is_released: bool = False
 
 
 @dataclass
@@ -67,7 +30,7 @@ class Crowd:
     namespace: str
     folder: Path
     _events: dict[Path, list[Event]] = field(default_factory=dict)
-    _beliefs: dict[Path, dict[str, Belief]] = field(default_factory=dict)
+    _confirmed_ms: dict[str, float] = field(default_factory=dict)
     _read: dict[Path, int] = field(default_factory=dict)
 
     def read(self) -> None:
@@ -75,89 +38,36 @@ class Crowd:
         for path, line in new_lines(self.folder, self._read):
             event = parse_event(line)
             self._events.setdefault(path, []).append(event)
-            _follow(self._beliefs.setdefault(path, {}), event)
+            if event.kind is not Kind.UNBELIEVE:
+                self._confirmed_ms[event.lease] = max(event.at_ms, self._confirmed_ms.get(event.lease, 0.0))
 
     def neglected(self, since_ms: float) -> list[str]:
-        """Return the leases that had no holder at any time after ``since_ms``."""
+        """Return the leases that were neither granted nor renewed after ``since_ms``."""
         self.read()
-        beliefs = (one for mine in self._beliefs.values() for one in mine.values())
-        return sorted(set(self._leases()) - {one.lease for one in beliefs if one.until_ms > since_ms})
+        names = (f"{self.namespace}/l{i}" for i in range(LEASES))
+        return [name for name in names if self._confirmed_ms.get(name, 0.0) <= since_ms]
 
-    def gaps(self, since_ms: float, until_ms: float) -> dict[str, list[Gap]]:
-        """Return, for each lease, the periods without a holder in a time range.
+    def wait_held(self) -> None:
+        """Wait until every lease has been granted or renewed once more."""
+        now_ms = boottime_ms()
+        kube.until("every lease is held", lambda: not self.neglected(now_ms), poll_s=POLL_S)
 
-        A process that has stopped logging is treated as dead, and holds no lease after its last event. Call this method
-        only after all live processes, including partitioned ones, have had time to log again.
-        """
+    def reigns(self) -> list[Reign]:
+        """Return all periods in which a client held a lease."""
         self.read()
-        held: dict[str, list[tuple[float, float, bool]]] = {lease: [] for lease in self._leases()}
-        for path, beliefs in self._beliefs.items():
-            last_ms = self._events[path][-1].at_ms
-            alive_until_ms = last_ms if last_ms < until_ms - SILENT_MS else until_ms
-            for one in beliefs.values():
-                start, end = max(one.since_ms, since_ms), min(one.until_ms, alive_until_ms)
-                if start < end:
-                    held[one.lease].append((start, end, one.is_released))
-        return {lease: _between(times, since_ms, until_ms) for lease, times in held.items()}
+        found = []
+        for path, events in self._events.items():
+            pod, uid, *_ = path.name.split(".")
+            lost = {event.nonce for event in events if event.kind is Kind.UNBELIEVE and event.until_ms}
+            found += [
+                Reign(one.lease, pod, uid, one.term, one.since_ms, one.until_ms, one.nonce, is_lost=one.nonce in lost)
+                for one in belief_intervals(events)
+            ]
+        return found
 
-    def check(self) -> int:
-        """Check the journals for safety violations, and return the number of grants.
-
-        Raises:
-            Violation: Two clients held a lease at the same time, or terms did not increase.
-        """
-        self.read()
-        # The holder can change between the reads of two files. A second read completes the history up to this time.
-        until_ms = max((event.at_ms for events in self._events.values() for event in events), default=0.0)
-        self.read()
-        history = [event for events in self._events.values() for event in events if event.at_ms <= until_ms]
-        check_belief(history)
-        check_tokens(history)
-        return sum(event.kind == "believe" for event in history)
-
-    def holdings(self) -> list[Holding]:
-        """Return the completed periods in which a client held a lease, for the ``support.promise`` checker."""
-        self.read()
-        return [
-            Holding(
-                holder=path.name.split(".")[1],
-                lease=one.lease,
-                timing=TIMING,
-                since_ms=one.since_ms,
-                until_ms=lost_at_ms(TIMING, one.valid_until_ms, one.until_ms),
-                is_lost=not one.is_released,
-            )
-            for path, beliefs in self._beliefs.items()
-            for one in beliefs.values()
-            if one.is_over
-        ]
-
-    def _leases(self) -> list[str]:
-        return [f"{self.namespace}/l{i}" for i in range(LEASES)]
-
-
-def _follow(beliefs: dict[str, Belief], event: Event) -> None:
-    """Update a process's holding periods with one event. Unlike ``belief_intervals``, this validates nothing."""
-    mine = beliefs.get(event.nonce)
-    if event.kind is Kind.BELIEVE:
-        beliefs[event.nonce] = Belief(event.lease, event.at_ms, event.until_ms, event.until_ms)
-    elif mine is None or mine.is_over:
-        return
-    elif event.kind is Kind.UNBELIEVE:
-        mine.until_ms = min(mine.until_ms, event.at_ms)
-        mine.is_over, mine.is_released = True, not event.until_ms
-    else:
-        mine.until_ms = mine.valid_until_ms = max(mine.until_ms, event.until_ms)
-
-
-def _between(held: list[tuple[float, float, bool]], since_ms: float, until_ms: float) -> list[Gap]:
-    gaps, reached, is_released = [], since_ms, True
-    for start, end, is_voluntary in [*sorted(held), (until_ms, until_ms, True)]:
-        if start > reached:
-            gaps.append(Gap(start - reached, not is_released))
-        if end >= reached:
-            reached, is_released = end, is_voluntary
-    return gaps
+    def check(self) -> list[Reign]:
+        """Check overlap and terms, and return the reigns."""
+        return check_reigns(self.reigns)
 
 
 def gather(namespace: str, folder: Path) -> Crowd:
@@ -168,20 +78,8 @@ def gather(namespace: str, folder: Path) -> Crowd:
     kube.apply(*leases(namespace))
     kube.apply(*pods(namespace, folder))
     kube.kubectl("rollout", "status", "statefulset/crowd", "-n", namespace, "--timeout=120s")
-    until_held(crowd, 120.0)
+    crowd.wait_held()
     return crowd
-
-
-def until_held(crowd: Crowd, timeout_s: float) -> None:
-    """Wait until every lease has had a holder within the last second.
-
-    The check uses a time window because some leases are being handed over at any given instant.
-    """
-
-    def all_held() -> bool:
-        return not crowd.neglected(kube.boottime_ms() - 1_000)
-
-    kube.until("every lease is held", all_held, timeout_s, POLL_S)
 
 
 def leases(namespace: str, count: int = LEASES) -> Iterator[dict[str, Any]]:
@@ -191,7 +89,7 @@ def leases(namespace: str, count: int = LEASES) -> Iterator[dict[str, Any]]:
             "apiVersion": "leaderlease.dev/v1alpha1",
             "kind": "LeaderLease",
             "metadata": {"name": f"l{i}", "namespace": namespace},
-            "spec": {"leaseDuration": f"{DURATION_S:g}s", "candidates": {"serviceAccountNames": ["crowd"]}},
+            "spec": {"leaseDuration": f"{kube.DURATION_S:g}s", "candidates": {"serviceAccountNames": ["crowd"]}},
         }
 
 

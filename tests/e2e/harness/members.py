@@ -1,19 +1,12 @@
 """Helpers to inspect, break and wait for the quorum members in the test cluster."""
 
 import contextlib
-import time
 from collections.abc import Iterator
 from typing import Any
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
-from support.promise import Down
 
 POLL_S = 0.5
-ENDING_MS = 10_000
-"""The time within which a force-deleted node exits."""
-DELETED: list[Down] = []
-"""The nodes that this process has deleted with their disks. They count as down, although they may still answer."""
 
 
 def quorum() -> Any:
@@ -43,9 +36,7 @@ def lose_disks(*ordinals: int) -> None:
     If kubectl waited, it could miss the deletion of an object whose name is reused immediately.
     """
     names = [name for i in ordinals for name in (f"pvc/data-leaderlease-node-{i}", f"pod/leaderlease-node-{i}")]
-    began_ms = boottime_ms()
     kube.kubectl("delete", *names, "-n", kube.NAMESPACE, "--grace-period=0", "--force", "--wait=false")
-    DELETED.extend(Down(f"leaderlease-node-{i}", began_ms, boottime_ms() + ENDING_MS) for i in ordinals)
 
 
 def scale_by_hand(replicas: int) -> None:
@@ -55,9 +46,8 @@ def scale_by_hand(replicas: int) -> None:
     kube.until("the operator has undone it", lambda: events("ScaleUndone") - before, poll_s=POLL_S)
 
 
-def until_members(count: int) -> float:
-    """Wait until the quorum has ``count`` healthy members and pods, and return the elapsed seconds."""
-    began = time.monotonic()
+def until_members(count: int) -> None:
+    """Wait until the quorum has ``count`` healthy members and pods."""
 
     def is_done() -> bool:
         status = quorum()["status"]
@@ -66,7 +56,11 @@ def until_members(count: int) -> float:
 
     kube.until(f"the quorum has {count} members", is_done, kube.SETTLE_TIMEOUT_S, POLL_S)
     kube.settle()
-    return round(time.monotonic() - began, 1)
+
+
+def until_replaced(before: set[str]) -> None:
+    """Wait until the quorum has a healthy member that is not in ``before``. The operator first waits for a minute."""
+    kube.until("the member is replaced", lambda: healthy_uids() - before, kube.SETTLE_TIMEOUT_S, POLL_S)
 
 
 @contextlib.contextmanager
@@ -93,5 +87,5 @@ def spread_members() -> None:
         print(f"{name} shares {pod['spec']['nodeName']} with another member, and is replaced on {target}")
         with cordoned([host for host in kube.nodes() if host != target]):
             lose_disks(int(name.rpartition("-")[2]))
-            kube.until("the member is replaced", lambda before=before: healthy_uids() - before, poll_s=POLL_S)
+            until_replaced(before)
             kube.settle()

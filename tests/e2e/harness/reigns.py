@@ -1,160 +1,81 @@
-"""Finds out when each process of an unmodified client-go program led, from its log and from the kernel.
+"""Who led when, and the check of overlap and terms that every scenario ends with.
 
-A reign begins with client-go's line about the acquired lease, at the time that the process gave it. It ends when the
-process has exited: these programs exit when they lose. Neither needs the API server or a change to the pod.
+Each kind of program logs in its own way. ``journal``, ``work``, ``many`` and ``pod_logs`` turn their logs into reigns.
 """
 
-import contextlib
-import itertools
 import math
-import os
-import re
-import select
-import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
-from typing import IO
 
-from e2e.harness import kube
-from support.vanishing import contents, entries
-
-ACQUIRED = re.compile(rb"^(\d{4})-\S+ std\w+ F I(\d{4} [\d:.]+) .*successfully acquired lease", re.IGNORECASE)
-"""A line of the container runtime's log. The groups are the year, and the rest of the time as klog writes it."""
-SIDECAR = "leaderlease"
-POLL_S = 0.05
+from support.checkers.belief import check_belief
+from support.checkers.history import Event, Kind, Violation
+from support.checkers.terms import check_tokens
 
 
-@dataclass
+def boottime_ms() -> float:
+    """Read the clock that this process shares with all pods."""
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
+
+
+@dataclass(slots=True)
 class Reign:
-    """A period in which one process believed that it leads, in seconds since the epoch."""
+    """An uninterrupted period in which one holder acted as the leader, on the clock of ``boottime_ms``.
 
+    Attributes:
+        uid: The UID of the pod.
+        term: 0 if the program does not know its term. A sidecar that restarts can have several reigns in one term.
+        nonce: Distinguishes the holders of a pod that has several.
+        is_lost: The holder reported that it lost the lease. It neither stepped down nor was killed.
+    """
+
+    lease: str
     pod: str
     uid: str
-    has_endpoint: bool
-    since: float
-    until: float = math.inf
+    term: int
+    since_ms: float
+    until_ms: float = math.inf
+    nonce: str = ""
+    is_lost: bool = False
 
 
-def overlaps(reigns: Sequence[Reign]) -> list[tuple[Reign, Reign]]:
-    """Return the pairs of reigns that have an instant in common."""
-    return [(a, b) for a, b in itertools.combinations(reigns, 2) if a.since < b.until and b.since < a.until]
+def check_reigns(read: Callable[[], list[Reign]]) -> list[Reign]:
+    """Check that no two reigns of a lease overlap, that terms increase, and that each term has one holder.
+
+    Args:
+        read: Returns all reigns so far, from logs that may still be written.
+
+    Returns:
+        The reigns that were checked, sorted by start time.
+
+    Raises:
+        Violation: One of these rules is broken, or there is no reign to check.
+    """
+    # The holder can change between the reads of two files. A second read completes the history up to this time.
+    latest_ms = max((one.since_ms for one in read()), default=None)
+    if latest_ms is None:
+        raise Violation("nobody ever led, so there is nothing to check")
+    reigns = sorted((one for one in read() if one.since_ms <= latest_ms), key=lambda one: one.since_ms)
+    beliefs, grants, granted = [], [], {}
+    for number, one in enumerate(reigns):
+        holder = one.nonce or one.uid
+        beliefs.append(Event(one.since_ms, Kind.BELIEVE, one.lease, f"{holder}/{number}", one.term, one.until_ms))
+        if one.term and granted.get(one.lease) != (holder, one.term):
+            granted[one.lease] = (holder, one.term)
+            grants.append(Event(one.since_ms, Kind.BELIEVE, one.lease, holder, one.term))
+    check_belief(beliefs)
+    check_tokens(grants)
+    return reigns
 
 
-def acquired_at(line: bytes) -> float | None:
-    """Return when a process acquired its lease, if this line of its log says so. Containers log in UTC."""
-    found = ACQUIRED.match(line)
-    if found is None:
-        return None
-    return datetime.strptime(f"{found[1].decode()}{found[2].decode()}Z", "%Y%m%d %H:%M:%S.%f%z").timestamp()
-
-
-def process_in(uid: str, word: str) -> int | None:
-    """Return the process of a pod that has ``word`` in its command line."""
-    for pid in kube.processes_of(uid):
-        with contextlib.suppress(OSError):
-            if word.encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
-                return pid
-    return None
-
-
-def _log_folders() -> list[Path]:
-    """Return /var/log/pods as each kubelet sees it."""
-    names = contents(process / "comm" for process in entries(Path("/proc")) if process.name.isdigit())
-    found = [path.parent / "root/var/log/pods" for path, name in names.items() if name == b"kubelet\n"]
-    assert found, "no kubelet runs on this machine's kernel"
-    return found
-
-
-class Reigns:
-    """Follows the logs of the pods whose names begin with ``name``. ``word`` identifies the program's command line."""
-
-    def __init__(self, namespace: str, name: str, word: str) -> None:
-        self.all: list[Reign] = []
-        self._pattern = f"{namespace}_{name}-*/*/*.log"
-        self._word = word
-        self._folders = _log_folders()
-        # An open log stays readable after the kubelet has deleted it.
-        self._logs: dict[Path, IO[bytes]] = {}
-        self._lines: dict[Path, list[bytes]] = {}
-        self._running: dict[int, Reign] = {}
-
-    def current(self) -> Reign | None:
-        """Return the latest reign, unless it has ended."""
-        return next((one for one in self.all[-1:] if one.until == math.inf), None)
-
-    def log(self, pod: str = "", container: str = "") -> str:
-        """Return what the containers have logged in all their runs. An empty name matches all."""
-        return "".join(
-            f"{_pod_of(path)[0]}/{path.parent.name} {line.decode(errors='replace')}"
-            for path, lines in list(self._lines.items())
-            if pod in ("", _pod_of(path)[0]) and container in ("", path.parent.name)
-            for line in lines
-        )
-
-    def poll(self, timeout_s: float) -> None:
-        """Wait for a leader's exit or the timeout, then read the new lines."""
-        for ended in select.select(list(self._running), [], [], timeout_s)[0]:
-            self._running.pop(ended).until = time.time()
-            os.close(ended)
-        for folder in self._folders:
-            with contextlib.suppress(FileNotFoundError):  # the kubelet removes a pod's folder
-                for path in set(folder.glob(self._pattern)) - set(self._logs):
-                    self._logs[path] = path.open("rb")
-        for path, file in self._logs.items():
-            for line in file.readlines():
-                if not line.endswith(b"\n"):
-                    file.seek(-len(line), os.SEEK_CUR)
-                    break
-                self._lines.setdefault(path, []).append(line)
-                if (since := acquired_at(line)) is not None:
-                    self._begin(path, since)
-
-    def close(self) -> None:
-        """Close the logs, and stop waiting for processes."""
-        for file in self._logs.values():
-            file.close()
-        for running in self._running:
-            os.close(running)
-
-    def _begin(self, path: Path, since: float) -> None:
-        pod, uid = _pod_of(path)
-        reign = Reign(pod, uid, has_endpoint=path.parent.with_name(SIDECAR).exists(), since=since)
-        pid = process_in(uid, self._word)
-        try:
-            if pid is None:
-                raise ProcessLookupError
-            self._running[os.pidfd_open(pid)] = reign
-        except ProcessLookupError:
-            reign.until = time.time()
-        self.all.append(reign)
-
-
-def _pod_of(log: Path) -> tuple[str, str]:
-    _, name, uid = log.parents[1].name.split("_")
-    return name, uid
-
-
-@contextlib.contextmanager
-def following(namespace: str, name: str, word: str) -> Iterator[Reigns]:
-    """Record reigns during the block, and check afterwards that there were some and that none overlap."""
-    reigns, done = Reigns(namespace, name, word), threading.Event()
-
-    def follow() -> None:
-        while not done.is_set():
-            reigns.poll(POLL_S)
-
-    thread = threading.Thread(target=follow, name=f"reigns of {name}")
-    thread.start()
-    try:
-        yield reigns
-        assert thread.is_alive(), "the logs were not followed to the end"
-    finally:
-        done.set()
-        thread.join()
-        reigns.poll(0)
-        reigns.close()
-    assert reigns.all, f"{namespace}/{name} never had a leader: there was nothing to check"
-    assert overlaps(reigns.all) == []
+def new_lines(folder: Path, offsets: dict[Path, int], pattern: str = "*.jsonl") -> Iterator[tuple[Path, bytes]]:
+    """Yield the complete lines of each log after its offset, and advance the offset."""
+    for path in sorted(folder.glob(pattern)):
+        with path.open("rb") as file:
+            file.seek(offsets.get(path, 0))
+            data = file.read()
+        complete = data[: data.rfind(b"\n") + 1]
+        offsets[path] = offsets.get(path, 0) + len(complete)
+        for line in complete.splitlines():
+            yield path, line

@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from e2e.harness import audit, kube
-from e2e.harness.reigns import Reign, Reigns, process_in
+from e2e.harness.pod_logs import Follower, process_in
+from e2e.harness.reigns import Reign
 from e2e.harness.turns import once
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, LABEL_SEALED
 
@@ -67,7 +68,7 @@ class Controller:
     namespace: str
     name: str
     lease: str
-    reigns: Reigns
+    reigns: Follower
 
     def kubectl(self, *arguments: str) -> str:
         """Run kubectl in the controller's namespace."""
@@ -113,7 +114,8 @@ class Controller:
 
         def look() -> Reign | None:
             found = self.reigns.current()
-            return found if found and found is not after and has_endpoint in (None, found.has_endpoint) else None
+            is_new = found is not None and found is not after
+            return found if is_new and has_endpoint in (None, self.reigns.has_endpoint(found)) else None
 
         found = kube.until(f"{self.name} has a leader, with endpoint: {has_endpoint}", look, ELECTION_TIMEOUT_S)
         assert found is not None
@@ -121,7 +123,8 @@ class Controller:
 
     def gap_before(self, reign: Reign) -> float:
         """Return for how many seconds nobody led before ``reign``."""
-        return round(reign.since - max(one.until for one in self.reigns.all if one.since < reign.since), 2)
+        ended_ms = max(one.until_ms for one in self.reigns.all if one.since_ms < reign.since_ms)
+        return round((reign.since_ms - ended_ms) / 1000, 2)
 
     def sealed(self) -> Mapping[str, str]:
         """Return the condition Sealed of the LeaderLease, or an empty mapping."""
@@ -172,13 +175,6 @@ def lose_pod(controller: Controller, reign: Reign) -> None:
     os.kill(endpoint_of(reign), signal.SIGSTOP)
     controller.kubectl("delete", "pod", reign.pod, "--force", "--grace-period=0", "--wait=false")
     kube.kill_processes(reign.uid)
-
-
-def memory_mib(pid: int) -> dict[str, float]:
-    """Return the resident memory of a process, its peak, and the part that it shares with no file."""
-    fields = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
-    names = {"resident": "VmRSS", "peak": "VmHWM", "anonymous": "RssAnon"}
-    return {name: round(int(fields[key].split()[0]) / 1024, 1) for name, key in names.items()}
 
 
 def container(controller: Controller) -> dict[str, Any]:

@@ -1,8 +1,9 @@
-"""Evaluates a scenario as users would: from the application's work log and from requests, never from the sidecar."""
+"""Evaluates a scenario as users would: from the application's work log and from requests."""
 
 import contextlib
 import json
 import os
+import re
 import signal
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,10 +13,12 @@ from typing import Any
 import yaml
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
+from e2e.harness.reigns import Reign, boottime_ms, check_reigns, new_lines
+from leaderlease.client.core.campaign import LATE
 
 IMAGE = {"image": f"{kube.IMAGES['agent']}:{kube.TAG}", "imagePullPolicy": "Never"}
 COMMAND = ["python3", "-u", "/app/app.py"]
+WITH_LOCK = ["flock", "-s", "-F", "$(LEADERLEASE_LOCK_FILE)", *COMMAND]
 PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1}
 SERVICE = {"name": "app-leader", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
 STEADY_REQUESTS = 30
@@ -28,11 +31,6 @@ def _shared(folder: Path) -> Json:
     folder.mkdir(exist_ok=True)
     folder.chmod(0o777)
     return {"name": "journal", "hostPath": {"path": str(folder), "type": "Directory"}}
-
-
-def _lines(path: Path) -> list[Json]:
-    """Return the complete lines of a log."""
-    return [json.loads(line) for line in path.read_text().split("\n")[:-1]] if path.exists() else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,15 +51,6 @@ class Job:
         return max(self.began_ms, self.worked_ms, self.ended_ms)
 
 
-def overlap_ms(jobs: list[Job]) -> float:
-    """Return the longest overlap of two jobs. ``jobs`` must be sorted by start time."""
-    longest, busy_until = 0.0, 0.0
-    for job in jobs:
-        longest = max(longest, min(busy_until, job.ended_ms or busy_until) - job.began_ms)
-        busy_until = max(busy_until, job.last_ms)
-    return longest
-
-
 class Work:
     """A test application that consists of the lease ``app`` and pods that run ``programs/worker.py``."""
 
@@ -69,6 +58,9 @@ class Work:
         self.space = space
         self.folder = folder
         self._volume = _shared(folder)
+        self._jobs: dict[tuple[str, float], Job] = {}
+        self._read: dict[Path, int] = {}
+        self._may_be_lost: set[int] = set()
 
     def kubectl(self, *arguments: str) -> str:
         """Run kubectl in the namespace."""
@@ -78,7 +70,7 @@ class Work:
         """Return the manifest of an object in the scenario's namespace."""
         return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name, "namespace": self.space}, **fields}
 
-    def declare(self, duration: str = "3s", **spec: Any) -> None:
+    def declare(self, duration: str = f"{kube.DURATION_S:g}s", **spec: Any) -> None:
         """Apply the manifests for the LeaderLease and the worker program."""
         spec = {"leaseDuration": duration, "candidates": {"podSelector": {"matchLabels": {"app": "app"}}}, **spec}
         kube.apply(
@@ -151,8 +143,10 @@ class Work:
 
     def jobs(self) -> list[Job]:
         """Return all jobs, sorted by start time."""
-        lines = (Job(**line) for path in self.folder.glob("*.work") for line in _lines(path))
-        return sorted({(job.uid, job.began_ms): job for job in lines}.values(), key=lambda job: job.began_ms)
+        for _, line in new_lines(self.folder, self._read, "*.work"):
+            job = Job(**json.loads(line))
+            self._jobs[job.uid, job.began_ms] = job
+        return sorted(self._jobs.values(), key=lambda job: job.began_ms)
 
     def next_job(self, *, after: Job | None = None, since_ms: float = 0.0) -> Job:
         """Wait for the first job whose term is higher than that of the job ``after``, and return it.
@@ -182,19 +176,32 @@ class Work:
                 os.kill(pid, number)
         return sent_ms
 
+    def reigns(self) -> list[Reign]:
+        """Return a reign for each job. It ends when the job last showed that it was running."""
+        return [
+            Reign(f"{self.space}/app", job.pod, job.uid, job.term, job.began_ms, job.last_ms) for job in self.jobs()
+        ]
+
     def check(self) -> None:
-        """Assert that work was done, by one pod at a time, and that terms never decreased."""
-        jobs = self.jobs()
-        assert jobs, "no pod ever worked"
-        assert overlap_ms(jobs) == 0, "two pods worked at the same time"
-        assert [job.term for job in jobs] == sorted(job.term for job in jobs)
+        """Check that work was done, by one pod at a time, and that terms never decreased."""
+        check_reigns(self.reigns)
+
+    def may_lose(self, job: Job) -> None:
+        """Allow the leader that runs ``job`` to lose its lease to the fault that follows."""
+        self._may_be_lost.add(job.term)
+
+    def check_losses(self, sidecars: str) -> None:
+        """Check in the log of the sidecars that no leader lost its lease unless ``may_lose`` allowed that."""
+        assert "elected, term" in sidecars, "the log of the sidecars shows no leader, so there is nothing to check"
+        lost = {int(term) for term in re.findall(rf"term (\d+) was lost: {LATE}", sidecars)} - self._may_be_lost
+        assert not lost, f"the terms {sorted(lost)} were lost:\n{sidecars}"
 
 
 class Caller:
     """A pod that sends 20 requests a second, each on a new connection, without retries. Only 200 is a success."""
 
     def __init__(self, space: str, folder: Path, service: str = "app-leader:80") -> None:
-        self._log = folder / "requests.jsonl"
+        self._folder = folder
         name, _, port = service.partition(":")
         variables = {"SERVICE": f"{name}.{space}.svc.cluster.local.:{port}", "JOURNAL": "/journal"}
         container = {
@@ -215,7 +222,8 @@ class Caller:
 
     def answers(self, since_ms: float) -> list[str]:
         """Return the response bodies in request order, with an empty string for each failure."""
-        return [one["who"] for one in sorted(_lines(self._log), key=lambda one: one["at"]) if one["at"] > since_ms]
+        lines = (json.loads(line) for _, line in new_lines(self._folder, {}, "requests.jsonl"))
+        return [one["who"] for one in sorted(lines, key=lambda one: one["at"]) if one["at"] > since_ms]
 
     def wait_steady(self) -> str:
         """Wait until ``STEADY_REQUESTS`` new requests succeed in a row, and return the last response body."""
@@ -239,8 +247,3 @@ def example(name: str, space: str) -> list[Json]:
     for body in bodies:
         body["metadata"]["namespace"] = space
     return bodies
-
-
-def load() -> float:
-    """Return the machine's one-minute load average, which is reported with every measurement."""
-    return round(os.getloadavg()[0], 1)

@@ -10,19 +10,17 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.report import Report
 from release.locks import locked
 from support.documented import commands, kubernetes_command, shown, type_in
 from support.make import make
 from support.manual import DOCS
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("s01_as_documented")]
+pytestmark = [pytest.mark.alone, pytest.mark.xdist_group("as_documented")]
 
 SPACE = "shop"
 """The namespace used in the manual."""
 REGISTRY = "registry.example.com/team"
 ROLE = "leaderlease.dev/role"
-READY_S = 60.0
 KEPT = {
     "CustomResourceDefinition": "with all LeaderLeases",
     "PersistentVolumeClaim": "with the promises of the nodes",
@@ -93,7 +91,7 @@ def elect_with_release(folder: Path) -> None:
     kube.dismiss(SPACE)
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_manifests_install_and_uninstall_cleanly_without_helm(blank: None) -> None:
     apply_manifests("kubectl apply -k manifests/")
     delete = "kubectl delete -k manifests/"
@@ -102,7 +100,7 @@ def test_manifests_install_and_uninstall_cleanly_without_helm(blank: None) -> No
     assert kube.all_objects(kube.MINE) == set()
 
 
-@pytest.mark.variant
+@pytest.mark.slow
 def test_the_manifest_of_a_release_installs_elects_and_uninstalls(blank: None, download: Path) -> None:
     apply_manifests("kubectl apply -f install.yaml", download)
     elect_with_release(download)
@@ -111,7 +109,7 @@ def test_the_manifest_of_a_release_installs_elects_and_uninstalls(blank: None, d
     assert kube.all_objects(kube.MINE) == set()
 
 
-@pytest.mark.variant
+@pytest.mark.slow
 def test_the_chart_of_a_release_elects_with_exactly_the_locked_packages(blank: None, download: Path) -> None:
     type_in(shown("install.md", "SHA256SUMS"), download)
     elect_with_release(download)
@@ -137,6 +135,7 @@ def test_new_leader_is_elected_after_leader_pod_is_deleted(first_steps: int) -> 
     assert (answer["leader"], answer["term"]) == (after["holder"]["podName"], after["term"])
 
 
+@pytest.mark.slow
 def test_runbook_commands_exit_with_expected_codes(first_steps: int) -> None:
     kube.kill_processes(kube.get("pod", "leaderlease-node-2", "-n", kube.NAMESPACE)["metadata"]["uid"])
     kube.until("it was started again, so it has a log of before", lambda: restarts("leaderlease-node-2") > 0)
@@ -152,6 +151,7 @@ def test_runbook_commands_exit_with_expected_codes(first_steps: int) -> None:
     assert not failed, "\n\n".join(failed)
 
 
+@pytest.mark.slow
 def test_documented_commands_for_upgrading_and_reading_the_cluster_uid_succeed(first_steps: int) -> None:
     """Tools that render the chart themselves need the cluster UID."""
     assert kube.get("leaderquorum", "default")["spec"]["clusterUID"] in type_in(
@@ -160,13 +160,13 @@ def test_documented_commands_for_upgrading_and_reading_the_cluster_uid_succeed(f
     type_in(shown("upgrade.md", "helm upgrade"))
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_documented_command_for_raising_terms_works_through_the_plugin(first_steps: int) -> None:
     # A real compaction would change the terms of the scenarios that run beside this one.
     assert "a compaction is possible" in type_in(kubernetes_command("fencing.md", "--above").strip() + " --dry-run")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 def test_ca_added_by_rotation_stays_trusted_after_helm_rollback(first_steps: int) -> None:
     """The first step of a CA rotation adds a second trusted CA. The leader keeps its lease throughout."""
 
@@ -185,7 +185,7 @@ def test_ca_added_by_rotation_stays_trusted_after_helm_rollback(first_steps: int
     assert (trusted(), lease()["term"]) == (2, before["term"])
 
 
-def test_terms_keep_increasing_after_uninstall_and_reinstall(first_steps: int, report: Report) -> None:
+def test_terms_keep_increasing_after_uninstall_and_reinstall(first_steps: int) -> None:
     """Uninstalling leaves only CRDs, PersistentVolumeClaims and Secrets, so the nodes restart on the same disks."""
     before = lease()["term"]
     kube.uninstall()
@@ -193,11 +193,10 @@ def test_terms_keep_increasing_after_uninstall_and_reinstall(first_steps: int, r
     print("left over:", sorted(left))
     assert {kind for kind, _ in left} <= KEPT.keys()
 
-    took = kube.install()
+    kube.install()
     kube.settle()
     kube.until("the example goes on", lambda: lease()["term"] > before, 60)
     kube.kubectl("wait", "ll/billing", "-n", SPACE, "--for=condition=Ready", "--timeout=60s")
-    report.add("1 install", seconds=round(took, 1), bound=READY_S, kept=sorted(map(list, left)))
 
 
 def lease() -> dict[str, Any]:

@@ -17,14 +17,13 @@ from e2e.harness import kube, stock
 from e2e.harness.audit import Call, Right
 from e2e.harness.kube import App
 from e2e.harness.members import scale_by_hand
-from e2e.harness.report import Report
 from leaderlease.controller.actions import Apply
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.quorums.record import Member, Record
 from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, LABEL_RECORD_OF, plan_store
 from support.prerequisites import require
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.xdist_group("audit"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.xdist_group("audit")]
 
 PORTS = [{"name": "http", "port": 80, "targetPort": 8080}]
 SECOND = "audited"
@@ -67,10 +66,10 @@ def audit(log: None, installed: None, tmp_path_factory: pytest.TempPathFactory) 
     began = audit_log.now()
     with kube.namespace(f"e2e-audit-{stamp}") as space:
         app = kube.deploy(
-            space, tmp_path_factory.mktemp("audit"), 3.0, spec={"leaderService": {"name": "first", "ports": PORTS}}
+            space, tmp_path_factory.mktemp("audit"), spec={"leaderService": {"name": "first", "ports": PORTS}}
         )
         exercise(app)
-        app.journal.check()
+        app.check()
         bodies = audit_log.objects(kube.RELEASE, kube.NAMESPACE)
         accounts, rights = audit_log.accounts(bodies, kube.NAMESPACE), audit_log.rights(bodies)
     with kube.namespace(f"e2e-{SECOND}-{stamp}") as space:
@@ -95,11 +94,11 @@ def exercise(app: App) -> None:
 
     successor = next(pod["metadata"]["name"] for pod in app.pods() if pod["metadata"]["name"] != leader.pod)
     hand_over(app, leader.pod, successor)
-    after = app.journal.next_reign(leader.term, 30)
+    after = app.journal.next_reign(leader.term)
     assert after.pod == successor
     kube.until("the Service follows", lambda: app.backends("first") == [after.uid])
 
-    app.patch({"leaderService": {"name": "first", "ports": [{**PORTS[0], "port": 81}]}, "leaseDuration": "4s"})
+    app.patch({"leaderService": {"name": "first", "ports": [{**PORTS[0], "port": 81}]}, "leaseDuration": "16s"})
     kube.until("the Service is changed", lambda: ports(app, "first") == [81])
     app.patch({"leaderService": {"name": "second", "ports": PORTS}})
     kube.until("the other Service is there", lambda: app.backends("second") == [after.uid])
@@ -218,7 +217,7 @@ def leave_record() -> None:
 def install_second(space: str) -> None:
     """Install a second Helm release, run an election, and trigger the certificate job and the host checks."""
     leave_record()
-    node = {"nodeSelector": {"kubernetes.io/hostname": kube.nodes()[0]}, "minReadySeconds": 1}
+    node = {"nodeSelector": {"kubernetes.io/hostname": kube.nodes()[0]}}
     values = {**SECOND_VALUES, "node": node, "operator": {"replicas": 1, "watchNamespaces": [space]}}
     kube.run(
         *("helm", "install", SECOND, str(kube.CHART), "-n", space, "--wait", "--timeout", "180s", "-f", "-"),
@@ -250,7 +249,7 @@ def test_every_api_request_is_allowed_by_chart_rbac_rules(audit: Audit) -> None:
     assert sorted(foreign) == []
 
 
-def test_every_rbac_permission_is_used(audit: Audit, report: Report) -> None:
+def test_every_rbac_permission_is_used(audit: Audit) -> None:
     """A permission counts as used if its component used it in either of the two Helm releases."""
     used = {kind(right) for right in audit.rights for call in audit.calls for v in call.verbs if right.allows(call, v)}
     # Only OpenShift checks this permission.
@@ -258,7 +257,6 @@ def test_every_rbac_permission_is_used(audit: Audit, report: Report) -> None:
     if not stock.can_seal():
         asked.remove(("operator", "leaderlease.dev/leaderleases", "patch"))  # for the finalizer of a seal
     unused = sorted(asked - used)
-    report.add("RBAC", calls=len(audit.calls), rights=len({kind(right) for right in audit.rights}), unused=unused)
     assert unused == []
 
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.journal import Line, boottime_ms
+from e2e.harness.journal import Line
 from e2e.harness.kube import App, Deploy
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 from support import aging
 
 CONDITION = "CertificateExpiresSoon"
@@ -20,7 +20,7 @@ LEFT_S = 150
 HERE = ("-n", kube.NAMESPACE)
 CAS = ("secret/leaderlease-node-ca", "secret/leaderlease-webhook-ca")
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 
 def secret(name: str) -> Any:
@@ -99,8 +99,8 @@ def restored(space: str) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("restored")
-def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: Deploy, report: Report) -> None:
-    app = deploy(10.0)
+def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: Deploy) -> None:
+    app = deploy()
     leader, began = app.leader(), boottime_ms()
     patch(CRON_JOB, {"spec": {"suspend": True}})
     kube.upgrade("--set", "tls.selfSigned.schedule=* * * * *")
@@ -116,11 +116,9 @@ def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: De
     events = kube.get("events", "-n", "default", "--field-selector", f"reason={CONDITION}")
     assert {one["type"] for one in events} == {"Warning"}
 
-    resumed = time.monotonic()
     patch(CRON_JOB, {"spec": {"suspend": False}})
     ends = lambda: [aging.certificate(secret(f"{kind}-tls")).not_valid_after_utc for kind in aging.LEAVES]  # noqa: E731
     kube.until("the CronJob renews", lambda: min(ends()).timestamp() > time.time() + 364 * 86_400, poll_s=1)
-    renewed_s = time.monotonic() - resumed
     kube.until("the warning ends", lambda: remount() or kube.quorum_condition(CONDITION) == "", 180, poll_s=3)
     kube.sleep_until(expires)
     assert_new_pod_joins(app, leader, began)
@@ -131,14 +129,13 @@ def test_certificates_are_renewed_without_helm_and_survive_a_rollback(deploy: De
     kube.roll_back(first)
     assert in_secrets() == renewed
     assert_new_pod_joins(app, leader, began)
-    report.add("22 certificates", renewed_s=round(renewed_s, 1), leases_lost=0)
 
 
 @pytest.mark.usefixtures("restored")
-def test_rotated_ca_certificates_survive_helm_rollback(deploy: Deploy, report: Report) -> None:
+def test_rotated_ca_certificates_survive_helm_rollback(deploy: Deploy) -> None:
     finish_replacement()  # a rotation started by another scenario would delay the new one
     remount()
-    app = deploy(10.0)
+    app = deploy()
     leader, began = app.leader(), boottime_ms()
     kube.upgrade()
     first, old = kube.current_revision(), in_secrets()
@@ -152,8 +149,7 @@ def test_rotated_ca_certificates_survive_helm_rollback(deploy: Deploy, report: R
     assert_new_pod_joins(app, leader, began)
 
     kube.upgrade()
-    rollback_s = kube.roll_back(first)
+    kube.roll_back(first)
     assert in_secrets() == replaced
     assert bundles() == {replaced["webhook-tls"]["ca.crt"]}
     assert_new_pod_joins(app, leader, began)
-    report.add("22 CAs", rollback_s=round(rollback_s, 1), leases_lost=0)

@@ -8,7 +8,7 @@ import pytest
 
 from e2e.harness import kube
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 NAME = "extras"
 TEXT = 'it\'s: "1"\n# 2'
@@ -51,14 +51,13 @@ def values(space: str) -> dict[str, Any]:
         "readinessProbe": {"tcpSocket": {"port": 8000}, "periodSeconds": 1},
         "volumeMounts": [SHARED],
     }
-    usual = kube.values()
     return {
-        **usual,
+        **kube.values(),
         "fullnameOverride": NAME,
         "quorum": {"name": NAME},
         "crds": {"enabled": False},
         "webhook": {"enabled": False},
-        "node": {**usual["node"], **both, "extraArgs": ["--auto-declare"], "extraContainers": [candidate]},
+        "node": {**both, "extraArgs": ["--auto-declare"], "extraContainers": [candidate]},
         "operator": {
             **both,
             "replicas": 1,
@@ -103,7 +102,6 @@ def test_extra_values_work_in_real_pods(space: str) -> None:
     assert kube.kubectl("exec", "-n", space, node, "--", "python3", "-c", fetch) == "200\n"
 
 
-@pytest.mark.nightly
 def test_rollback_removes_an_extra_container_that_crashes(space: str) -> None:
     given = values(space)
     upgrade(space, given, "--wait")

@@ -4,8 +4,6 @@ import pytest
 
 from e2e.harness import kube
 
-pytestmark = pytest.mark.e2e
-
 DNS_QUESTION = """
 import socket, struct
 name = b"".join(bytes([len(part)]) + part for part in b"kubernetes.default.svc.cluster.local.".split(b"."))
@@ -31,6 +29,7 @@ def test_member_volume_is_pinned_to_its_host(installed: None) -> None:
         assert term["matchExpressions"][0]["values"] == [pod["spec"]["nodeName"]]
 
 
+@pytest.mark.slow
 def test_volume_without_node_affinity_is_bound_and_then_deleted_with_its_claim(space: str) -> None:
     size = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     spec = {"storageClassName": kube.MOVABLE, **size}
@@ -42,6 +41,7 @@ def test_volume_without_node_affinity_is_bound_and_then_deleted_with_its_claim(s
     kube.until("the volume is deleted", lambda: not kube.get("pv", name))
 
 
+@pytest.mark.slow
 def test_dns_answers_are_cached(installed: None) -> None:
     """The TTL of a cached DNS answer counts down from 30 s."""
     ask = ("exec", kube.OPERATOR, "-n", kube.NAMESPACE, "--", "python3", "-c", DNS_QUESTION)

@@ -4,14 +4,11 @@ import pytest
 
 from e2e.harness import kube
 from e2e.harness.members import pod_uids, quorum, until_members
-from e2e.harness.report import Report
 from support.documented import kubernetes_command, type_in
 
 pytestmark = [
-    pytest.mark.e2e,
     pytest.mark.alone,
-    pytest.mark.nightly,
-    pytest.mark.timeout(900),
+    pytest.mark.slow,
     pytest.mark.usefixtures("leader_stays"),
 ]
 
@@ -36,15 +33,14 @@ def test_atomic_upgrade_to_a_missing_image_fails_and_rolls_back() -> None:
     assert any("leaderlease-node-2 cannot start (ErrImageNeverPull)" in one["message"] for one in found)
 
 
-def test_helm_and_kubectl_wait_until_upgraded_nodes_are_ready(report: Report) -> None:
+def test_helm_and_kubectl_wait_until_upgraded_nodes_are_ready() -> None:
     before = pod_uids()
-    canary_s = kube.upgrade("--set=node.logLevel=warning,node.updateStrategy.partition=2")
+    kube.upgrade("--set=node.logLevel=warning,node.updateStrategy.partition=2")
     assert (counts(), pod_uids()[:2]) == ((1, 3), before[:2])
     kube.run("helm", *kube.UPGRADE, *WHERE, "--set=node.updateStrategy.partition=0")
     assert counts()[0] < 3, "without --wait, Helm does not wait"
     type_in(kubernetes_command("upgrade.md", "rollout status"))
     assert counts() == (3, 3)
-    report.add("22 canary", seconds=round(canary_s, 1))
 
 
 def test_helm_rollback_reverts_quorum_resize() -> None:

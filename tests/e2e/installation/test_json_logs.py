@@ -14,7 +14,7 @@ from e2e.harness import kube
 from leaderlease.controller.quorums.record_object import LABEL_RECORD_OF
 from support.json_logs import Record, having, records
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 RELEASE = "logged"
 SURVIVOR, KILLED = f"{RELEASE}-node-0", f"{RELEASE}-node-2"
@@ -66,7 +66,7 @@ def system(space: str, spaces: list[str], tmp_path: Path) -> Iterator[str]:
         "images": kube.values()["images"],
         "crds": {"enabled": False},
         "quorum": {"name": RELEASE},
-        "node": {**kube.values()["node"], "logLevel": "debug"},
+        "node": {"logLevel": "debug", "persistence": {"fixOwner": True}},  # its init container logs, too
         "operator": {"logLevel": "debug", "watchNamespaces": [space, name]},
         "webhook": {
             "defaults": {"log-level": "debug"},
@@ -94,11 +94,11 @@ def test_every_log_line_is_json(system: str, space: str, tmp_path: Path) -> None
     first, active = app.leader(), active_operator(system)
     # Kubernetes does not promise to keep the log of a killed container.
     sidecars, chart = logs(space), logs(system)
-    second, _ = app.crash(first)
+    second = app.crash(first)
     crash(system, KILLED, active["holder"])
     successor = kube.until("the failover", lambda: (one := active_operator(system))["term"] > active["term"] and one)
     app.wait_ready(2)
-    app.journal.check()
+    app.check()
 
     sidecars += logs(space)
     chart += logs(system)

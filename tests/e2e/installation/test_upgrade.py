@@ -13,15 +13,15 @@ import pytest
 import yaml
 
 from e2e.harness import kube
-from e2e.harness.journal import Line, boottime_ms
+from e2e.harness.journal import Line
 from e2e.harness.kube import App, Deploy
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 from support.releases import RELEASES, Release, unpack
 
 PARTS_MIN = 5
 """The minimum number of node and operator pods."""
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 
 @dataclass(frozen=True)
@@ -73,41 +73,32 @@ def previous(installed: None, release: Release) -> Iterator[Chart]:
         kube.settle()
 
 
-def test_leader_keeps_lease_during_upgrade_and_rollback(
-    release: Release, previous: Chart, deploy: Deploy, report: Report
-) -> None:
+def test_leader_keeps_lease_during_upgrade_and_rollback(release: Release, previous: Chart, deploy: Deploy) -> None:
     """The upgrade and the rollback each replace every node and operator pod."""
     present, before = chart(kube.CHART), kube.current_revision()
     assert present.version != previous.version
     assert_runs(previous)
-    app = deploy(3.0)
+    app = deploy()
     lease = app.leaderlease()
 
     leader, began = app.leader(), boottime_ms()
-    upgrade_s = kube.install()
+    kube.install()
     kube.settle()
     assert_runs(present)
     assert_goes_on(app, leader, began)
 
     app.force_delete(leader.pod)
-    after = app.journal.next_reign(leader.term, app.duration_s + 10)
+    after = app.journal.next_reign(leader.term)
     kube.until("the status shows it", lambda: app.status().get("term") == after.term)
     app.wait_ready()
 
     leader, began = app.leader(), boottime_ms()
-    rollback_s = kube.roll_back(before)
+    kube.roll_back(before)
     kube.settle()
     assert_runs(previous)
     assert_goes_on(app, leader, began)
     kept = app.leaderlease()
     assert (kept["metadata"]["uid"], kept["spec"]) == (lease["metadata"]["uid"], lease["spec"])
-    report.add(
-        f"upgrade from {release}",
-        present=present.version,
-        leases_lost=0,
-        upgrade_s=round(upgrade_s, 1),
-        rollback_s=round(rollback_s, 1),
-    )
 
 
 def assert_runs(expected: Chart) -> None:

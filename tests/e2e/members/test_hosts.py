@@ -1,7 +1,6 @@
 """Installations on different volume types: draining each host in turn, and volumes that ignore fsGroup."""
 
 import contextlib
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -9,13 +8,11 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
 from e2e.harness.members import events
-from e2e.harness.promise import watching
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 from support.documented import type_in
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 WHERE = ("-n", kube.NAMESPACE)
 INSTALL = ("upgrade", "--install", kube.RELEASE, str(kube.CHART), "--create-namespace")
@@ -60,19 +57,15 @@ def is_spread() -> bool:
 
 
 @pytest.mark.parametrize("storage_class", ["", kube.MOVABLE], ids=["bound", "movable"])
-def test_lease_stays_available_after_host_drains_and_host_loss(
-    storage_class: str, tmp_path: Path, report: Report
-) -> None:
+def test_lease_stays_available_after_host_drains_and_host_loss(storage_class: str, tmp_path: Path) -> None:
     kube.helm(*INSTALL, f"--set=node.persistence.storageClassName={storage_class}")
     assert sorted(hosts()) == sorted(kube.nodes())
     moved = events("NodeMoved")
-    with kube.namespace(f"e2e-drains-{storage_class or 'bound'}") as space, watching() as watch:
+    with kube.namespace(f"e2e-drains-{storage_class or 'bound'}") as space:
         app = kube.deploy(space, tmp_path / "app")
         for host in kube.nodes():
             kube.drain(host)
-        began = time.monotonic()
         kube.until("the nodes are spread", is_spread, kube.SETTLE_TIMEOUT_S, poll_s=0.5)
-        report.add(f"23 spread after drains, {storage_class or 'bound'}", seconds=round(time.monotonic() - began, 1))
         assert bool(events("NodeMoved") - moved) == bool(storage_class)
         kube.settle()
         app.wait_ready()
@@ -81,11 +74,10 @@ def test_lease_stays_available_after_host_drains_and_host_loss(
         # The leader's host, unless all candidates are there.
         host = max(kube.nodes(), key=lambda one: (set(places.values()) != {one}, places[leader.uid] == one))
         with kube.broken(("node", "kill", host), ("node", "start", host)):
-            after_ms = boottime_ms() + 2 * app.duration_s * 1000
+            after_ms = boottime_ms() + 2 * kube.DURATION_S * 1000
             kube.until("a pod leads without that host", lambda: app.leader().at > after_ms)
             assert (app.leader().term == leader.term) == (host != leader.node)
-        app.journal.check()
-        watch.weigh(app.holdings()).check()
+        app.check()
         kube.settle()
     kube.forget([space])
 
@@ -112,9 +104,7 @@ def volumes_of_root(folder: Path) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("tool", ["helm", "kubectl"])
-def test_command_suggested_in_the_status_fixes_a_volume_that_ignores_fsgroup(
-    tool: str, tmp_path: Path, report: Report
-) -> None:
+def test_command_suggested_in_the_status_fixes_a_volume_that_ignores_fsgroup(tool: str, tmp_path: Path) -> None:
     def advice() -> str:
         conditions = status().get("conditions") or ()
         return next((one["message"] for one in conditions if one["reason"] == "VolumeNotWritable"), "")
@@ -124,9 +114,7 @@ def test_command_suggested_in_the_status_fixes_a_volume_that_ignores_fsgroup(
             kube.run("helm", *INSTALL, *WHERE)
         else:
             kube.kubectl("apply", "--validate=warn", "-k", str(kube.ROOT / "manifests"))
-        began = time.monotonic()
         command = kube.until("the LeaderQuorum names the cause", advice, poll_s=0.5).partition("To fix it: ")[2]
-        report.add(f"23 fsGroup is named, {tool}", seconds=round(time.monotonic() - began, 1))
         assert command.startswith(tool)
         type_in(command)
         kube.settle()

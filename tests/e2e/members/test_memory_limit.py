@@ -12,8 +12,7 @@ import pytest
 import leaderlease
 from e2e.harness import kube
 from e2e.harness.access import authority, issued, nodes
-from e2e.harness.journal import boottime_ms
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
 from leaderlease.load.raw_load import RawSession
 from leaderlease.open_files import raise_limit
@@ -23,7 +22,7 @@ from leaderlease.wire.tls_dial import dial_options
 from support.mirror import series
 from support.waiting import until_async
 
-pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.alone, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 SESSIONS_MIN = 10_000
 SESSIONS_MAX = 20_000
@@ -77,8 +76,8 @@ def containers() -> list[str]:
     return [one["containerID"] for pod in pods for one in pod["status"]["containerStatuses"]]
 
 
-async def test_full_node_refuses_clients_and_keeps_running(deploy: kube.Deploy, report: Report, tmp_path: Path) -> None:
-    app = deploy(3.0)
+async def test_full_node_refuses_clients_and_keeps_running(deploy: kube.Deploy, tmp_path: Path) -> None:
+    app = deploy()
     context, token = tls.client_context(None, None, authority(tmp_path)), issued(app)
     full, other, _ = nodes()
     leader, began, running = app.leader(), boottime_ms(), containers()
@@ -91,7 +90,7 @@ async def test_full_node_refuses_clients_and_keeps_running(deploy: kube.Deploy, 
             assert client.endpoint == other
             assert await client.verify(app.lease, leader.term)
         assert all(session.is_open for session in sessions)
-        report.add("35 memory limit", sessions=len(sessions))
+        print(f"admitted sessions: {len(sessions)}")
 
     await until_async(lambda: metric(full, "leaderlease_sessions") < len(sessions) / 2)
     async with leaderlease.connect([full], tls=context, token=token) as client:

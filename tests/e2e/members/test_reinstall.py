@@ -10,17 +10,15 @@ from typing import Any
 import pytest
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
 from e2e.harness.kube import App, Deploy
 from e2e.harness.members import events, lose_disks, pod_uids, quorum, until_members
-from e2e.harness.report import Report
+from e2e.harness.reigns import boottime_ms
 from support.documented import type_in
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 ERA_BITS = 40
 WHERE = ("-n", kube.NAMESPACE)
-PATIENCE_S = 180.0
 FALSE_REPORTS = ("MemberLost", "MemberReplaced", "QuorumResized")
 
 
@@ -35,22 +33,20 @@ def delete_namespace() -> None:
     kube.kubectl("delete", "namespace", kube.NAMESPACE)
 
 
-def install(release: str = kube.RELEASE, **node: Any) -> float:
-    """Install a Helm release, and return the elapsed time in seconds."""
+def install(release: str = kube.RELEASE, **node: Any) -> None:
+    """Install a Helm release with these values for the nodes."""
     given = kube.values()
     given["node"] |= node
-    return kube.helm("install", release, str(kube.CHART), "--create-namespace", "-f", "-", given=given)
+    kube.helm("install", release, str(kube.CHART), "--create-namespace", "-f", "-", given=given)
 
 
-def reinstall(app: App, remove: Callable[[], None], report: Report, title: str, **node: Any) -> int:
+def reinstall(app: App, remove: Callable[[], None], **node: Any) -> int:
     """Remove the installation and install it again. Return how much the quorum's recovery era increased."""
-    before = app.leader()
+    before = app.may_lose()
     remove()
-    began = boottime_ms()
-    helm_s = install(**node)
-    after = app.journal.next_reign(before.term, PATIENCE_S)
+    install(**node)
+    after = app.journal.next_reign(before.term)
     era = before.term >> ERA_BITS
-    report.add(f"26 {title}, era {era}", helm_s=round(helm_s, 1), leader_s=round((after.at - began) / 1000, 1))
     kube.settle()
     return (after.term >> ERA_BITS) - era
 
@@ -95,58 +91,54 @@ def forgets(space: str) -> Iterator[None]:
     kube.install()
 
 
-def test_quorum_recovers_automatically_when_reinstalled_without_its_volumes(deploy: Deploy, report: Report) -> None:
-    app, before = deploy(3.0), events("QuorumReinstalled")
-    assert reinstall(app, delete_claims, report, "without claims") == 1
+def test_quorum_recovers_automatically_when_reinstalled_without_its_volumes(deploy: Deploy) -> None:
+    app, before = deploy(), events("QuorumReinstalled")
+    assert reinstall(app, delete_claims) == 1
     assert len(events("QuorumReinstalled") - before) == 1
 
 
-@pytest.mark.nightly
-def test_reinstall_triggers_disaster_recovery_only_if_the_volumes_were_deleted(deploy: Deploy, report: Report) -> None:
+def test_reinstall_triggers_disaster_recovery_only_if_the_volumes_were_deleted(deploy: Deploy) -> None:
     """Running sidecars receive the new CA. No Event wrongly reports a lost member, a replacement or a resize."""
-    app, before = deploy(3.0), [events(reason) for reason in FALSE_REPORTS]
+    app, before = deploy(), [events(reason) for reason in FALSE_REPORTS]
     for _ in range(2):
-        assert reinstall(app, kube.uninstall, report, "with claims") == 0
-        assert reinstall(app, delete_namespace, report, "namespace deleted") == 1
-    assert reinstall(app, delete_claims, report, "without claims") == 1
+        assert reinstall(app, kube.uninstall) == 0
+        assert reinstall(app, delete_namespace) == 1
+    assert reinstall(app, delete_claims) == 1
     assert [events(reason) for reason in FALSE_REPORTS] == before
 
 
-@pytest.mark.nightly
-def test_quorum_is_resized_when_reinstalled_with_a_different_node_count(deploy: Deploy, report: Report) -> None:
+def test_quorum_is_resized_when_reinstalled_with_a_different_node_count(deploy: Deploy) -> None:
     """The operator first starts pods for all previous members, because their disks may form a majority."""
-    app = deploy(3.0)
+    app = deploy()
     for remove, replicas, eras in ((delete_claims, 5, 1), (kube.uninstall, 1, 0), (delete_claims, 5, 1)):
-        assert reinstall(app, remove, report, f"{replicas} nodes", replicas=replicas) == eras
+        assert reinstall(app, remove, replicas=replicas) == eras
         until_members(replicas)
-    assert reinstall(app, delete_claims, report, "3 nodes after 5") == 1
+    assert reinstall(app, delete_claims) == 1
     until_members(3)
 
 
-@pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
-def test_first_election_after_a_reinstall_waits_for_the_longest_lease_duration(deploy: Deploy, report: Report) -> None:
-    app, longest_s = deploy(3.0), 50
+def test_first_election_after_a_reinstall_waits_for_the_longest_lease_duration(deploy: Deploy) -> None:
+    app, longest_s = deploy(), 50
     in_node("declare", "jobs/long", "--duration", f"{longest_s}s")
     kube.until("it is recorded", lambda: f'"longestGrantMs":{longest_s}000' in str(kube.get("leaderquorums")))
-    before = app.leader()
+    before = app.may_lose()
     delete_claims()
     began = boottime_ms()
     install()
-    assert app.journal.next_reign(before.term, PATIENCE_S).at > began + longest_s * 1000
+    assert app.journal.next_reign(before.term).at > began + longest_s * 1000
 
 
-@pytest.mark.nightly
 @pytest.mark.usefixtures("forgets")
 def test_terms_keep_increasing_after_reinstall_under_different_helm_release_name(deploy: Deploy) -> None:
     """The application pods are recreated, because their sidecars know only the first Helm release's addresses."""
-    app = deploy(3.0)
-    before = app.leader()
+    app = deploy()
+    before = app.may_lose()
     kube.uninstall()
     try:
         kube.helm("install", "other", str(kube.CHART), "--take-ownership", "-f", "-", given=kube.values())
         kube.kubectl("delete", "pods", "--all", "-n", app.namespace)
-        assert app.journal.next_reign(before.term, PATIENCE_S).term >> ERA_BITS == (before.term >> ERA_BITS) + 1
+        assert app.journal.next_reign(before.term).term >> ERA_BITS == (before.term >> ERA_BITS) + 1
     finally:
         owner = f"meta.helm.sh/release-name={kube.RELEASE}"
         kube.kubectl("annotate", "--overwrite", "crd", *kube.DEFINITIONS, owner)
@@ -154,34 +146,31 @@ def test_terms_keep_increasing_after_reinstall_under_different_helm_release_name
         kube.kubectl("annotate", "--overwrite", "-f", policies, owner, is_checked=False)  # Kubernetes 1.29 has none
 
 
-@pytest.mark.nightly
-def test_recovery_request_is_rejected_for_a_healthy_quorum_but_accepted_after_disk_loss(
-    deploy: Deploy, report: Report
-) -> None:
+def test_recovery_request_is_rejected_for_a_healthy_quorum_but_accepted_after_disk_loss(deploy: Deploy) -> None:
     """A rejected recovery request never takes effect later, and the commands suggested in the status work.
 
     Lease declarations survive the recovery. No node restarts when the administrator unblocks permanent locks.
     """
-    app, refusals = deploy(3.0), events("GiveUpRefused")
+    app, refusals = deploy(), events("GiveUpRefused")
     in_node("declare", "jobs/migration", "--duration", "never")
     cluster = quorum()["status"]["clusterUID"]
     kube.kubectl("annotate", "--overwrite", "lq", "default", f"leaderlease.dev/give-up={cluster}")
     kube.until("it is refused", lambda: condition("GiveUpRefused") and events("GiveUpRefused") - refusals)
 
+    app.may_lose()
     kube.kubectl("delete", "pod", "leaderlease-node-1", "leaderlease-node-2", *WHERE)
     kube.settle()
     assert quorum()["status"]["clusterUID"] == cluster
 
-    began = boottime_ms()
+    app.may_lose()
     lose_disks(1, 2)
     command = until_disks_lost()
-    told_s = (boottime_ms() - began) / 1000
     assert command.endswith(f"={cluster}/2")
     assert "replacing" not in kube.kubectl("get", "lq")
     kube.until("the lease says so", lambda: "DisksLost" in str(app.status()))
-    before, began = max(app.journal.terms()), boottime_ms()
+    before = max(app.journal.terms())
     type_in(command)
-    after = app.journal.next_reign(before, PATIENCE_S)
+    after = app.journal.next_reign(before)
     assert after.term >> ERA_BITS == (before >> ERA_BITS) + 1
     kube.settle()
     assert not condition("GiveUpRefused")
@@ -191,21 +180,20 @@ def test_recovery_request_is_rejected_for_a_healthy_quorum_but_accepted_after_di
     type_in(command_in(kube.until("locks wait", lambda: condition("LocksWaiting"))["message"]))
     kube.until("they are confirmed", lambda: events("LocksEnded") - confirmations and not condition("LocksWaiting"))
     assert pod_uids() == pods
-    report.add("26 two lost disks", told_s=round(told_s, 1), leader_s=round((after.at - began) / 1000, 1))
 
+    app.may_lose()
     restored = f"leaderlease.dev/give-up={quorum()['status']['clusterUID']}/restored"
     kube.kubectl("annotate", "--overwrite", "lq", "default", restored)
     era = (after.term >> ERA_BITS) + 1
-    app.journal.next_reign(era << ERA_BITS, PATIENCE_S)
+    app.journal.next_reign(era << ERA_BITS)
     kube.until("the leftover confirms nothing", lambda: f"era {era} " in condition("LocksWaiting").get("message", ""))
 
 
-@pytest.mark.nightly
 def test_loss_of_all_disks_without_reinstall_requires_manual_recovery(deploy: Deploy) -> None:
-    app = deploy(3.0)
-    before = app.leader()
+    app = deploy()
+    before = app.may_lose()
     lose_disks(0, 1, 2)
     command = until_disks_lost()
     assert app.journal.terms() == [before.term]
     type_in(command)
-    assert app.journal.next_reign(before.term, PATIENCE_S).term >> ERA_BITS == (before.term >> ERA_BITS) + 1
+    assert app.journal.next_reign(before.term).term >> ERA_BITS == (before.term >> ERA_BITS) + 1

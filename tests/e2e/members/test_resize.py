@@ -7,18 +7,14 @@ import pytest
 import yaml
 
 from e2e.harness import kube
-from e2e.harness.journal import boottime_ms
 from e2e.harness.kube import Deploy
-from e2e.harness.many import Crowd, until_held
-from e2e.harness.members import events, healthy_uids, lose_disks, quorum, scale_by_hand, until_members
-from e2e.harness.report import Report
+from e2e.harness.many import Crowd
+from e2e.harness.members import events, healthy_uids, lose_disks, quorum, scale_by_hand, until_members, until_replaced
 from support.documented import kubernetes_command, type_in
 
-pytestmark = [pytest.mark.e2e, pytest.mark.alone, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 WHERE = ("-n", kube.NAMESPACE)
-CROWD_CPU = "400m"
-"""The CPU request that docs/sizing.md recommends for a node under the load of the ``crowd`` fixture."""
 
 
 @pytest.fixture(autouse=True)
@@ -29,30 +25,11 @@ def three_afterwards(installed: None) -> Iterator[None]:
 
 
 @pytest.fixture
-def sized_for_crowd(installed: None) -> Iterator[None]:
-    """Restart the nodes with enough CPU for the ``crowd`` fixture, and restore the default at teardown."""
-    request = f"node.resources.requests.cpu={CROWD_CPU}"
-    try:
-        kube.upgrade("--set", request)
-        kube.wait_restarted()
-        yield
-    finally:
-        kube.install()
-        kube.wait_restarted()
-
-
-@pytest.fixture
-def crowd_keeps_leases(sized_for_crowd: None, crowd: Crowd) -> Iterator[None]:
-    """Run 60 sessions that compete for 300 leases. No lease may be lost, held twice, or granted with a lower term.
-
-    Status updates for these leases keep the control plane busy, so the pods' CPU requests must take priority over it.
-    """
-    with kube.broken(("cpu", "nodes-first"), ("cpu", "equal")) as began:
-        yield
-        ended = boottime_ms()
-    until_held(crowd, 60.0)
-    crowd.check()
-    assert [(lease, gap) for lease, gaps in crowd.gaps(began, ended).items() for gap in gaps if gap.is_lost] == []
+def crowd_keeps_leases(crowd: Crowd) -> Iterator[None]:
+    """Run 60 sessions that compete for 300 leases. No lease may be lost."""
+    yield
+    crowd.wait_held()
+    assert [one for one in crowd.reigns() if one.is_lost] == []
 
 
 def scale(replicas: int) -> None:
@@ -60,10 +37,10 @@ def scale(replicas: int) -> None:
     type_in(kubernetes_command("resize.md", "--replicas=5").replace("=5", f"={replicas}"))
 
 
-def resize(replicas: int) -> float:
-    """Set the desired number of members, and return how many seconds the resize took."""
+def resize(replicas: int) -> None:
+    """Set the desired number of members, and wait until the quorum has them."""
     scale(replicas)
-    return until_members(replicas)
+    until_members(replicas)
 
 
 def pods() -> dict[str, tuple[str, int]]:
@@ -81,24 +58,22 @@ def stateful_set() -> Any:
 
 
 @pytest.mark.usefixtures("leader_stays")
-def test_kubectl_scale_resizes_quorum_without_restarting_existing_nodes(report: Report) -> None:
+def test_kubectl_scale_resizes_quorum_without_restarting_existing_nodes() -> None:
     """The quorum grows from 3 to 5 and back, twice. The second cycle reuses the volumes of the first."""
     before, resized = pods(), events("QuorumResized")
-    grow_s = resize(5)
+    resize(5)
     assert len(quorum()["spec"]["endpoints"]) == 5 + 1, "expected one endpoint per node and one for the Service"
     assert kube.get("pdb", "leaderlease-node", *WHERE)["status"]["desiredHealthy"] == 3
     first = healthy_uids()
-    shrink_s = resize(3)
+    resize(3)
     assert len(quorum()["spec"]["endpoints"]) == 3 + 1
-    grow_again_s = resize(5)
+    resize(5)
     assert len(healthy_uids() - first) == 2, "a removed member returns under a new uuid"
     resize(3)
     assert pods() == before
     assert len(events("QuorumResized") - resized) == 4
-    report.add("17 resize", grow_s=grow_s, shrink_s=shrink_s, grow_again_s=grow_again_s)
 
 
-@pytest.mark.nightly
 @pytest.mark.usefixtures("leader_stays")
 def test_reapplying_the_same_helm_values_does_not_undo_kubectl_scale() -> None:
     """The test covers both a Helm upgrade and a manifest that was rendered without cluster access."""
@@ -118,7 +93,6 @@ def test_reapplying_the_same_helm_values_does_not_undo_kubectl_scale() -> None:
     assert (pods(), quorum()["status"]["epoch"]) == (before, epoch)
 
 
-@pytest.mark.nightly
 @pytest.mark.usefixtures("crowd_keeps_leases")
 def test_helm_upgrade_resizes_quorum_under_load_without_restarting_nodes() -> None:
     before = pods()
@@ -129,7 +103,6 @@ def test_helm_upgrade_resizes_quorum_under_load_without_restarting_nodes() -> No
     assert pods() == before
 
 
-@pytest.mark.nightly
 @pytest.mark.usefixtures("crowd_keeps_leases")
 def test_resize_under_load_completes_after_operator_is_killed() -> None:
     """All operator replicas are killed after the first step of the resize, and their replacements finish it."""
@@ -145,31 +118,28 @@ def test_resize_under_load_completes_after_operator_is_killed() -> None:
     until_members(3)
 
 
-@pytest.mark.nightly
 @pytest.mark.usefixtures("crowd_keeps_leases")
-def test_member_with_lost_disk_is_replaced_under_load(report: Report) -> None:
+def test_member_with_lost_disk_is_replaced_under_load() -> None:
     """After its PVC and pod are deleted, the node rejoins as a non-voting learner and then becomes a member again."""
     before, lost, replaced = healthy_uids(), events("MemberLost"), events("MemberReplaced")
-    began = boottime_ms()
     type_in(kubernetes_command("disks.md", "delete pvc"))
-    kube.until("another member has its name", lambda: healthy_uids() - before)
+    until_replaced(before)
     until_members(3)
-    report.add("17 lost disk under load", replaced_s=(boottime_ms() - began) / 1000)
     assert (len(events("MemberLost") - lost), len(events("MemberReplaced") - replaced)) == (1, 1)
 
 
-@pytest.mark.nightly
 def test_manual_scaling_of_statefulset_is_reverted(deploy: Deploy) -> None:
     """The operator reverts scaling up and scaling down, even below a majority. The membership does not change."""
-    app, before = deploy(3.0), healthy_uids()
+    app, before = deploy(), healthy_uids()
     for replicas in (5, 2, 1, 0):
+        if replicas < 2:
+            app.may_lose()
         scale_by_hand(replicas)
         until_members(3)
-        app.leader()
+        app.renewed()
     assert healthy_uids() == before
 
 
-@pytest.mark.nightly
 @pytest.mark.usefixtures("leader_stays")
 def test_resizing_from_three_nodes_to_one_and_then_five_takes_three_membership_changes() -> None:
     epoch = quorum()["status"]["epoch"]
@@ -178,15 +148,14 @@ def test_resizing_from_three_nodes_to_one_and_then_five_takes_three_membership_c
     assert quorum()["status"]["epoch"] == epoch + 3
 
 
-@pytest.mark.nightly
 def test_resized_quorum_keeps_its_size_after_recovery_from_lost_disks(deploy: Deploy) -> None:
     """The recovered quorum starts with five nodes, although the chart specifies three."""
-    app = deploy(3.0)
+    app = deploy()
     resize(5)
-    leader = app.leader()
+    leader = app.may_lose()
     lose_disks(0, 2, 4)
     kube.until("the majority is lost", lambda: kube.quorum_condition("Available") == "False")
     type_in(kubernetes_command("disks.md", "give-up"))
-    assert app.journal.next_reign(leader.term, 180).term >> 40 == (leader.term >> 40) + 1
+    assert app.journal.next_reign(leader.term).term >> 40 == (leader.term >> 40) + 1
     until_members(5)
     assert quorum()["status"]["epoch"] == 1

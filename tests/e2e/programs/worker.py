@@ -1,8 +1,8 @@
 """A standalone application for a pod that logs its work and serves requests only as the leader.
 
-It never releases the lease. It starts a job only if the sidecar's file guarantees ``NEED_S`` of validity, and finishes
-the current job after SIGTERM. ``/healthz`` fails after SIGTERM. With ``PORT=0`` it has no server, and with
-``CLOSES_PORT`` it closes its port at SIGTERM.
+It starts a job only if the sidecar's file guarantees ``NEED_S`` of validity, and finishes the current job after
+SIGTERM. ``/healthz`` then fails. With ``PORT=0`` it has no server, and with ``CLOSES_PORT`` it closes its port at
+SIGTERM. It releases the lease only with ``RELEASES``, just before it exits.
 """
 
 import http.server
@@ -11,6 +11,7 @@ import os
 import signal
 import threading
 import time
+import urllib.request
 from pathlib import Path
 
 JOB_S = float(os.environ.get("JOB_S", "0.05"))
@@ -23,6 +24,7 @@ RESTART_S = 600.0
 POLL_S = float(os.environ.get("POLL_S", "0.02"))
 PORT = int(os.environ.get("PORT", "8080"))
 CLOSES_PORT = "CLOSES_PORT" in os.environ
+RELEASES = "RELEASES" in os.environ
 PROGRESS_S = 0.05
 """How often a job logs that it is still running, in case its process is killed."""
 POD, UID = os.environ["POD_NAME"], os.environ["POD_UID"]
@@ -108,6 +110,9 @@ def main() -> None:
             time.sleep(max(0.0, left_s))
             log.write(json.dumps({**job, "ended_ms": boottime_ms(), "led_to_the_end": term() == mine}) + "\n")
             done += 1
+    LOG.with_suffix(".ended").write_text(str(boottime_ms()))
+    if RELEASES:
+        urllib.request.urlopen(f"{os.environ['LEADERLEASE_URL']}/v1/leases/app/release", b"").close()
 
 
 if __name__ == "__main__":

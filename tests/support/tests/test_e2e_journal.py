@@ -1,4 +1,4 @@
-"""Conversion of the end-to-end applications' journals into histories for the checkers."""
+"""Conversion of the end-to-end applications' journals into reigns, and the checks on them."""
 
 import json
 from pathlib import Path
@@ -9,8 +9,6 @@ from e2e.harness.journal import Journal
 from e2e.harness.kube import App
 from leaderlease.client.core.campaign import LATE
 from support.checkers.history import Violation
-from support.losses import weigh
-from support.promise import Members, Pause, Surroundings
 
 LEASE = "shop/billing"
 
@@ -117,21 +115,20 @@ def test_journal_distinguishes_losing_a_lease_from_stepping_down_or_being_killed
     tmp_path: Path, later: list[dict[str, object]], is_lost: bool
 ) -> None:
     write(tmp_path, "a", answer(10, 1, 2_900), answer(100, 1, 2_900), *later)
-    first, last, lost = next(Journal(tmp_path).tenures())
-    assert (first.at, last.at, lost is not None) == (10, 100, is_lost)
+    first = Journal(tmp_path).reigns()[0]
+    assert (first.since_ms, first.is_lost) == (10, is_lost)
 
 
-@pytest.mark.parametrize(
-    ("pauses", "is_excused"),
-    [([Pause("uid-a", 10_000, 10_480)], True), ([Pause("uid-a", 10_520, 12_000)], False), ([], False)],
-    ids=["paused before the loss", "paused after the loss", "slow without a pause"],
-)
-def test_slow_last_response_does_not_hide_the_pause_that_cost_a_sidecar_its_lease(
-    tmp_path: Path, pauses: list[Pause], is_excused: bool
+def test_lost_lease_fails_the_scenario_unless_that_term_was_allowed_to_be_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The lease is valid until 10,810, but the application subtracts the 480 ms that the response took."""
-    slow = {**answer(10_480, 1, 10_330), "asked": 10_000}
-    write(tmp_path, "a", answer(10, 1, 900), slow, {**answer(10_510), "reason": LATE})
-    holdings = App("shop", "billing", tmp_path, 1.0).holdings()
-    losses = weigh(holdings, Surroundings([Members(("n0", "n1", "n2"))], pauses))
-    assert (len(losses.excused), len(losses.broken)) == (is_excused, not is_excused)
+    app = App("shop", "billing", tmp_path)
+    write(tmp_path, "a", answer(10, 1, 2_900), {**answer(2_000), "reason": LATE})
+    with pytest.raises(AssertionError, match="term=1"):
+        app.check()
+    monkeypatch.setattr(app, "renewed", lambda: app.journal.lines[0])
+    app.may_lose()
+    app.check()
+    write(tmp_path, "b", answer(3_000, 2, 5_900), {**answer(5_000), "reason": LATE})
+    with pytest.raises(AssertionError, match="term=2"):
+        app.check()

@@ -1,10 +1,54 @@
-"""The checker for unmodified programs reads client-go's log, and finds reigns that overlap."""
+"""The check of overlap and terms in the cluster scenarios, and how an unmodified program's reign begins."""
 
+import math
 from datetime import UTC, datetime
 
-from e2e.harness.reigns import Reign, acquired_at, overlaps
+import pytest
+
+from e2e.harness.pod_logs import acquired_at
+from e2e.harness.reigns import Reign, check_reigns
+from support.checkers.history import Violation
 
 RUNTIME = b"2026-03-04T05:06:09.5Z stderr F "
+Row = tuple[str, int, float, float]
+"""A pod, its term, and the start and end of its reign."""
+
+
+def check(*rows: Row) -> list[Reign]:
+    return check_reigns(lambda: [Reign("shop/app", pod, pod, *rest) for pod, *rest in rows])
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        pytest.param([("a", 1, 0, 10), ("b", 2, 10, math.inf)], id="handover"),
+        pytest.param([("a", 1, 0, 10), ("a", 1, 15, 20)], id="resumed term"),
+        pytest.param([("a", 0, 0, 10), ("b", 0, 10, 20)], id="unknown terms"),
+    ],
+)
+def test_reigns_that_follow_each_other_are_accepted(rows: list[Row]) -> None:
+    assert len(check(*rows)) == len(rows)
+
+
+@pytest.mark.parametrize(
+    ("rows", "words"),
+    [
+        pytest.param([], "nothing to check", id="no reign"),
+        pytest.param([("a", 1, 0, 10), ("b", 2, 9, 20)], "both a", id="overlap"),
+        pytest.param([("a", 0, 0, 10), ("b", 0, 3, 4)], "both a", id="within another, without terms"),
+        pytest.param([("a", 0, 0, math.inf), ("b", 0, 20, 21)], "both a", id="the first has not ended"),
+        pytest.param([("a", 2, 0, 10), ("b", 1, 10, 20)], "after term 2", id="lower term"),
+        pytest.param([("a", 1, 0, 10), ("b", 1, 10, 20)], "to a and to b", id="shared term"),
+        pytest.param([("a", 1, 0, 5), ("b", 2, 5, 9), ("a", 1, 9, 12)], "after term 2", id="old term returns"),
+    ],
+)
+def test_forbidden_reigns_are_detected(rows: list[Row], words: str) -> None:
+    with pytest.raises(Violation, match=words):
+        check(*rows)
+
+
+def test_reigns_of_different_leases_may_overlap() -> None:
+    assert len(check_reigns(lambda: [Reign(lease, "a", "a", 1, 0, 10) for lease in ("shop/a", "shop/b")])) == 2
 
 
 def test_reign_begins_at_the_time_of_the_process_not_of_the_runtime() -> None:
@@ -15,12 +59,3 @@ def test_reign_begins_at_the_time_of_the_process_not_of_the_runtime() -> None:
 def test_attempt_begins_no_reign() -> None:
     line = RUNTIME + b"I0304 05:06:07.250000       1 leaderelection.go:257] attempting to acquire leader lease a/b\n"
     assert acquired_at(line) is None
-
-
-def test_reigns_overlap_across_both_sides_and_while_one_has_not_ended() -> None:
-    old = Reign("old", "1", has_endpoint=False, since=0, until=10)
-    new = Reign("new", "2", has_endpoint=True, since=10)
-    assert overlaps([old, new]) == []
-    for since, other in ((9, old), (20, new)):
-        third = Reign("third", "3", has_endpoint=True, since=since, until=since + 0.5)
-        assert overlaps([old, new, third]) == [(other, third)]
