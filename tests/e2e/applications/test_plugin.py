@@ -1,4 +1,4 @@
-"""The kubectl plugin from an installed wheel: rights, the web page, and nodes that die while it runs."""
+"""The kubectl plugin: rights, the web page, and nodes that die while it runs."""
 
 import asyncio
 import json
@@ -27,9 +27,11 @@ from support.waiting import PATIENCE_S, until_async
 PODS = [f"leaderlease-node-{ordinal}" for ordinal in range(3)]
 
 
-@pytest.fixture(scope="module")
-def programs(cluster: None, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The programs of a new environment that has only the wheel and its locked dependencies."""
+@pytest.fixture(params=["checkout", pytest.param("wheel", marks=pytest.mark.slow)])
+def programs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The programs of the checkout, or of a new environment that has only the wheel and its locked dependencies."""
+    if request.param == "checkout":
+        return plugin.PROGRAMS
     home = tmp_path_factory.mktemp("wheel")
     kube.run(sys.executable, "-m", "build", "--wheel", "--no-isolation", "--outdir", str(home), str(kube.ROOT))
     kube.run(sys.executable, "-m", "venv", "--without-pip", str(home / "venv"))
