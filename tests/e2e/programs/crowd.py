@@ -19,8 +19,11 @@ from renewals import tell_renewals  # beside this file in the pod
 import leaderlease
 from leaderlease.errors import LeaderLeaseError
 
-HOLD_S = (5.0, 40.0)
-"""The range of the random time for which a holder keeps a lease."""
+HOLD_S = (25.0, 200.0)
+"""The range of the random time for which a holder keeps a lease.
+
+300 leases then have about 3 handovers per second. By docs/sizing.md, the default CPU request is enough for that.
+"""
 PAUSE_S = 0.5
 FOLDER = Path(os.environ["JOURNAL"])
 POD, UID, SPACE = os.environ["POD_NAME"], os.environ["POD_UID"], os.environ["POD_NAMESPACE"]
