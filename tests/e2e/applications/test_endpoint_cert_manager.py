@@ -42,7 +42,7 @@ def roll_out(controller: Controller, **values: object) -> None:
 
 @pytest.fixture
 def cert_manager(space: str, tmp_path: Path) -> Iterator[Controller]:
-    require((BUILT / "pinned").exists(), "no cert-manager: run tests/certmanager/build-controller")
+    require((BUILT / "pinned").exists(), "no cert-manager: run tests/kubernetes/certmanager/build-controller")
     stock.restrict(space)
     with following(space, NAME, "--leader-election-namespace") as reigns:
         controller = Controller(space, NAME, LEASE, reigns)

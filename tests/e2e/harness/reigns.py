@@ -65,7 +65,8 @@ def check_reigns(read: Callable[[], list[Reign]]) -> list[Reign]:
             granted[one.lease] = (holder, one.term)
             grants.append(Event(one.since_ms, Kind.BELIEVE, one.lease, holder, one.term))
     check_belief(beliefs)
-    check_tokens(grants)
+    if grants:  # a stock controller knows no terms
+        check_tokens(grants)
     return reigns
 
 
