@@ -17,7 +17,7 @@ WITHOUT_DATA = {
     r"leaderlease_certificate_.*": NO_TLS,
     panels.RARE.pattern: RARE,
 }
-"""Metrics that cannot have data here, and why. ``e2e/test_dashboard.py`` and ``test_rare_data.py`` have them."""
+"""Metrics that cannot have data here, and why. ``test_rare_data.py`` and the scenarios have them."""
 
 
 def _expressions() -> Iterator[tuple[str, str]]:
