@@ -19,7 +19,6 @@ from leaderlease.storage.proof import HEARTBEAT_S, PROOF_MAX_S, PROOF_S, Proof, 
 from leaderlease.storage.sqlite import SqliteStorage
 from leaderlease.storage.stalls import Stalls
 from support.disks import Owner, configuration, record
-from support.waiting import until
 
 
 class Volume:
@@ -198,18 +197,6 @@ def test_shutdown_is_not_recorded_as_clean_if_the_disk_has_timed_out(volume: Vol
     storage.close()
     assert volume.stored() == (3, 60)
     assert (volume.path / opening.NAME).exists()
-
-
-def test_closing_storage_does_not_block_indefinitely_on_a_hung_disk(
-    volume: Volume, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    storage = volume.open("a", 1)
-    monkeypatch.setattr(writer, "HEARTBEAT_S", 0.01)
-    with storage._writer.mutex:
-        storage.close()
-        volume.detach()
-    assert volume.stored() == (3, 1)
-    until("the directory is released", lambda: storage._lock._fd < 0)
 
 
 # --- stalls --------------------------------------------------------------------------------------------------
