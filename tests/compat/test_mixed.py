@@ -10,7 +10,7 @@ from compat.disks import PORTS_0_1_0, reserved, unpack_disks
 from compat.mixed import PROGRAMS, mixed_quorum, programs_for, run_client, stop_cleanly, versions
 from compat.shell import Shell
 from leaderlease import LeaseRefused, NotHolder, __version__, blocking
-from leaderlease.local.quorum import LocalQuorum, remembered_quorum
+from leaderlease.local.quorum import remembered_quorum
 from leaderlease.wire.session import GetRequest
 from support.processes import wait_connected
 from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Release, unpack
@@ -18,14 +18,15 @@ from support.waiting import PATIENCE_S
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_older_sdk_and_cli_work_with_current_nodes(release: Release, quorum: LocalQuorum, shell: Shell) -> None:
+def test_older_sdk_and_cli_work_with_current_nodes(release: Release, tmp_path: Path) -> None:
     old = unpack(release)
-    wait_connected(quorum.nodes)
-    for program in programs_for(release):
-        run_client(shell, program, sdk=old, at=quorum.nodes[0])
-    for line in ("status", "run --lease mixed/run -- true", "get mixed/run"):
-        ran = shell.run(*line.split(), code=old)
-        assert ran.code == 0, ran.err
+    with mixed_quorum(tmp_path) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
+        wait_connected(quorum.nodes)
+        for program in programs_for(release):
+            run_client(shell, program, sdk=old, at=quorum.nodes[0])
+        for line in ("status", "run --lease mixed/run -- true", "get mixed/run"):
+            ran = shell.run(*line.split(), code=old)
+            assert ran.code == 0, ran.err
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 import yaml
 
 from support.helm import CHART, NAMESPACE, VALUES, Helm, pick
@@ -21,6 +22,7 @@ def test_selectable_fields_are_omitted_before_kubernetes_1_30(helm: Helm) -> Non
         assert definition["additionalPrinterColumns"], version
 
 
+@pytest.mark.slow
 def test_manifests_are_compatible_with_kubernetes_1_29_except_for_selectable_fields(helm: Helm) -> None:
     """``test_apiserver.py`` checks newer versions against a real API server."""
     unknown, others = set(), set()
