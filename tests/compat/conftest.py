@@ -1,6 +1,5 @@
 """Fixtures for a shared quorum of the current version, and a shell configured to use it."""
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,6 +7,9 @@ import pytest
 
 from compat.shell import Shell
 from leaderlease.local.quorum import LocalQuorum
+from support.cli_fixtures import no_settings
+
+__all__ = ["no_settings"]
 
 
 @pytest.fixture(scope="session")
@@ -28,11 +30,3 @@ def shell(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Shell]:
     """A shell that runs commands against the shared quorum."""
     with Shell(tmp_path, quorum.endpoints) as made:
         yield made
-
-
-@pytest.fixture(autouse=True)
-def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hide this machine's ``LEADERLEASE_*`` settings from the SDK and from in-process commands."""
-    for variable in list(os.environ):
-        if variable.startswith("LEADERLEASE_"):
-            monkeypatch.delenv(variable)

@@ -13,9 +13,12 @@ import pytest
 import leaderlease
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
+from support.holder_fixtures import sidecars
 from support.sidecars import Sidecars
 from support.waiting import PATIENCE_S, until, until_candidate
 from support.wrappers import Runs, end, next_line
+
+__all__ = ["sidecars"]
 
 DURATION = "10m"
 OPTIONS = ("--duration", DURATION)
@@ -25,13 +28,6 @@ OPTIONS = ("--duration", DURATION)
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
         yield made
-
-
-@pytest.fixture
-def sidecars(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
-    made = Sidecars(tmp_path, nodes.endpoints)
-    yield made
-    made.close()
 
 
 @pytest.fixture
