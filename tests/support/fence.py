@@ -33,7 +33,7 @@ class FencedResource:
         """Accept a write unless a higher token was already seen."""
         fcntl.flock(self._fd, fcntl.LOCK_EX)
         try:
-            if term < self.highest():
+            if term < self._highest():
                 return False
             at_ms = time.clock_gettime_ns(time.CLOCK_BOOTTIME) / 1e6
             fields = {"at_ms": at_ms, "kind": "write", "lease": self._lease, "nonce": nonce, "term": term}
@@ -42,8 +42,10 @@ class FencedResource:
         finally:
             fcntl.flock(self._fd, fcntl.LOCK_UN)
 
-    def highest(self) -> int:
-        """Return the highest token that was seen."""
+    def _highest(self) -> int:
+        """Return the highest token that was seen, and remove a write that SIGKILL has ended halfway."""
         end = os.fstat(self._fd).st_size
-        tail = os.pread(self._fd, 4096, max(0, end - 4096)).decode().rstrip("\n").rpartition("\n")[2]
-        return int(json.loads(tail)["term"]) if tail else 0
+        complete, _, rest = os.pread(self._fd, 4096, max(0, end - 4096)).rpartition(b"\n")
+        if rest:
+            os.ftruncate(self._fd, end - len(rest))
+        return int(json.loads(complete.rpartition(b"\n")[2])["term"]) if complete else 0

@@ -71,7 +71,11 @@ def check_reigns(read: Callable[[], list[Reign]]) -> list[Reign]:
 
 
 def new_lines(folder: Path, offsets: dict[Path, int], pattern: str = "*.jsonl") -> Iterator[tuple[Path, bytes]]:
-    """Yield the complete lines of each log after its offset, and advance the offset."""
+    """Yield the complete lines of each log after its offset, and advance the offset.
+
+    Each line is a JSON object that contains no other. SIGKILL can end a write halfway, and the restarted program then
+    continues that line. The first part is dropped, because the killed program never acted on it.
+    """
     for path in sorted(folder.glob(pattern)):
         with path.open("rb") as file:
             file.seek(offsets.get(path, 0))
@@ -79,4 +83,4 @@ def new_lines(folder: Path, offsets: dict[Path, int], pattern: str = "*.jsonl") 
         complete = data[: data.rfind(b"\n") + 1]
         offsets[path] = offsets.get(path, 0) + len(complete)
         for line in complete.splitlines():
-            yield path, line
+            yield path, line[line.rindex(b'{"') :]

@@ -132,3 +132,10 @@ def test_lost_lease_fails_the_scenario_unless_that_term_was_allowed_to_be_lost(
     write(tmp_path, "b", answer(3_000, 2, 5_900), {**answer(5_000), "reason": LATE})
     with pytest.raises(AssertionError, match="term=2"):
         app.check()
+
+
+@pytest.mark.parametrize("written", [1, 2, 20])
+def test_line_that_a_killed_process_left_incomplete_does_not_hide_the_next_one(tmp_path: Path, written: int) -> None:
+    (tmp_path / "a.jsonl").write_text(json.dumps(answer(10, 1, 3000))[:written])
+    write(tmp_path, "a", {"kind": "start", "at": 20})
+    assert [(line.kind, line.at) for line in Journal(tmp_path).read()] == [("start", 20)]
