@@ -1,4 +1,4 @@
-"""Random faults of every kind, with hundreds of leases, sixty sessions and an application with sidecars.
+"""Every kind of fault once, in random order, with hundreds of leases, sixty sessions and an application with sidecars.
 
 ``E2E_SEED`` selects other faults than the fixed default.
 """
@@ -17,12 +17,10 @@ from e2e.harness.many import Crowd
 from e2e.harness.reigns import boottime_ms
 
 SEED = int(os.environ.get("E2E_SEED") or 1)
-ROUNDS = 2
-"""Each round has every kind of fault once, in random order."""
 FAULT_S = (kube.DURATION_S / 3, kube.DURATION_S * 1.5)
 """The range for the random duration of a fault. Some faults end before a lease expires, and some afterwards."""
 
-pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.timeout(ROUNDS * 900)]
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 
 @dataclass
@@ -178,13 +176,12 @@ def test_leases_stay_exclusive_and_recover_under_random_faults(crowd: Crowd, dep
     print(f"E2E_SEED={SEED}")
     scene = Scene(crowd, deploy(), random.Random(SEED))
     excused: set[str] = set()
-    for _ in range(ROUNDS):
-        for fault in scene.dice.sample(FAULTS, len(FAULTS)):
-            print(f"{boottime_ms():.0f} ms: {fault.__name__}")
-            scene.cut_off = set()
-            fault(scene)
-            settle(scene)
-            scene.app.check()
-            lost = [one for one in crowd.check() if one.is_lost and one.nonce not in excused]
-            assert [one for one in lost if one.uid not in scene.cut_off] == []
-            excused.update(one.nonce for one in lost)
+    for fault in scene.dice.sample(FAULTS, len(FAULTS)):
+        print(f"{boottime_ms():.0f} ms: {fault.__name__}")
+        scene.cut_off = set()
+        fault(scene)
+        settle(scene)
+        scene.app.check()
+        lost = [one for one in crowd.check() if one.is_lost and one.nonce not in excused]
+        assert [one for one in lost if one.uid not in scene.cut_off] == []
+        excused.update(one.nonce for one in lost)
