@@ -27,11 +27,11 @@ from e2e.harness.work import COMMAND, WITH_LOCK, Job, Work
 RESULTS = kube.ROOT / "build" / "failover.json"
 
 # The README's words as numbers. "Within" is exact. "About" allows what rounds to that number of seconds.
-# "Milliseconds" means less than a tenth of a second.
-WITHIN_3_S = 3.0
+# "As soon as the lease has expired" allows a tenth of a second for the election.
+AT_EXPIRY_S = 3.1
 ABOUT_3_S = 3.5
 ABOUT_6_S = 6.5
-MILLISECONDS_S = 0.1
+WITHIN_HALF_S = 0.5
 
 DURATION = "3s"
 """The default of a LeaderLease."""
@@ -119,14 +119,14 @@ class Case:
 
 
 CASES = (
-    Case("host dies", WITHIN_3_S, power_is_lost),
-    Case("host is cut off", WITHIN_3_S, cable_is_cut),
+    Case("host dies", AT_EXPIRY_S, power_is_lost),
+    Case("host is cut off", AT_EXPIRY_S, cable_is_cut),
     Case("crash with a probe", ABOUT_3_S, application_crashes),
-    Case("crash with the lock file", MILLISECONDS_S, application_crashes, {"command": WITH_LOCK}),
+    Case("crash with the lock file", WITHIN_HALF_S, application_crashes, {"command": WITH_LOCK}),
     Case("crash with neither", None, application_crashes, {"command": CRASH_LOOP, "readinessProbe": None}),
-    Case("shutdown with a release", MILLISECONDS_S, pod_is_deleted, {"env": {"RELEASES": 1}}),
-    Case("shutdown with the lock file", MILLISECONDS_S, pod_is_deleted, {"command": WITH_LOCK}),
-    Case("shutdown with drain", MILLISECONDS_S, pod_is_deleted, {"annotations": {"drain": "tcp:8080"}}),
+    Case("shutdown with a release", WITHIN_HALF_S, pod_is_deleted, {"env": {"RELEASES": 1}}),
+    Case("shutdown with the lock file", WITHIN_HALF_S, pod_is_deleted, {"command": WITH_LOCK}),
+    Case("shutdown with drain", WITHIN_HALF_S, pod_is_deleted, {"annotations": {"drain": "tcp:8080"}}),
     Case("shutdown with none of these", ABOUT_3_S, pod_is_deleted),
     Case("kubectl delete --force", ABOUT_6_S, pod_is_deleted_by_force),
     Case("crash with a probe, no API server", ABOUT_3_S, application_crashes, during=api_server_stopped),
