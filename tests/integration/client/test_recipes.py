@@ -192,6 +192,7 @@ def test_celery_example_runs_each_task_under_a_new_term(environment: dict[str, s
 def test_example_program_exits_successfully(program: str, environment: dict[str, str]) -> None:
     """Examples named ``test_*`` run under pytest-asyncio. The others run as scripts."""
     pytest_options = ["-m", "pytest", "-p", "no:cacheprovider", "--asyncio-mode=auto"]
+    environment.pop("PYTEST_ADDOPTS", None)  # the options of this test run, such as its profile of Hypothesis
     asked = [sys.executable, *(pytest_options if program.startswith("test_") else []), program]
     done = subprocess.run(asked, env=environment, cwd=RECIPES, capture_output=True, text=True, timeout=2 * PATIENCE_S)
     assert done.returncode == 0, done.stdout + done.stderr
