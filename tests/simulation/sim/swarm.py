@@ -25,7 +25,7 @@ if str(TESTS) not in sys.path:
     sys.path.insert(0, str(TESTS))
 
 from simulation.sim.events import EVENTS  # noqa: E402  (after the path is set)
-from simulation.sim.plan import NOTHING, Cut, make_plan  # noqa: E402
+from simulation.sim.plan import CHANGES, DEEDS, FAULTS, NOTHING, STORMS, Cut, make_plan  # noqa: E402
 from simulation.sim.world import Result, World  # noqa: E402
 
 STORE = TESTS.parent / "build" / "sim"
@@ -243,6 +243,23 @@ def _names(text: str) -> tuple[str, ...]:
     return tuple(name for name in text.split(",") if name)
 
 
+def _cut(options: argparse.Namespace) -> Cut:
+    """Return what the command line removes from the plan of its seed.
+
+    Raises:
+        ValueError: A number is malformed, or a name is unknown.
+    """
+    plan = make_plan(options.seed)
+    without, only, leases = _names(options.without), _names(options.only), _names(options.leases)
+    kinds = {*FAULTS, *STORMS, *DEEDS, *CHANGES, *plan.deeds, *plan.changes}
+    for variable, names, known in ("WITHOUT", without, kinds), ("LEASES", leases, {one.name for one in plan.leases}):
+        if unknown := set(names) - known:
+            raise ValueError(f"{variable}: invalid value {min(unknown)!r}: must be one of {', '.join(sorted(known))}")
+    if not all(map(str.isdecimal, only)):
+        raise ValueError(f"ONLY: invalid value {options.only!r}: must be numbers of faults, separated by commas")
+    return Cut(without, tuple(map(int, only)) or None, options.active_ms, options.clients, leases or None)
+
+
 def main(arguments: list[str] | None = None) -> int:
     """Run the command line and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -253,7 +270,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--clients", type=int, help="so many clients in --seed, at most")
     parser.add_argument("--leases", default="", help="leases that are left in --seed, with commas")
     parser.add_argument("--seeds", default="", help="FIRST:END")
-    parser.add_argument("--minutes", type=float, default=0.0, help="run new seeds for so long")
+    parser.add_argument("--minutes", type=float, help="run new seeds for so long")
     parser.add_argument("--changes", action="store_true", help="run only the seeds in which the members change")
     parser.add_argument("--storms", action="store_true", help="run only the seeds whose faults stay inside the promise")
     parser.add_argument("--vacancies", action="store_true", help="run only the seeds whose vacant leases leave memory")
@@ -262,9 +279,13 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--workers", type=int, default=0, help="processes; default: one a core")
     options = parser.parse_args(arguments)
     if options.seed is not None:
-        only = tuple(int(number) for number in _names(options.only)) or None
-        leases = _names(options.leases) or None
-        return _show(options.seed, Cut(_names(options.without), only, options.active_ms, options.clients, leases))
+        try:
+            cut = _cut(options)
+        except ValueError as error:
+            parser.error(str(error))
+        return _show(options.seed, cut)
+    if options.minutes is not None and not options.minutes > 0:
+        parser.error(f"MINUTES: invalid value {options.minutes:g}: must be more than 0")
     first, _, end = options.seeds.partition(":")
     if options.minutes:
         begin = int(first) if first else secrets.randbelow(1 << 40)
@@ -283,6 +304,8 @@ def main(arguments: list[str] | None = None) -> int:
         if result.violation:
             print(explain(result), flush=True)
     print(tally.report())
+    if not tally.runs:
+        parser.error("no seed was simulated")
     if missing := tally.missing():
         print(f"never reached: {'; '.join(missing)}")
     return int(bool(tally.failed))

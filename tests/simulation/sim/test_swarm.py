@@ -21,7 +21,7 @@ from leaderlease.paxos.messages import Renew, Renewed
 from simulation.sim.events import EVENTS
 from simulation.sim.plan import FAULTS, Cut, Lease, make_plan
 from simulation.sim.seeds import FOUND
-from simulation.sim.swarm import Shrinker, Tally, explain, run_all, run_seed
+from simulation.sim.swarm import Shrinker, Tally, explain, main, run_all, run_seed
 from simulation.sim.world import Result, World
 
 SEEDS = 500
@@ -172,3 +172,22 @@ def test_checker_detects_violation_when_clock_drift_exceeds_bound() -> None:
         if violations[-1].startswith("belief"):
             break
     assert violations[-1].startswith("belief"), violations
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        ("--minutes -1", "MINUTES: invalid value -1"),
+        ("--minutes 0", "MINUTES: invalid value 0"),
+        ("--seeds 5:5", "no seed"),
+        ("--seed 51 --without slep", "WITHOUT: invalid value 'slep'"),
+        ("--seed 51 --leases sim/nothing", "LEASES: invalid value 'sim/nothing'"),
+        ("--seed 51 --only 3.17", "ONLY: invalid value '3.17'"),
+    ],
+)
+def test_command_fails_if_it_cannot_simulate_what_was_asked(
+    arguments: str, error: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        main([*arguments.split(), "--workers", "1"])
+    assert error in capsys.readouterr().err

@@ -1,0 +1,22 @@
+"""How `make` selects tests. Each case only prints the commands."""
+
+import pytest
+
+from support.make import make
+from support.manual import ROOT
+
+
+@pytest.mark.parametrize("prefix", ["", "./", f"{ROOT}/"], ids=["relative", "dot", "absolute"])
+def test_folder_decides_how_many_tests_run_at_once(prefix: str) -> None:
+    assert "--numprocesses=0" in make("--dry-run", "test", f"TESTS={prefix}tests/faults/test_disks.py -rP")
+
+
+@pytest.mark.parametrize("tests", ["", "tests", "unit", "tests/support", "tests/unit tests/faults"])
+def test_paths_that_are_not_in_one_level_are_refused(tests: str) -> None:
+    assert f"TESTS: invalid value '{tests}'" in make("--dry-run", "test", f"TESTS={tests}", fails=True)
+
+
+def test_variables_left_in_the_environment_do_not_narrow_a_run() -> None:
+    targets = ("--dry-run", "sim", "mutants", "ci", "nightly")
+    left = {"MINUTES": "3", "SEED": "51", "ONLY": "3", "SAMPLE": "3", "SURVEY": "paxos", "PARTS": "lint"}
+    assert make(*targets, environ=left) == make(*targets)
