@@ -87,6 +87,8 @@ class DeclaredSpecs(SessionMessage, frozen=True, tag="SP"):
     """The generation of each declaration in ``items``. Pass it as ``DeclareRequest.after`` to replace that item."""
     carried: tuple[str, ...] = ()
     """The names of declarations that were preserved from before a cluster recovery and may be out of date (F9)."""
+    is_stale: bool = False
+    """Whether no majority has confirmed the node's view."""
 
 
 class NodeStatus(SessionMessage, frozen=True, tag="ST"):

@@ -25,12 +25,14 @@ class KeepAlive(SessionMessage, frozen=True, tag="ka"):
         wants_list: Whether the response should include ``KeptAlive.listed``. None if the client is too old to support
             these fields.
         early_ms: How long before it was due the client sent this keepalive. The node may keep it for that time.
+        wants_majority: Whether a majority must answer the node first, even if there is no lease to renew (S17).
     """
 
     seq: int
     dropped: tuple[str, ...] = ()
     wants_list: bool | None = None
     early_ms: int = 0
+    wants_majority: bool = False
 
 
 class AcquireRequest(SessionMessage, frozen=True, tag="acq"):
@@ -64,6 +66,7 @@ class ResumeRequest(SessionMessage, frozen=True, tag="res"):
     """Request a one-time renewal of the given leases through any node.
 
     Each entry in ``leases`` is a (name, nonce, term) tuple. Later keepalives on this session do not renew these leases.
+    Without leases, it asks whether the node reaches a majority. With the number 0, it only keeps the connection open.
     """
 
     request: int
@@ -162,6 +165,8 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
         listed: The individual nonce hashes, 8 bytes each, if the client requested them.
         asks: Whether the client should send a keepalive immediately, because it is about to be granted a lease.
         gather_ms: How early the node would like the next keepalive, in order to renew it together with others.
+        obstacle: Why the node may be unable to serve calls: ``NO_MAJORITY`` or ``DISK_STALLED``. Nodes below protocol
+            level 8 report none.
     """
 
     seq: int
@@ -171,6 +176,7 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
     listed: bytes | None = None
     asks: bool = False
     gather_ms: int = 0
+    obstacle: str = ""
 
 
 class Resumed(SessionMessage, frozen=True, tag="R"):
@@ -179,11 +185,13 @@ class Resumed(SessionMessage, frozen=True, tag="R"):
     Attributes:
         has_majority: Whether a majority responded. If True, each failed lease either needs a new ballot or is no longer
             held.
+        is_stalled: Whether the node's disk is stalled, so that it renews leases but grants none.
     """
 
     request: int
     has_majority: bool
     failed: tuple[str, ...] = ()
+    is_stalled: bool = False
 
 
 class LeaseConfirmed(SessionMessage, frozen=True, tag="K"):

@@ -105,12 +105,13 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
 class Leases(SessionMessage, frozen=True, tag="LS"):
     """The response to ``ListRequest``, or to ``GetRequest`` with at most one item.
 
-    ``after`` is the cursor for the next page.
+    ``after`` is the cursor for the next page. ``is_stale`` means that no majority has confirmed the node's view.
     """
 
     request: int
     items: tuple[LeaseInfo, ...]
     after: str = ""
+    is_stale: bool = False
 
 
 class Transition(SessionMessage, frozen=True, tag="T"):

@@ -18,6 +18,8 @@ Rule 7: if a majority has replied but the replies disagree, the remaining member
 Rule 8: a node with many sessions asks holders to send their keepalives up to ``GATHER_MS`` early, and gathers them into
         one Renew. A keepalive waits no longer than it was early, so gathering costs no margin, and none waits that a
         client needs at once.
+Rule 9: a client whose calls wait asks whether this node reaches a majority (S17). If there is nothing to renew for it,
+        it joins a round all the same.
 """
 
 import math
@@ -36,7 +38,8 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed, RenewItem
 from leaderlease.paxos.register import Register
-from leaderlease.wire.session import RESUMED_MAX, KeptAlive, Resumed, ResumeRequest, lease_mark
+from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY
+from leaderlease.wire.session import RESUMED_MAX, KeepAlive, KeptAlive, Resumed, ResumeRequest, lease_mark
 
 RENEW_ITEMS_MAX: Final = 4_096
 """Maximum number of leases in one Renew, so that its frame stays within the size limit."""
@@ -71,9 +74,11 @@ Boot = tuple[str, int]
 class PendingKeepAlive:
     """A keepalive that is being processed. The response is sent when all its leases have a result, or on timeout."""
 
-    __slots__ = ("due_ms", "failed", "gather_ms", "listed", "mark", "ordinal", "rounds", "seq", "session")
+    __slots__ = ("due_ms", "failed", "gather_ms", "listed", "mark", "obstacle", "ordinal", "rounds", "seq", "session")
 
-    def __init__(self, session: Session, seq: int, due_ms: float, listed: bytes | None, gather_ms: int) -> None:
+    def __init__(
+        self, session: Session, seq: int, due_ms: float, listed: bytes | None, gather_ms: int, is_stalled: bool
+    ) -> None:
         self.session = session
         self.seq = seq
         self.due_ms = due_ms
@@ -81,6 +86,7 @@ class PendingKeepAlive:
         self.mark = session.mark
         self.listed = listed
         self.gather_ms = gather_ms
+        self.obstacle = DISK_STALLED if is_stalled else ""
         self.rounds = 1
         self.failed: list[str] = []
 
@@ -90,7 +96,9 @@ class PendingKeepAlive:
 
     def lacks_majority(self, now_ms: int) -> None:
         """Redirect the client to another node because no majority responded to the renewal (rule 5)."""
-        self.session.send_away(now_ms)
+        self.obstacle = NO_MAJORITY
+        if self.failed:
+            self.session.send_away(now_ms)
 
     def finish_round(self) -> None:
         """Decrement the count of outstanding renewal rounds, and send ``KeptAlive`` when it reaches zero.
@@ -108,6 +116,7 @@ class PendingKeepAlive:
                 mark=self.mark,
                 listed=self.listed,
                 gather_ms=self.gather_ms,
+                obstacle=self.obstacle,
             )
             self.session.push(answer)
 
@@ -115,9 +124,11 @@ class PendingKeepAlive:
 class PendingResume:
     """A ``ResumeRequest`` that is being processed. It has the same interface as ``PendingKeepAlive``."""
 
-    __slots__ = ("due_ms", "failed", "has_majority", "request", "rounds", "session", "wait_ms")
+    __slots__ = ("due_ms", "failed", "has_majority", "is_stalled", "request", "rounds", "session", "wait_ms")
 
-    def __init__(self, session: Session, request: int, now_ms: int, wait_ms: int, failed: list[str]) -> None:
+    def __init__(
+        self, session: Session, request: int, now_ms: int, wait_ms: int, failed: list[str], is_stalled: bool
+    ) -> None:
         self.session = session
         self.request = request
         self.wait_ms = wait_ms
@@ -125,6 +136,7 @@ class PendingResume:
         self.rounds = 1
         self.failed = failed
         self.has_majority = True
+        self.is_stalled = is_stalled
         session.resumes += 1
 
     def answer_ms(self) -> int:
@@ -143,7 +155,7 @@ class PendingResume:
         self.rounds -= 1
         if self.rounds == 0:
             self.session.resumes -= 1
-            self.session.push(Resumed(self.request, self.has_majority, tuple(self.failed)))
+            self.session.push(Resumed(self.request, self.has_majority, tuple(self.failed), self.is_stalled))
 
 
 Pending = PendingKeepAlive | PendingResume
@@ -193,8 +205,8 @@ class Renewals:
     def __init__(self, driver: Driver, leases: Leases) -> None:
         self._driver = driver
         self._leases = leases
-        self._queue: list[tuple[Session, int, bool]] = []
-        self._gathered: list[tuple[Session, int, bool]] = []
+        self._queue: list[tuple[Session, KeepAlive]] = []
+        self._gathered: list[tuple[Session, KeepAlive]] = []
         self._gathered_until_ms = math.inf
         self._gathering: Timer | None = None
         self._rounds: dict[int, Round] = {}
@@ -202,18 +214,18 @@ class Renewals:
         # R6: number attempts per incarnation, so that a reply from before a restart cannot match a new attempt.
         self._attempt = driver.proposer.incarnation << PER_BOOT_BITS
 
-    def keepalive(self, session: Session, seq: int, *, wants_list: bool = False, early_ms: int = 0) -> None:
+    def keepalive(self, session: Session, message: KeepAlive) -> None:
         """Queue a renewal for every lease that belongs to the client session. It may wait for ``early_ms``."""
-        if early_ms > 0:
-            self._gathered.append((session, seq, wants_list))
-            self._gather_for(min(early_ms, GATHER_MS))
+        if message.early_ms > 0:
+            self._gathered.append((session, message))
+            self._gather_for(min(message.early_ms, GATHER_MS))
             return
         if not self._queue:
             self._driver.ports.call_soon(self._flush)
-        if self._gathered and session.tenures:
+        if self._gathered and (session.tenures or message.wants_majority):
             # A Renew leaves anyway, and an earlier keepalive of this session must not be overtaken.
             self._stop_gathering()
-        self._queue.append((session, seq, wants_list))
+        self._queue.append((session, message))
 
     def _gather_for(self, wait_ms: int) -> None:
         until_ms = self._driver.ports.now_ms() + wait_ms
@@ -270,14 +282,17 @@ class Renewals:
             session=session,
             request=message.request,
             now_ms=now_ms,
-            wait_ms=answer_ms(min(durations, default=0)),
+            wait_ms=answer_ms(min(durations, default=ANSWER_MAX_MS)),
             failed=failed,
+            is_stalled=driver.is_disk_stalled(),
         )
-        if not items and not driver.is_quorum_connected():
-            ask.lacks_majority(now_ms)
         rounds: list[Round] = []
         for boot, some in items.items():
             self._add(rounds, boot, some, ask)
+        if message.request and not message.leases:
+            self._join(rounds, ask)
+        elif not items and not driver.is_quorum_connected():
+            ask.lacks_majority(now_ms)
         ask.finish_round()
         self._start_in_turn(rounds)
 
@@ -296,19 +311,23 @@ class Renewals:
         queue, self._queue = self._queue, []
         now_ms = self._driver.ports.now_ms()
         gather_ms = GATHER_MS if len(self._leases.sessions) >= GATHER_SESSIONS_MIN else 0
+        is_stalled = self._driver.is_disk_stalled()
         rounds: list[Round] = []
-        for session, seq, wants_list in queue:
+        for session, message in queue:
             marks = (lease_mark(tenure.nonce).to_bytes(8) for tenure in session.tenures.values())
             ask = PendingKeepAlive(
                 session=session,
-                seq=seq,
+                seq=message.seq,
                 due_ms=now_ms + session.answer_ms(),
-                listed=b"".join(marks) if wants_list else None,
-                gather_ms=gather_ms if session.tenures else 0,
+                listed=b"".join(marks) if message.wants_list else None,
+                gather_ms=gather_ms if session.tenures or message.wants_majority else 0,
+                is_stalled=is_stalled,
             )
             self._add(rounds, self._life, session.items.values(), ask)
             if len(session.items) < len(session.tenures):
                 self._add_others(rounds, session, ask, now_ms)
+            if message.wants_majority and ask.rounds == 1:
+                self._join(rounds, ask)
             ask.finish_round()
         # Start the round with the earliest deadline first.
         rounds.sort(key=lambda round_: min(ask.due_ms for ask, _, _ in round_.asks))
@@ -349,6 +368,13 @@ class Renewals:
             del more[: RENEW_ITEMS_MAX - start]
             ask.rounds += 1
             round_.asks.append((ask, start, len(round_.items)))
+
+    def _join(self, rounds: list[Round], ask: Pending) -> None:
+        """Make a request without leases wait for a round (rule 9)."""
+        if not rounds:
+            rounds.append(Round(self._life))
+        ask.rounds += 1
+        rounds[0].asks.append((ask, 0, 0))
 
     def _start(self, round_: Round) -> None:
         driver = self._driver
@@ -504,10 +530,10 @@ class Renewals:
             if lost:
                 stats.renew_failures["refused" if is_answered else "quorum"] += len(lost)
                 ask.failed += [round_.items[position].key[len(LEASE) :] for position in lost]
-                if is_answered:
-                    self._reacquire(round_, lost)
-                else:
-                    ask.lacks_majority(driver.ports.now_ms())
+            if not is_answered:
+                ask.lacks_majority(driver.ports.now_ms())
+            elif lost:
+                self._reacquire(round_, lost)
             ask.finish_round()
         if round_.on_count is not None and round_.is_counted:
             on_count, round_.on_count = round_.on_count, None

@@ -132,7 +132,7 @@ class Sessions:
         self.routes: dict[type, Route] = {
             KeepAlive: Route(self._on_keepalive, permissions.own_session, viewers.allowed),
             AcquireRequest: Route(self._on_acquire, permissions.own_pod, viewers.denied("acquire a lease")),
-            ResumeRequest: Route(renewals.resume, permissions.own_leases, viewers.denied("renew a lease")),
+            ResumeRequest: Route(renewals.resume, permissions.own_leases, viewers.without_leases),
             CancelRequest: Route(self._on_cancel, permissions.own_session, viewers.allowed),
             ReleaseRequest: Route(self._on_release, permissions.own_release, viewers.denied("release a lease")),
             StepDownRequest: Route(self._on_step_down, permissions.own_lease, viewers.denied("transfer a lease")),
@@ -236,7 +236,7 @@ class Sessions:
             session.send_away(self.driver.ports.now_ms())
         elif not session.tenures and self.driver.is_disk_stalled():
             session.send_away(self.driver.ports.now_ms(), DISK_STALLED)
-        self.renewals.keepalive(session, message.seq, wants_list=bool(message.wants_list), early_ms=message.early_ms)
+        self.renewals.keepalive(session, message)
 
     def _record_activity(self, session: Session, seq: int) -> None:
         session.last_seq = max(session.last_seq, seq)

@@ -5,7 +5,7 @@
 
 from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.node.engine.requests.permissions import Permission
-from leaderlease.wire.session import StatusRequest
+from leaderlease.wire.session import ResumeRequest, StatusRequest
 from leaderlease.wire.session.members import MembersRequest
 
 
@@ -17,6 +17,11 @@ def allowed(viewer: Principal, message: object) -> str:
 def denied(action: str) -> Permission:
     """Return a permission that denies every request, with a reason that names ``action``."""
     return lambda viewer, message: _refusal(viewer, action)
+
+
+def without_leases(viewer: Principal, message: ResumeRequest) -> str:
+    """Allow a resume request only if it renews nothing, and so only asks whether this node reaches a majority."""
+    return _refusal(viewer, "renew a lease") if message.leases else ""
 
 
 def status_only(viewer: Principal, message: StatusRequest) -> str:
