@@ -4,6 +4,8 @@ from typing import Any
 
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
+from leaderlease.client.core.events import Failure, Replied
+from leaderlease.client.core.requests import Request
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.client.transport.links import Dial, HangUp, Link, Links, Unreachable
@@ -74,9 +76,16 @@ class Mover:
         level: The protocol level that the nodes announce in their Hello.
     """
 
-    def __init__(self, cluster: Cluster, endpoints: str | list[str] = "123", turns: DialSchedule | None = None) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        endpoints: str | list[str] = "123",
+        turns: DialSchedule | None = None,
+        *,
+        is_pinned: bool = False,
+    ) -> None:
         self.cluster = cluster
-        self.core = SessionCore(rho_ppm=500)
+        self.core = SessionCore(rho_ppm=500, is_pinned=is_pinned)
         routes = Routes([Endpoint(name, 0) for name in endpoints], has_tls=False)
         reserve = None if turns is None else Reserve(routes, turns, lambda: 0.5)
         self.links = Links(self.core, routes, routes.own[0], lambda: 0.5, reserve)
@@ -114,6 +123,19 @@ class Mover:
     def sent(self, kind: type[Any], node: str) -> list[Any]:
         """Return the messages of the given type that were sent to ``node``."""
         return [one for cable in self.cables if cable.node == node for one in cable.sent if isinstance(one, kind)]
+
+    def ask(self, message: Any) -> Request:
+        """Send a request."""
+        return self.core.ask(message, self.now)
+
+    def answer(self, request: Request) -> Any:
+        """Return the message or the error that a request has got, or None. It must not have got two."""
+        (answer,) = [
+            event.message if isinstance(event, Replied) else event.error
+            for event in self.core.events
+            if isinstance(event, Replied | Failure) and event.request is request
+        ] or [None]
+        return answer
 
     def hold(self, count: int = 1, duration_ms: int | None = 3_000) -> "Mover":
         """Acquire leases, and run until just before a keepalive, which is the worst moment for a fault."""

@@ -33,9 +33,14 @@ class World:
         hello, *first = self.sent()
         assert isinstance(hello, wire.Hello)
         messages = first + self.hear(node_hello)
+        self.answer_keepalives(messages)
+        return messages
+
+    def answer_keepalives(self, messages: list[Any]) -> list[Any]:
+        """Answer the keepalives among ``messages``, and return the other messages."""
         for keepalive in of(messages, wire.KeepAlive):
             self.hear(self.kept(keepalive))
-        return messages
+        return [message for message in messages if not isinstance(message, wire.KeepAlive)]
 
     def kept(self, keepalive: wire.KeepAlive) -> wire.KeptAlive:
         """Return a keepalive reply as an older node version would send it, without the list of renewed leases."""

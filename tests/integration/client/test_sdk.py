@@ -51,7 +51,7 @@ async def test_lease_is_lost_when_renewals_are_not_acknowledged(
     """The client gives up the lease before its validity ends."""
     VirtualTime(monkeypatch)
     node = await quorum.node()
-    node.silent.add(wire.KeepAlive)
+    node.silent |= {wire.KeepAlive, wire.ResumeRequest}
     async with leaderlease.connect(node.endpoint) as client:
         leases = []
 
@@ -164,18 +164,14 @@ async def test_unanswered_release_request_is_retried_at_another_node(quorum: Fak
         assert quorum.lease(NAME).holder is None
 
 
-async def test_client_retries_a_read_but_not_a_revoke_after_losing_the_connection(quorum: FakeQuorum) -> None:
+@pytest.mark.parametrize("lost", [wire.GetRequest, wire.RevokeRequest])
+async def test_revoke_is_repeated_after_losing_the_connection(quorum: FakeQuorum, lost: type) -> None:
     first, second = await quorum.node(), await quorum.node()
     quorum.take(NAME, BOB)
-    for kind in (wire.GetRequest, wire.RevokeRequest):
-        first.answers[kind] = lambda connection, _: connection.transport.abort()
-        second.answers[wire.RevokeRequest] = lambda connection, _: connection.transport.abort()
+    first.answers[lost] = lambda connection, _: connection.transport.abort()
     async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
-        info = await client.get(NAME)
-        assert info is not None
-        assert info.holder == BOB
-        with pytest.raises(leaderlease.OutcomeUnknown):
-            await client.revoke(NAME, 1)
+        assert await client.revoke(NAME, 1) == 1
+    assert quorum.lease(NAME).holder is None
 
 
 async def test_unanswered_request_raises_outcome_unknown(quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch) -> None:

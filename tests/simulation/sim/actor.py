@@ -183,9 +183,9 @@ class Actor:
             self.referee.gave_up(self, campaign)
             self.pump()
 
-    def ask(self, message: Any, is_repeatable: bool = True) -> None:
+    def ask(self, message: Any) -> None:
         """Send a request and pass the reply to the safety checker."""
-        request = self.core.ask(message, is_repeatable=is_repeatable)
+        request = self.core.ask(message, self.clock())
         judge, name = self.referee.reading(self, message), getattr(message, "name", "")
         self.is_asking[name] += 1
 
@@ -200,14 +200,8 @@ class Actor:
     def watch(self, name: str) -> None:
         """Start watching a lease."""
         self.watched_terms[name] = 0
-        self.core.watch(name, True, 0)
+        self.core.watch(name, True, 0, self.clock())
         self.pump()
-
-    def elsewhere(self, error: Exception) -> None:
-        """Switch to another node if the error shows that the current node cannot reach a majority."""
-        if getattr(error, "code", "") == "quorum" and self.core.is_open:
-            self.core.close("the node reaches no majority", self.clock())
-            self.pump()
 
     def move(self) -> None:
         """Close the connection and switch to the next node."""

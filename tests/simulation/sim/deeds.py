@@ -141,7 +141,7 @@ class Deeds:
         asks = chance.choice(others)
         before_ms, after_ms = chance.choice([(0.0, 5.0), (5.0, 0.0), (0.0, 0.0)])
         message = wire.StepDownRequest(0, campaign.name, chance.choice(self.world.plan.client_names))
-        asks.process.later(before_ms, lambda: asks.ask(message, is_repeatable=False))
+        asks.process.later(before_ms, lambda: asks.ask(message))
         actor.process.later(after_ms, lambda: self._move(actor))
         self.counts["a holder moved while it was asked to step down"] += 1
 

@@ -247,8 +247,6 @@ class Referee(MemberJudge):
                 return None
 
     def _read(self, actor: "Actor", name: str, began: float, answer: Any, error: Any) -> None:
-        if error is not None and actor.is_admin:
-            actor.elsewhere(error)
         if error is not None or not answer.items:
             return
         info = answer.items[0]

@@ -389,7 +389,9 @@ class World:
         core = self.operator.core
         if (before := self._declaring.get(lease.name)) is not None:
             core.drop(before)
-        request = self._declaring[lease.name] = core.ask(wire.DeclareRequest(0, lease.name, spec), is_repeatable=True)
+        request = self._declaring[lease.name] = core.ask(
+            wire.DeclareRequest(0, lease.name, spec), self.operator.clock()
+        )
         if spec is not None and spec.duration_ms is None:
             self.endless.add(lease.name)
 
@@ -400,7 +402,6 @@ class World:
         def answered(message: Any, error: Any) -> None:
             self.counts["declared" if error is None else "a declaration failed"] += 1
             if error is not None:
-                self.operator.elsewhere(error)
                 self.operator.process.later(200.0, again)
                 return
             is_open = spec is not None and spec.mode == "Active" and not spec.identities
@@ -515,7 +516,7 @@ class World:
                 actor.abandon(lease.name)
                 self._want_in(actor, lease, chance.random() * 500)
             elif kind == "step down" and chance.random() < 0.2 and not self.is_healed:
-                actor.ask(wire.StepDownRequest(0, lease.name), is_repeatable=False)
+                actor.ask(wire.StepDownRequest(0, lease.name))
         self._plan_reads()
 
     def _declare(self, lease: Lease) -> None:

@@ -42,7 +42,7 @@ class Person:
 
     def declare(self, spec: wire.Spec | None, after: int | None = None) -> None:
         """Request that the lease be declared with ``spec``, or withdrawn if ``spec`` is None."""
-        self.core.ask(wire.DeclareRequest(0, NAME, spec, after), is_repeatable=True)
+        self.core.ask(wire.DeclareRequest(0, NAME, spec, after), self._now())
 
     def run(self, elapsed_ms: int = 200) -> list[Any]:
         """Exchange messages and return the replies, each a generation or an error."""
@@ -154,6 +154,6 @@ def test_declaration_sent_to_older_node_omits_the_generation() -> None:
     now = Instant(0.0, 0.0)
     core.open(now)
     core.receive(HELLO, now)
-    request = core.ask(wire.DeclareRequest(0, NAME, OLDER), is_repeatable=True)
+    request = core.ask(wire.DeclareRequest(0, NAME, OLDER), now)
     core.receive(wire.DeclaredSpecs(request.id, ((NAME, NEWER),)), now)
     assert core.outgoing[-1] == wire.DeclareRequest(request.id, NAME, OLDER)

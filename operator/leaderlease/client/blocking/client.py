@@ -86,7 +86,8 @@ class Client:
     def close(self) -> None:
         """Disconnect from the quorum.
 
-        Unreleased leases are reported as lost and left to expire. Permanent locks remain held.
+        First wait up to 2 s until a majority has every release. Unreleased leases are reported as lost and left to
+        expire. Permanent locks remain held.
         """
         if self._loop is None or elsewhere(self._process):
             return

@@ -25,13 +25,6 @@ class Announced:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
-    """The connection has closed, or the I/O layer must now close it."""
-
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
 class Won:
     """The client has acquired the lease."""
 
@@ -103,6 +96,4 @@ class Observed:
     error: LeaderLeaseError | None = None
 
 
-Event = (
-    Ready | Announced | Ended | Won | Rejected | Blocked | Lapsed | StepDown | Decided | Replied | Failure | Observed
-)
+Event = Ready | Announced | Won | Rejected | Blocked | Lapsed | StepDown | Decided | Replied | Failure | Observed

@@ -1,6 +1,9 @@
 """The part of ``SessionCore`` that sends requests, starts watches, and matches responses to requests.
 
-Rule: a holder's release request is retried, across reconnects if necessary, until a majority has responded (S9).
+Rule 1: after a move, each request that has no answer is repeated, if ``repeats`` allows it.
+Rule 2: a holder's release is repeated until a majority has it (S9). A node answers before that, so the caller gets the
+        answer, and the request stays until a majority has answered a later message of that node.
+Rule 3: a later call for the same lease waits until a repeated release is answered, so that it finds the lease free.
 """
 
 from typing import Any, Final
@@ -8,12 +11,15 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.client.core.alarms import Alarms
+from leaderlease.client.core.calls import Call, Calls
 from leaderlease.client.core.campaign import Campaign, pause_ms
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Event, Failure, Observed, Replied
 from leaderlease.client.core.greeting import unsendable
-from leaderlease.client.core.requests import Request, Watch
-from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
+from leaderlease.client.core.keepalive import KeepAlives
+from leaderlease.client.core.repeats import Repeat, could_act_twice, lacks_majority, repeat_of
+from leaderlease.client.core.requests import Request, Watch, error_of
+from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
 from leaderlease.wire import session as wire
 
 REQUESTS_MAX: Final = 65_536
@@ -34,45 +40,59 @@ class Exchange:
         self.is_ready = False
         self.hello: wire.Hello | None = None
         """The connected node's hello message, including its protocol level. Valid only while ``is_ready``."""
+        self.reason = ""
+        """Why the last connection was closed."""
+        self._keepalives = KeepAlives()
+        self.calls = Calls(self._keepalives)
         self._request = 0
         self._requests: dict[int, Request] = {}
         self._releases: dict[str, Request] = {}
         """Releases that no majority has confirmed yet, by nonce."""
+        self._behind_release: dict[str, list[Call]] = {}
+        """For each lease with a repeated release that has no answer yet, the calls that wait for it (rule 3)."""
+        self._to_send: list[Call] = []
+        """The calls that have waited, and may be sent now."""
         self._watches: dict[int, Watch] = {}
         self._alarms: Alarms[Campaign | Request] = Alarms()
 
-    def ask(self, message: Any, *, is_repeatable: bool) -> Request:
+    @property
+    def has_releases(self) -> bool:
+        """Whether a release is not known to have reached a majority."""
+        return bool(self._releases)
+
+    def ask(self, message: Any, now: Instant, repeat: Repeat | None = None) -> Request:
         """Assign a request ID to ``message`` and send it as soon as a connection is available.
 
-        A holder's release request is retried until a majority has responded.
+        Args:
+            repeat: Replaces the rule in the table of requests.
 
         Raises:
             ConnectionFailed: ``REQUESTS_MAX`` requests are already pending.
         """
         if len(self._requests) >= REQUESTS_MAX:
             raise ConnectionFailed(f"too many pending requests (limit {REQUESTS_MAX}); send fewer concurrent requests")
-        request = Request(msgspec.structs.replace(message, request=self._next_request()), is_repeatable)
+        request = Request(msgspec.structs.replace(message, request=self._next_request()), repeat or repeat_of(message))
         self._requests[request.id] = request
         if isinstance(message, wire.ReleaseRequest) and message.is_holder:
             if (earlier := self._releases.get(message.nonce)) is not None and not earlier.is_awaited:
-                self._requests.pop(earlier.id, None)
+                self._forget(earlier)
             request.is_kept = True
             self._releases[message.nonce] = request
-        self._send(request)
+        self._send(request, now)
         return request
 
     def drop(self, request: Request) -> None:
         """Stop waiting for the response to a request. A holder's release request is still retried in the background."""
         request.is_awaited = False
         if not request.is_kept:
-            self._requests.pop(request.id, None)
+            self._forget(request)
 
-    def watch(self, prefix: str, is_exact: bool, since: int, *, is_recent: bool = False) -> Watch:
+    def watch(self, prefix: str, is_exact: bool, since: int, now: Instant, *, is_recent: bool = False) -> Watch:
         """Subscribe to lease state changes. The subscription is restored after each reconnect."""
         watch = Watch(self._next_request(), prefix, is_exact, since, is_recent=is_recent)
         self._watches[watch.id] = watch
         if self.is_ready:
-            self.outgoing.append(watch.message())
+            self._start_watch(watch, now)
         return watch
 
     def read(self, watch: Watch) -> list[wire.Transition]:
@@ -83,8 +103,15 @@ class Exchange:
 
     def unwatch(self, watch: Watch) -> None:
         """Cancel a watch."""
+        self.calls.end(watch)
         if self._watches.pop(watch.id, None) is not None and self.is_ready:
             self.outgoing.append(wire.UnwatchRequest(watch.id))
+
+    # --- watches ---------------------------------------------------------------------------------------------
+
+    def _start_watch(self, watch: Watch, now: Instant) -> None:
+        self.outgoing.append(watch.message())
+        self.calls.wait(watch, now)
 
     def _observed(self, message: wire.Transition | wire.WatchPaused) -> None:
         watch = self._watches.get(message.request)
@@ -96,44 +123,108 @@ class Exchange:
             return
         self.events.append(Observed(watch))
 
-    def _send(self, request: Request) -> None:
-        if self.is_ready and (text := unsendable(request.message, self.hello)):
-            del self._requests[request.id]
-            self.events.append(Failure(request, LeaseRefused(text)))
-        elif (self.is_ready or (self.is_open and request.is_kept)) and not request.is_sent:
-            request.is_sent = True
-            self.outgoing.append(request.message)
+    # --- requests --------------------------------------------------------------------------------------------
 
-    def _replied(self, number: int, answer: Any, now: Instant) -> None:
-        request = self._requests.pop(number, None)
+    def _send(self, request: Request, now: Instant) -> None:
+        """Send a request, unless it is sent already or has to wait. A release does not wait for the node's hello."""
+        message = request.message
+        if request.is_sent or request.id not in self._requests:
+            return
+        if not (self.is_ready or (self.is_open and request.is_kept)):
+            return
+        if self.is_ready and self.hello is not None:
+            if text := unsendable(message, self.hello):
+                self._fail(request, LeaseRefused(text))
+                return
+            if request.may_have_acted and could_act_twice(message, self.hello):
+                self._fail(request, self._outcome_unknown())
+                return
+        if not request.is_kept and self._waits_for_release(request, getattr(message, "name", "")):
+            return
+        request.is_sent = True
+        self.outgoing.append(message)
+        if request.repeat is Repeat.ANYWHERE:
+            self.calls.wait(request, now)
+
+    def _replied(self, answer: Any, now: Instant) -> None:
+        request = self._requests.get(answer.request)
         if request is None:
-            if number in self._watches and isinstance(answer, LeaderLeaseError):
-                self.events.append(Observed(self._watches.pop(number), answer))
+            if isinstance(answer, wire.Failed) and (watch := self._watches.pop(answer.request, None)) is not None:
+                self.calls.end(watch)
+                self.events.append(Observed(watch, error_of(answer)))
             return
-        if request.has_next(answer):
-            self._requests[number] = request
-            self._send(request)
-            return
-        error = answer if isinstance(answer, LeaderLeaseError) else None
-        if request.is_awaited:
-            self.events.append(Replied(request, answer) if error is None else Failure(request, error))
-        if not request.is_kept:
-            return
-        if error is not None and error.code in PASSING:
-            request.is_awaited = request.is_sent = False
-            request.failures += 1
-            self._requests[number] = request
-            self._alarms.set(request, now, pause_ms(request.failures, RELEASE_PAUSE_MAX_MS))
-        else:
-            self._releases.pop(request.message.nonce, None)
+        if lacks_majority(answer) and request.repeat is Repeat.ANYWHERE:
+            self.calls.lacks_majority()
+            if request.is_awaited and self.calls.hold(request, answer, now):
+                request.is_sent = False
+                return
+        self._take_answer(request, answer, now)
 
-    def _release_at_node(self, name: str, nonce: str) -> None:
+    def _take_answer(self, request: Request, answer: Any, now: Instant) -> None:
+        if request.has_next(answer):
+            self._send(request, now)
+            return
+        error = error_of(answer) if isinstance(answer, wire.Failed) else None
+        if request.is_awaited:
+            request.is_awaited = False
+            self.events.append(Replied(request, answer) if error is None else Failure(request, error))
+        if request.is_kept and error is not None and error.code in PASSING:
+            request.is_sent = False
+            request.failures += 1
+            self.calls.wait(request, now)
+            self._alarms.set(request, now, pause_ms(request.failures, RELEASE_PAUSE_MAX_MS))
+        elif request.is_kept and error is None and self.calls.may_move:
+            request.is_answered = True
+            self.calls.wait(request, now)
+        else:
+            self._forget(request)
+        if request.is_kept and self._behind_release:
+            self._to_send += self._behind_release.pop(request.message.name, ())
+
+    def _on_majority(self, seq: int) -> None:
+        """Go on with the calls from before message ``seq``, after which a majority has answered the node."""
+        for call in self.calls.take_checked(seq):
+            if call in self.calls.held:
+                self._to_send.append(call)
+            elif type(call) is Request and call.is_answered:
+                self._forget(call)
+
+    def _interrupt_requests(self) -> None:
+        """Prepare the requests for the next connection (rules 1 and 3)."""
+        for request in list(self._requests.values()):
+            if request.is_sent and request.repeat is Repeat.NEVER:
+                self._fail(request, self._outcome_unknown())
+            request.may_have_acted = request.may_have_acted or request.is_sent
+            request.is_sent = request.is_answered = False
+        self._behind_release = {request.message.name: [] for request in self._releases.values()}
+        self._to_send.clear()
+
+    def _waits_for_release(self, call: Call, name: str) -> bool:
+        waiting = self._behind_release.get(name)
+        if waiting is not None:
+            waiting.append(call)
+        return waiting is not None
+
+    def _outcome_unknown(self) -> OutcomeUnknown:
+        return OutcomeUnknown(f"the connection was lost before a response was received ({self.reason})")
+
+    def _fail(self, request: Request, error: LeaderLeaseError) -> None:
+        self._forget(request)
+        self.events.append(Failure(request, error))
+
+    def _forget(self, request: Request) -> None:
+        self._requests.pop(request.id, None)
+        self.calls.end(request)
+        if request.is_kept and self._releases.get(request.message.nonce) is request:
+            del self._releases[request.message.nonce]
+
+    def _release_at_node(self, name: str, nonce: str, now: Instant) -> None:
         """Release a lease in the background, in case a node granted a request that the client has abandoned.
 
         The release request is retried until a majority of nodes responds.
         """
         if nonce not in self._releases and len(self._requests) < REQUESTS_MAX:
-            self.ask(wire.ReleaseRequest(0, name, nonce), is_repeatable=True).is_awaited = False
+            self.ask(wire.ReleaseRequest(0, name, nonce), now).is_awaited = False
 
     def _release_once(self, name: str, nonce: str) -> None:
         if self.is_ready:

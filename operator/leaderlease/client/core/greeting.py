@@ -22,6 +22,7 @@ from leaderlease.wire.session.members import MembersRequest
 REFUSES: Final = "the node refuses this client"
 NO_HELLO: Final = "the node did not start with a hello message"
 SENT_AWAY: Final = "the node asked its clients to use another node"
+SILENT: Final = "it does not answer"
 """Reasons for closing a connection, used for both the active connection and standby connections."""
 UPGRADE_NODE: Final = "upgrade the node"
 

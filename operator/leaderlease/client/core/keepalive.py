@@ -164,7 +164,9 @@ class KeepAlives:
         """Return a clock reading taken before message ``seq`` was sent, or None if none is stored (R6)."""
         return self._readings.get(seq) if seq <= self._seq else None
 
-    def message(self, now: Instant, wants_list: bool = False, *, spare_ms: int = 0) -> KeepAlive:
+    def message(
+        self, now: Instant, *, wants_list: bool = False, wants_majority: bool = False, spare_ms: int = 0
+    ) -> KeepAlive:
         """Build the next keepalive. If ``wants_list`` is true, ask the node to list the leases that it renewed.
 
         The node may keep it for ``spare_ms``.
@@ -175,7 +177,9 @@ class KeepAlives:
             del self._dropped[nonce]
         self._sent = None if self._dropped else now
         self._unanswered.append((seq, now))
-        return KeepAlive(seq=seq, dropped=dropped, wants_list=wants_list, early_ms=spare_ms)
+        return KeepAlive(
+            seq=seq, dropped=dropped, wants_list=wants_list, early_ms=spare_ms, wants_majority=wants_majority
+        )
 
     def answered(self, seq: int) -> None:
         """Mark keepalive ``seq`` and all earlier keepalives as acknowledged."""

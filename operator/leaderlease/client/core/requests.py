@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.client.core.repeats import Repeat
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.wire.session import (
     DeclaredSpecs,
@@ -44,33 +45,42 @@ class Request:
     as a precondition with every attempt. This prevents a delayed retry from overwriting a newer declaration.
 
     Attributes:
-        is_repeatable: Whether the request is idempotent, and is therefore resent after a reconnect.
-        is_kept: Whether to retry until a majority responds, even if the caller has stopped waiting.
+        repeat: When the request is sent again.
+        may_have_acted: Whether it was sent on a connection that has ended.
+        is_kept: Whether to retry until a majority has it, even if the caller has stopped waiting.
+        is_answered: Whether the node has confirmed such a request, which a majority may still lack.
         is_awaited: Whether the caller is waiting for the response.
         failures: The number of attempts that failed to get a response from a majority.
         owner: Arbitrary data attached by the caller.
     """
 
-    __slots__ = ("failures", "is_awaited", "is_kept", "is_repeatable", "is_sent", "message", "next", "owner")
+    __slots__ = (
+        "failures",
+        "id",
+        "is_answered",
+        "is_awaited",
+        "is_kept",
+        "is_sent",
+        "may_have_acted",
+        "message",
+        "next",
+        "owner",
+        "repeat",
+    )
 
-    def __init__(self, message: Any, is_repeatable: bool) -> None:
+    def __init__(self, message: Any, repeat: Repeat) -> None:
+        self.id: int = message.request
         self.next: DeclareRequest | None = None
         if isinstance(message, DeclareRequest) and message.after is None:
             self.next = message
             message = SpecsRequest(message.request, message.name, is_exact=True)
         self.message = message
-        self.is_repeatable = is_repeatable
-        self.is_kept = False
+        self.repeat = repeat
+        self.may_have_acted = self.is_kept = self.is_answered = False
         self.is_awaited = True
         self.is_sent = False
         self.failures = 0
         self.owner: Any = None
-
-    @property
-    def id(self) -> int:
-        """The request ID, which the node echoes in its response."""
-        number: int = self.message.request
-        return number
 
     def has_next(self, answer: Any) -> bool:
         """Advance a two-step declare request to its write step, and return whether there is another message to send.

@@ -4,6 +4,7 @@ Rule 1: the client extends every lease named in a resume request, except the lea
         The new validity period starts just before the request was sent (R6).
 Rule 2: nodes store no state for resume requests. The client may therefore send them to any number of nodes, and must
         repeat them every keepalive interval.
+Rule 3: a request without leases only asks whether the node reaches a majority (S17).
 """
 
 import math
@@ -42,11 +43,14 @@ class Resumes:
     Attributes:
         renewed: The number of leases renewed since the latest requests were sent, or None before the first response.
         failed: The number of leases that the node failed to renew in the same period.
+        can_grant: Whether the node has answered since the latest ``stop``, and its disk works.
     """
 
     def __init__(self) -> None:
         self.renewed: int | None = None
         self.failed = 0
+        self.can_grant = False
+        self._stopped_seq = 0
         self._asked: dict[int, Asked] = {}
         self._sent: Instant | None = None
         self._seq = 0
@@ -89,8 +93,8 @@ class Resumes:
     def requests(
         self, campaigns: Sequence[Campaign], seq: int, now: Instant, next_request: Callable[[], int]
     ) -> list[ResumeRequest]:
-        """Build the resume requests that renew the given leases, splitting them into batches to fit the size limit."""
-        self._sent = now if campaigns else None
+        """Build the requests that renew the given leases, or ask for a majority if there are none (rule 3)."""
+        self._sent = now
         self._seq = seq
         self.renewed = None
         self.failed = 0
@@ -113,6 +117,7 @@ class Resumes:
         failed = [campaign for campaign in asked.campaigns if campaign.name in names]
         self.renewed = (self.renewed or 0) + len(renewed)
         self.failed += len(failed)
+        self.can_grant = asked.seq > self._stopped_seq and not answer.is_stalled
         return asked._replace(campaigns=renewed), failed
 
     def refusal(self, request: int) -> Resumed:
@@ -123,6 +128,8 @@ class Resumes:
         """Stop resending resume requests and reset the counters. Late responses are still applied."""
         self._sent = self.renewed = None
         self.failed = 0
+        self.can_grant = False
+        self._stopped_seq = self._seq
 
 
 def _parts(campaigns: Sequence[Campaign]) -> Iterator[list[Campaign]]:
@@ -136,5 +143,4 @@ def _parts(campaigns: Sequence[Campaign]) -> Iterator[list[Campaign]]:
             size = 0
         part.append(campaign)
         size += needed
-    if part:
-        yield part
+    yield part

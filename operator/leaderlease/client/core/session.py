@@ -14,6 +14,8 @@ Rule 5: a keepalive extends only the leases confirmed by its response (see ``ten
         change counter (the ordinal), and keep renewing a lost lease until it is released.
 Rule 6: the nonce of a cancelled request is never reused. If a node may already have granted the lease, the client also
         sends a release.
+Rule 7: the session asks other nodes when it doubts its own, for the sake of its leases (see ``trust``) or of its calls
+        (see ``calls``).
 
 The ``campaign`` module decides what to do for each lease, and this module performs those actions. The ``links`` module
 chooses the connection. After each method call, the caller must drain ``outgoing`` and ``events``, and schedule ``tick``
@@ -27,6 +29,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.client.core.calls import CHECK_PERIOD_MS
 from leaderlease.client.core.campaign import Campaign, Do, Phase
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.core.confirmations import HURRY_MS, SEARCH_MS, Confirmation, Confirmations
@@ -34,8 +37,6 @@ from leaderlease.client.core.events import (
     Announced,
     Blocked,
     Decided,
-    Ended,
-    Failure,
     Lapsed,
     Ready,
     Rejected,
@@ -43,16 +44,17 @@ from leaderlease.client.core.events import (
     Won,
 )
 from leaderlease.client.core.exchange import Exchange
-from leaderlease.client.core.greeting import ANY_LEVEL, NO_HELLO, REFUSES, remembered, why_unusable
-from leaderlease.client.core.keepalive import KeepAlives, Pace, Paces
+from leaderlease.client.core.greeting import ANY_LEVEL, NO_HELLO, REFUSES, SILENT, remembered, why_unusable
+from leaderlease.client.core.keepalive import IDLE, Pace, Paces
+from leaderlease.client.core.repeats import lacks_majority
 from leaderlease.client.core.requests import Request, error_of
 from leaderlease.client.core.resumes import Resumes
 from leaderlease.client.core.tenures import Tenures
 from leaderlease.client.core.trust import Trust
-from leaderlease.errors import ConfigError, LeaderLeaseError, OutcomeUnknown, invariant
+from leaderlease.errors import ConfigError, invariant
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
-from leaderlease.wire.reasons import NO_MAJORITY, NOT_DECLARED
+from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY, NOT_DECLARED
 from leaderlease.wire.session.members import Endpoints
 
 LEASES_MAX: Final = 65_536
@@ -62,10 +64,10 @@ CANCELLED_MAX: Final = 4_096
 HELLO_TIMEOUT_MS: Final = 1_000
 """The client closes the connection if the node sends no hello within this time."""
 HOLDER_HELLO_TIMEOUT_MS: Final = 5_000
-"""The handshake timeout for a client that holds a lease.
+"""The handshake timeout for a client that holds a lease, or still has a node.
 
-It is longer than usual because a holder tries other nodes in parallel, and reconnecting to a busy node would only
-restart the handshake.
+It is longer than usual because such a client has to keep trying, and reconnecting to a busy node would only restart
+the handshake.
 """
 MOVING_MAX: Final = 128
 """The maximum number of held leases requested concurrently after a reconnect. Each needs its own quorum round trip."""
@@ -84,6 +86,7 @@ class SessionCore(Exchange):
         priority: The candidate's priority, used by leases that prefer the highest priority.
         since_ms: The candidate's wall-clock start time, or 0 if unknown. Used by leases that prefer the newest
             candidate.
+        is_pinned: Whether the calls are meant for one node, so that the session never moves for their sake.
     """
 
     def __init__(
@@ -95,15 +98,15 @@ class SessionCore(Exchange):
         software: str = "",
         priority: int = 0,
         since_ms: int = 0,
+        is_pinned: bool = False,
     ) -> None:
         super().__init__()
+        self.is_pinned = is_pinned
         self.rho_ppm = rho_ppm
         self._priority = priority
         self._since_ms = since_ms
         self.is_greeted = False
         """Whether a hello message was received on the current or most recent connection."""
-        self.reason = ""
-        """Why the last connection was closed."""
         self.idle_hello_timeout_ms = HELLO_TIMEOUT_MS
         """The handshake timeout while no lease is held. A client behind a slow tunnel raises it."""
         self.required = ANY_LEVEL
@@ -114,7 +117,6 @@ class SessionCore(Exchange):
         """The latest hello message from this session's cluster. The cluster UUID changes after a disaster recovery."""
         self._opened: Instant | None = None
         self._era_changed: Instant | None = None
-        self._keepalives = KeepAlives()
         self._campaigns: dict[str, Campaign] = {}
         self._held: dict[str, Campaign] = {}
         """The currently held leases by nonce, excluding permanent locks."""
@@ -159,7 +161,7 @@ class SessionCore(Exchange):
         self._begin(Resumes(), now)
         self.outgoing.append(self.own_hello(sends_token=sends_token))
         for request in self._releases.values():
-            self._send(request)
+            self._send(request, now)
 
     def adopt(self, hello: wire.Hello, resumes: Resumes, now: Instant) -> None:
         """Switch to a connection that has completed its handshake and may already have been used to renew leases."""
@@ -194,16 +196,11 @@ class SessionCore(Exchange):
         self._tenures = Tenures()
         for campaign in self._campaigns.values():
             campaign.disconnected()
-        for number, request in list(self._requests.items()):
-            if request.is_sent and not request.is_repeatable:
-                del self._requests[number]
-                error = OutcomeUnknown(f"the connection was lost before a response was received ({reason})")
-                self.events.append(Failure(request, error))
-            request.is_sent = False
         for _, name, nonce in self._cancels:
-            self._release_at_node(name, nonce)
+            self._release_at_node(name, nonce, now)
         self._cancels.clear()
-        self.events.append(Ended(reason))
+        self.calls.disconnected()
+        self._interrupt_requests()
 
     def receive(self, message: Any, now: Instant) -> None:
         """Handle one message from the node."""
@@ -215,7 +212,7 @@ class SessionCore(Exchange):
             case wire.Refused():
                 # One of the sent requests caused the refusal, and every other node would refuse it too.
                 for number in [n for n, request in self._requests.items() if request.is_sent and not request.is_kept]:
-                    self._replied(number, error_of(wire.Failed(number, message.code, message.text)), now)
+                    self._take_answer(self._requests[number], wire.Failed(number, message.code, message.text), now)
                 self.close(f"{REFUSES}: {message.text}", now)
             case _ if not self.is_ready:
                 self.close(NO_HELLO, now)
@@ -229,10 +226,8 @@ class SessionCore(Exchange):
                 self._on_kept(message, now)
             case wire.Granted():
                 self._on_granted(message, now)
-            case wire.Denied() if message.request in self._asks:
-                self._on_refused(message.request, denied=message, error=None, now=now)
-            case wire.Failed() if message.request in self._asks:
-                self._on_refused(message.request, denied=None, error=error_of(message), now=now)
+            case wire.Denied() | wire.Failed() if message.request in self._asks:
+                self._on_refused(message, now)
             case wire.Waits():
                 if (campaign := self._asks.get(message.request)) is not None:
                     self._block(campaign, message.text)
@@ -248,12 +243,12 @@ class SessionCore(Exchange):
                 self.receive_endpoints(message)
             case wire.GoAway():
                 self._leave_node(message.reason, now)
-            case wire.Failed():
-                self._replied(message.request, error_of(message), now)
             case _:
-                self._replied(message.request, message, now)
+                self._replied(message, now)
         if self._to_move:
             self._move_more(now)
+        if self._to_send:
+            self._send_waiting(now)
 
     def receive_endpoints(self, message: Endpoints) -> None:
         """Pass the quorum members' client addresses to the I/O layer as an ``Announced`` event."""
@@ -267,9 +262,11 @@ class SessionCore(Exchange):
         """
         for who in self._alarms.take(now):
             if isinstance(who, Request):
-                self._send(who)
+                self._send(who, now)
             else:
                 self._carry_out(who, who.woken(now), now)
+        for call in [call for call in self.calls.held if self.calls.hold_ms(call, now) <= 0]:
+            self.stop_holding(call, now)
         if not self.is_open:
             return
         if not self.is_ready:
@@ -284,13 +281,15 @@ class SessionCore(Exchange):
             self._resume(now)
         if self._keepalives.due_ms(pace, now) <= 0:
             spare_ms = 0 if self._confirmations.waiting else self._keepalives.spare_ms(pace, now)
-            self.outgoing.append(self._keepalives.message(now, spare_ms=spare_ms))
+            self._keep_alive(now, spare_ms=spare_ms)
+        elif self.calls.check_ms(now) <= 0:
+            self._keep_alive(now)
         if self._confirmations.waiting:
             self._hurry(now)
 
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until ``tick`` must be called, or infinity if nothing is scheduled."""
-        due = self._alarms.due_ms(now)
+        due = min(self._alarms.due_ms(now), self.calls.due_ms(now))
         if self.is_ready:
             pace = self.pace
             due = min(due, self._keepalives.due_ms(pace, now), self._resumes.due_ms(pace.period_ms, now))
@@ -299,7 +298,7 @@ class SessionCore(Exchange):
             if not self.is_holder and self.trust.sent_away:
                 return 0.0
             if not self.is_holder and (waited_ms := self._waited_ms(now)) is not None:
-                due = min(due, pace.answer_ms - waited_ms)
+                due = min(due, self._leaving_pace.answer_ms - waited_ms)
         elif self.is_open and self._opened is not None:
             due = min(due, self.hello_timeout_ms - elapsed_ms(self._opened, now))
         return max(0.0, due)
@@ -319,17 +318,42 @@ class SessionCore(Exchange):
     @property
     def hello_timeout_ms(self) -> int:
         """How long to wait for a node's hello message, in milliseconds."""
-        return HOLDER_HELLO_TIMEOUT_MS if self.is_holder else self.idle_hello_timeout_ms
+        return HOLDER_HELLO_TIMEOUT_MS if self.is_holder or self.is_ready else self.idle_hello_timeout_ms
 
     def doubt_ms(self, now: Instant) -> float:
-        """Return the milliseconds until the client should start sending its lease renewals to other nodes as well."""
-        if not self.is_ready or self.has_gaps:
+        """Return the milliseconds until the client should ask other nodes as well (rule 7)."""
+        if not self.is_ready:
+            return 0.0
+        doubt_ms = self.calls_doubt_ms(now)
+        if not self.is_holder:
+            return doubt_ms
+        if self.has_gaps:
             return 0.0
         waited_ms = self._waited_ms(now)
-        doubt_ms = self.trust.doubt_ms(waited_ms, self.pace, now)
         if self._confirmations.waiting and waited_ms is not None:
-            return min(doubt_ms, max(0.0, HURRY_MS - waited_ms))
-        return doubt_ms
+            doubt_ms = min(doubt_ms, max(0.0, HURRY_MS - waited_ms))
+        return min(doubt_ms, self.trust.doubt_ms(waited_ms, self.pace, now))
+
+    def calls_doubt_ms(self, now: Instant) -> float:
+        """Return the milliseconds until the calls should move to any node that has a majority and a working disk."""
+        return self.calls.doubt_ms(now, timeout_ms=self.pace.answer_ms, is_holder=self.is_holder)
+
+    def obstacle(self, now: Instant) -> str:
+        """Return why the connected node does not serve the session now, or an empty string."""
+        if text := self.calls.obstacle or self.trust.sent_away:
+            return text
+        return SILENT if self.is_ready and self.calls_doubt_ms(now) <= 0 else ""
+
+    def stop_holding(self, call: Request | Campaign, now: Instant) -> None:
+        """Give a call the answer that was held back for it, if there is one, because no better one will come."""
+        answer = self.calls.held.pop(call, None)
+        if answer is None:
+            return
+        if isinstance(call, Request):
+            self._take_answer(call, answer, now)
+        else:
+            self._take_refusal(call, answer, now)
+        self._send_waiting(now)
 
     @property
     def has_gaps(self) -> bool:
@@ -346,6 +370,7 @@ class SessionCore(Exchange):
 
         At the first deadline, the node's response is considered late. At the second, the request times out.
         """
+        yield self.calls_doubt_ms(now)
         if (since := self._keepalives.waiting_since) is not None:
             yield self.trust.late_ms(elapsed_ms(since, now), self.pace, now)
         if (waited_ms := self._waited_ms(now)) is not None:
@@ -353,7 +378,12 @@ class SessionCore(Exchange):
 
     def reason_to_leave(self, now: Instant) -> str:
         """Return why the client should switch to another node, or an empty string if it should stay."""
-        return self.trust.reason_to_leave(self._waited_ms(now), self.pace) if self.is_ready else ""
+        return self.trust.reason_to_leave(self._waited_ms(now), self._leaving_pace) if self.is_ready else ""
+
+    @property
+    def _leaving_pace(self) -> Pace:
+        # Calls move when they find a better node. Until then, a new connection would only lose their place in a queue.
+        return IDLE if self.calls.may_move and not self.is_holder else self.pace
 
     def spare_ms(self, now: Instant) -> float:
         """Estimate how many milliseconds the session can go without a renewal before it loses its shortest lease."""
@@ -364,14 +394,14 @@ class SessionCore(Exchange):
         return min(self.spare_ms(now), SEARCH_MS) if self._confirmations.waiting else self.spare_ms(now)
 
     def resume_due_ms(self, resumes: Resumes, now: Instant) -> float:
-        """Return the milliseconds until the renewals through another connection must be repeated."""
-        due_ms = resumes.due_ms(self.pace.period_ms, now)
+        """Return the milliseconds until another node must be asked again."""
+        due_ms = resumes.due_ms(min(self.pace.period_ms, CHECK_PERIOD_MS if self.calls.waiting else math.inf), now)
         if self._confirmations.waiting:
             return min(due_ms, resumes.hurried_ms(self._confirmations.newest, HURRY_MS, now))
         return due_ms
 
     def resume_all(self, resumes: Resumes, now: Instant) -> list[wire.ResumeRequest]:
-        """Return the requests that renew all held leases through another connection."""
+        """Return the requests that renew all held leases through another connection, or only ask for a majority."""
         return resumes.requests(list(self._held.values()), self._keepalives.number(now), now, self._next_request)
 
     def count(self, resumes: Resumes, message: wire.Resumed, now: Instant) -> list[Campaign]:
@@ -387,7 +417,13 @@ class SessionCore(Exchange):
         return failed
 
     def _leave_node(self, reason: str, now: Instant) -> None:
-        """Handle a node's request to disconnect. A lease holder stays connected until it has found another node."""
+        """Handle a node's request to disconnect. A lease holder stays connected until it has found another node.
+
+        So do calls, if the next node may have the same obstacle.
+        """
+        if reason in (NO_MAJORITY, DISK_STALLED) and self.calls.may_move and not self.is_holder:
+            self.calls.obstacle = reason
+            return
         self.trust.sent_away = reason or "it gave no reason"
         if not self.is_holder:
             self.close(self.reason_to_leave(now), now)
@@ -400,13 +436,30 @@ class SessionCore(Exchange):
     def _resume(self, now: Instant) -> None:
         """Renew the held leases that this connection's keepalives do not cover."""
         others = [campaign for nonce, campaign in self._held.items() if nonce not in self._tenures]
-        seq = self._keepalives.number(now) if others else 0
-        self.outgoing += self._resumes.requests(others, seq, now, self._next_request)
+        if others:
+            self.outgoing += self._resumes.requests(others, self._keepalives.number(now), now, self._next_request)
+        else:
+            self._resumes.stop()
+
+    def _keep_alive(self, now: Instant, *, wants_list: bool = False, spare_ms: int = 0) -> None:
+        calls = self.calls
+        is_check = calls.may_move and bool(calls.waiting or calls.obstacle)
+        self.outgoing.append(
+            self._keepalives.message(now, wants_list=wants_list, wants_majority=is_check, spare_ms=spare_ms)
+        )
+
+    def _send_waiting(self, now: Instant) -> None:
+        calls, self._to_send = self._to_send, []
+        for call in calls:
+            if isinstance(call, Request):
+                self._send(call, now)
+            elif call.phase is Phase.WANTED and not call.request:
+                self._send_acquire(call, now)
 
     def _hurry(self, now: Instant) -> None:
         """Send the renewals that are due because a call waits for one (see ``confirmations``)."""
         if self._keepalives.retry_ms(HURRY_MS, now) <= 0:
-            self.outgoing.append(self._keepalives.message(now))
+            self._keep_alive(now)
         if self._hurried_resume_ms(now) <= 0:
             self._resume(now)
 
@@ -463,6 +516,9 @@ class SessionCore(Exchange):
             ConfigError: The nonce is already in use or was cancelled, or the session already has ``LEASES_MAX`` leases.
         """
         nonce = holder.nonce
+        if (release := self._releases.get(nonce)) is not None and release.is_answered:
+            # A repeat of it could end the new term.
+            self._forget(release)
         if nonce in self._campaigns or nonce in self._releases:
             raise ConfigError(f"nonce {nonce!r} is already in use in this session; use a new nonce for each campaign")
         if nonce in self._cancelled:
@@ -504,7 +560,7 @@ class SessionCore(Exchange):
         if Do.RELEASE not in steps:
             return None
         message = wire.ReleaseRequest(request=0, name=campaign.name, nonce=campaign.holder.nonce, successor=successor)
-        return self.ask(message, is_repeatable=True)
+        return self.ask(message, now)
 
     def confirm(self, campaign: Campaign) -> Confirmation:
         """Make a renewal due at once. ``Decided`` later reports whether a message from now on confirmed the lease.
@@ -551,6 +607,7 @@ class SessionCore(Exchange):
         self._moving.discard(message.request)
         self.trust.confirmed()
         self._tenures.granted(message.nonce, message.ordinal)
+        self._on_majority(message.seq)
         campaign = self._campaigns.get(message.nonce)
         if campaign is not None:
             campaign.request = 0
@@ -564,12 +621,18 @@ class SessionCore(Exchange):
         else:
             self._release_once(message.name, message.nonce)
 
-    def _on_refused(
-        self, request: int, denied: wire.Denied | None, error: LeaderLeaseError | None, now: Instant
-    ) -> None:
-        campaign = self._asks.pop(request)
-        self._moving.discard(request)
+    def _on_refused(self, answer: wire.Denied | wire.Failed, now: Instant) -> None:
+        campaign = self._asks.pop(answer.request)
+        self._moving.discard(answer.request)
         campaign.request = 0
+        if lacks_majority(answer) and campaign.phase is Phase.WANTED:
+            self.calls.lacks_majority()
+            if not campaign.is_waiting and self.calls.hold(campaign, answer, now):
+                return
+        self._take_refusal(campaign, answer, now)
+
+    def _take_refusal(self, campaign: Campaign, answer: wire.Denied | wire.Failed, now: Instant) -> None:
+        denied, error = (answer, None) if isinstance(answer, wire.Denied) else (None, error_of(answer))
         reason, code = ("another candidate holds it", "") if error is None else (str(error), error.code)
         if NOT_DECLARED in reason and campaign.is_waiting and campaign.phase is Phase.WANTED and self._is_era_new(now):
             code = "quorum"  # try again, as without a majority
@@ -599,7 +662,7 @@ class SessionCore(Exchange):
 
     def _on_kept_alive(self, message: wire.KeptAlive, now: Instant) -> None:
         if message.asks:
-            self.outgoing.append(self._keepalives.message(now))
+            self._keep_alive(now)
         self._keepalives.answered(message.seq)
         while self._cancels and self._cancels[0][0] < message.seq:
             self._cancels.popleft()
@@ -607,6 +670,10 @@ class SessionCore(Exchange):
         if basis is None:
             return
         self._keepalives.gather_ms = message.gather_ms
+        self.calls.obstacle = message.obstacle
+        if message.obstacle != NO_MAJORITY:
+            self.calls.measure(elapsed_ms(basis, now))
+            self._on_majority(message.seq)
         failed = frozenset(message.failed)
         is_renewed = False
         for nonce in self._confirmed_nonces(message, now):
@@ -648,7 +715,7 @@ class SessionCore(Exchange):
                     self._send_acquire(campaign, now)
         elif not is_equal:
             if message.seq >= self._listing:
-                self.outgoing.append(self._keepalives.message(now, wants_list=True))
+                self._keep_alive(now, wants_list=True)
                 self._listing = self._keepalives.last
             return []
         return tenures.up_to(message.ordinal)
@@ -679,7 +746,7 @@ class SessionCore(Exchange):
                     self._cancels.append((self._keepalives.last, name, nonce))
                     self._leave(campaign, is_final=True)
                 case Do.RELEASE:
-                    self._release_at_node(name, nonce)
+                    self._release_at_node(name, nonce, now)
                 case Do.DROP if campaign.request or nonce in self._tenures:
                     self._leave(campaign, is_final=False)
                     self._keepalives.drop(nonce)
@@ -692,6 +759,8 @@ class SessionCore(Exchange):
                     self.events.append(Lapsed(campaign, campaign.reason))
                 case Do.STEP_DOWN:
                     self.events.append(StepDown(campaign, campaign.successor))
+        if campaign.phase is not Phase.WANTED:
+            self.calls.end(campaign)
         if campaign.phase is not Phase.HELD:
             self._held.pop(nonce, None)
         if campaign.phase is Phase.ENDED:
@@ -707,9 +776,14 @@ class SessionCore(Exchange):
             self._held[campaign.holder.nonce] = campaign
 
     def _send_acquire(self, campaign: Campaign, now: Instant) -> None:
+        is_call = campaign.phase is Phase.WANTED
+        if is_call and self._waits_for_release(campaign, campaign.name):
+            return
         campaign.request = self._next_request()
         self._asks[campaign.request] = campaign
         self.outgoing.append(campaign.message(self._keepalives.number(now), self._priority, self._since_ms))
+        if is_call:
+            self.calls.wait(campaign, now)
 
     def _leave(self, campaign: Campaign, is_final: bool) -> None:
         if campaign.request:
@@ -731,6 +805,8 @@ class SessionCore(Exchange):
         self._known = remembered(hello, self._known)
         self.hello = hello
         self.is_ready = self.is_greeted = True
+        # An older node cannot say whether it reaches a majority.
+        self.calls.may_move = not self.is_pinned and hello.level >= wire.RESUME_LEVEL
         self.events.append(Ready(hello))
         can_wait = self._held if hello.level >= wire.RESUME_LEVEL else {}
         if can_wait and (not self._resumes.is_repeating or self._resumes.renewed == 0):
@@ -742,8 +818,8 @@ class SessionCore(Exchange):
                 if campaign.phase is phase and nonce not in can_wait:
                     self._send_acquire(campaign, now)
         for request in list(self._requests.values()):
-            self._send(request)
+            self._send(request, now)
         for watch in self._watches.values():
-            self.outgoing.append(watch.message())
+            self._start_watch(watch, now)
             watch.is_resumed = True
-        self.outgoing.append(self._keepalives.message(now))
+        self._keep_alive(now)

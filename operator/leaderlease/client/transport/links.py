@@ -1,12 +1,12 @@
 """Decides which connections a session opens, which connection it uses, and when it switches (S11). Performs no I/O.
 
 Rule 1: one connection is the current connection. The session's candidates, requests and watches all use it.
-Rule 2: while a lease holder suspects that the current node has failed (see ``trust``), it stays connected and also
-        opens spare connections to other nodes. It sends renewals for all its leases on each spare connection (see
-        ``resumes``). The first response extends the leases.
-Rule 3: a holder switches only to a node that has reached a majority. Nodes below protocol level 4 cannot report whether
-        they have, so the holder gives the current node a short time to respond before switching to such a node.
-Rule 4: a session that holds no expiring lease keeps a single connection, to the first node that sends a hello.
+Rule 2: while the session doubts its node, it stays connected and also opens spare connections to other nodes. It asks
+        each to renew all its leases, or only to reach a majority (see ``resumes``). The first response extends the
+        leases.
+Rule 3: the session switches only to a node that has reached a majority. Nodes below protocol level 4 cannot report
+        whether they have, so a holder gives the current node a short time to respond before switching to such a node.
+Rule 4: a session without a node takes the first one that sends a hello.
 Rule 5: a holder with a ``Reserve`` keeps one idle connection to another member, and tries that connection first.
 
 The I/O layer reports the events on each ``Link``. After each event, and after every call to the session core, it must
@@ -81,6 +81,11 @@ class Link:
         """Whether the node has completed the handshake and supports ``ResumeRequest``."""
         return self.hello is not None and self.hello.level >= wire.RESUME_LEVEL
 
+    @property
+    def can_serve(self) -> bool:
+        """Whether the node has reached a majority for all that it was asked, and its disk works."""
+        return self.resumes.can_grant and self.resumes.renewed is not None and not self.resumes.failed
+
 
 @dataclass(frozen=True, slots=True)
 class Dial:
@@ -106,7 +111,7 @@ class HangUp:
 
 @dataclass(frozen=True, slots=True)
 class Unreachable:
-    """A notification that the latest round of connection attempts failed for every endpoint."""
+    """A notification that the latest round of connection attempts has found no node that serves the session."""
 
 
 Action = Dial | HangUp | Unreachable
@@ -130,8 +135,9 @@ class Links:
         self.spares: list[Link] = []
         """All connections and connection attempts other than ``current``."""
         self.actions: list[Action] = []
-        self._dialing = Dialing(routes, first, chance, lambda: self.actions.append(Unreachable()))
-        self._is_searching = False
+        self._dialing = Dialing(routes, first, chance, self._on_all_failed, is_pinned=core.is_pinned)
+        self.is_searching = False
+        """Whether the session has no node, or doubts its node."""
         self._doubted: Instant | None = None
 
     # --- what the driver reports -----------------------------------------------------------------------------
@@ -141,6 +147,9 @@ class Links:
         if link.stage is Stage.DIALED:
             link.stage = Stage.REACHED
             link.since = now
+            if not self.core.is_holder:
+                # No lease is at stake, so spare a busy quorum a second handshake for a while.
+                self._dialing.delay(self.core.idle_hello_timeout_ms / 2, now)
 
     def opened(self, link: Link, now: Instant, *, sends_token: bool = True) -> None:
         """Send the client's hello message on a newly established connection."""
@@ -181,7 +190,7 @@ class Links:
         for link in [*self.spares, *filter(None, [self.current])]:
             self._hang_up(link, "")
             self._dialing.begin(link.route)
-        self._is_searching = False
+        self.is_searching = False
 
     # --- what the driver takes -------------------------------------------------------------------------------
 
@@ -191,15 +200,10 @@ class Links:
             self._leave(self.current, self.core.reason, now)
         if self.spares and (better := self._choose_replacement(now)) is not None:
             self._move_to(better, now)
-        if self.core.is_holder and self.core.doubt_ms(now) > 0:
+        if self.core.doubt_ms(now) > 0:
             self._close_idle_spares(now)
-            return
-        if self._reserve is not None:
-            self._reserve.cancel()
-        if self.core.is_holder:
-            self._ask_others(now)
         else:
-            self._keep_one(now)
+            self._ask_others(now)
 
     def writes(self) -> list[tuple[Link, list[Any]]]:
         """Remove and return the queued outgoing messages, grouped by connection."""
@@ -221,10 +225,9 @@ class Links:
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until ``tick`` and ``settle`` must be called, or infinity if nothing is scheduled."""
         due = self.core.due_ms(now)
-        if self._is_searching and self._wants_more():
+        if self.is_searching and self._wants_more():
             due = min(due, self._dialing.due_ms(now))
-        if self.core.is_holder:
-            due = min(due, self._next_choice_ms(now) if self._is_searching else self.core.doubt_ms(now))
+        due = min(due, self._next_choice_ms(now) if self.is_searching else self.core.doubt_ms(now))
         if self._reserve is not None:
             due = min(due, self._reserve.due_ms(now))
         for link in self.spares:
@@ -267,28 +270,34 @@ class Links:
         return self.core.hello_timeout_ms - elapsed_ms(since, now)
 
     def _ask_others(self, now: Instant) -> None:
-        """Send lease renewals over every spare connection (rule 2).
-
-        Keep connecting to more nodes until one node renews all of the session's leases.
-        """
-        self._doubted = now
+        """Ask over every spare connection, and connect to more nodes until one can serve the session (rule 2)."""
+        if self._reserve is not None:
+            self._reserve.cancel()
+        if self.core.is_holder or self.core.is_ready:
+            self._doubted = now
         for link in self.spares:
             if link.can_resume and (not link.resumes.is_repeating or self.core.resume_due_ms(link.resumes, now) <= 0):
                 link.outgoing += self.core.resume_all(link.resumes, now)
-        self._search(self.core.search_ms(now), now)
+        self._search(self.core.search_ms(now) if self.core.is_holder else self._connect_ms(), now)
 
     def _close_idle_spares(self, now: Instant) -> None:
         """Close the spare connections once the current node has been healthy for ``SPARE_KEPT_MS``.
 
         One idle backup connection stays open, if the session is configured to keep one (rule 5).
         """
-        self._dialing.found()
-        self._is_searching = False
-        kept = self._keep_reserve(self._reserve, now) if self._reserve is not None else None
+        kept = None
+        if self.core.is_holder:
+            self._dialing.found()
+            kept = self._keep_reserve(self._reserve, now) if self._reserve is not None else None
+        elif self._reserve is not None:
+            self._reserve.cancel()
         for link in list(self.spares):
             link.resumes.stop()
             if link is not kept and (self._doubted is None or elapsed_ms(self._doubted, now) >= SPARE_KEPT_MS):
                 self._hang_up(link, "")
+        if self.is_searching and not self.spares:
+            self._dialing.delay(0, now)
+        self.is_searching = False
 
     def _keep_reserve(self, reserve: Reserve, now: Instant) -> Link | None:
         """Maintain the idle backup connection, opening or probing it when due.
@@ -314,33 +323,35 @@ class Links:
             reserve.found()
         return link
 
-    def _keep_one(self, now: Instant) -> None:
-        """Try to connect until a node is reached, then cancel the other connection attempts (rule 4)."""
-        kept = self.current or next((link for link in self.spares if link.stage is not Stage.DIALED), None)
-        if kept is None:
-            self._search(self._connect_ms(), now)
-            return
-        self._is_searching = False
-        for link in [link for link in self.spares if link is not kept]:
-            self._hang_up(link, "")
-
     # --- dialing ---------------------------------------------------------------------------------------------
 
     def _search(self, within_ms: float, now: Instant) -> None:
         current = self.current
-        if not self._is_searching and current is not None and self._is_stable(current, now):
-            self._dialing.begin(current.route)
-        asked = [link for link in (*self.spares, current) if link is not None and link.resumes.is_fresh(now)]
-        if asked and not self._is_searching:
-            self._dialing.give_head_start(within_ms, now)
-        self._is_searching = True
-        if self._wants_more():
-            is_new = current is not None and not self._is_stable(current, now)
-            busy = [link.route for link in (*self.spares, current if is_new else None) if link is not None]
-            here = None if current is None else current.route
-            route = self._dialing.next(busy, here, within_ms, now, is_holder=self.core.is_holder)
-            if route is not None:
-                self._dial(route, now)
+        is_stable = current is not None and self._is_stable(current, now)
+        if not self.is_searching:
+            self.is_searching = True
+            if current is not None and is_stable:
+                self._dialing.begin(current.route)
+            if any(link is not None and link.resumes.is_fresh(now) for link in (*self.spares, current)):
+                self._dialing.give_head_start(within_ms, now)
+        if not self._wants_more() or self._dialing.due_ms(now) > 0:
+            return
+        attempts = (*self.spares, None if self.core.is_ready else current)
+        route = self._dialing.next(
+            [link.route for link in attempts if link is not None],
+            None if current is None else current.route,
+            within_ms,
+            now,
+            is_holder=self.core.is_holder,
+            skips_current=self.core.is_ready and not is_stable,
+        )
+        if route is not None:
+            self._dial(route, now)
+
+    def _on_all_failed(self, now: Instant) -> None:
+        self.actions.append(Unreachable())
+        for call in list(self.core.calls.held):
+            self.core.stop_holding(call, now)
 
     def _dial(self, route: Route, now: Instant) -> Link:
         link = Link(route, now)
@@ -349,7 +360,7 @@ class Links:
         return link
 
     def _wants_more(self) -> bool:
-        return not any(link.resumes.has_renewed_all for link in self.spares)
+        return not any(link.resumes.has_renewed_all or link.can_serve for link in self.spares)
 
     def _connect_ms(self) -> float:
         return min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
@@ -366,6 +377,12 @@ class Links:
         best = max(greeted, key=lambda link: (link.resumes.renewed or 0, link.resumes.failed), default=None)
         if best is None or not core.is_ready:
             return best
+        if core.calls_doubt_ms(now) <= 0:
+            for link in greeted:
+                if link.can_serve if link.can_resume else not core.is_holder:
+                    return link
+        if not core.is_holder:
+            return None
         if best.resumes.failed and core.is_late(now):
             # These leases need new ballots, which only the current node starts. Waiting for an unresponsive node would
             # lose them.
@@ -399,7 +416,9 @@ class Links:
             self._hang_up(link, text)
             return
         if self.current is not None:
-            self.core.close(self.core.reason_to_leave(now) or "another node has answered first", now)
+            self.core.close(
+                self.core.reason_to_leave(now) or self.core.obstacle(now) or "another node has answered first", now
+            )
             self._leave(self.current, self.core.reason, now)
         self._make_current(link)
         link.since = now
@@ -410,7 +429,7 @@ class Links:
         self.current = link
 
     def _leave(self, link: Link, reason: str, now: Instant) -> None:
-        if not self._is_searching and self._is_stable(link, now):
+        if not self.is_searching and self._is_stable(link, now):
             self._dialing.begin(link.route)
         self._hang_up(link, reason)
 
@@ -425,4 +444,4 @@ class Links:
         self.actions.append(HangUp(link, reason))
 
 
-_AWAITED: Final = {Stage.REACHED: "TLS handshake", Stage.OPEN: "hello", Stage.GREETED: "renewal"}
+_AWAITED: Final = {Stage.REACHED: "TLS handshake", Stage.OPEN: "hello", Stage.GREETED: "answer"}

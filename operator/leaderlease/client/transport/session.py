@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from leaderlease.client import arguments
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import Clock, Instant, elapsed_ms
-from leaderlease.client.core.events import Announced, Ended, Event, Failure, Ready, Replied
+from leaderlease.client.core.events import Announced, Event, Failure, Ready, Replied
 from leaderlease.client.core.greeting import UPGRADE_NODE
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.connection import Connection, Refresh
@@ -26,6 +26,7 @@ from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.log_fields import about
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.names import Names
+from leaderlease.wire.reasons import NO_MAJORITY
 from leaderlease.wire.session import Failed
 
 if TYPE_CHECKING:
@@ -40,7 +41,9 @@ TICK_MAX_MS: Final = 250.0
 Event loop timers stop while the machine is suspended, so a lost lease may be reported up to this long after it resumes.
 """
 UNREACHABLE_S = 3.0
-"""How long a client may be unable to reach any node before it logs a warning."""
+"""How long a client may find no node that serves it before it logs a warning."""
+RELEASES_TIMEOUT_S: Final = 2.0
+"""How long a client that closes waits for a majority to have its releases."""
 PAUSE_MIN_MS: Final = 100.0
 """How late a timer must fire for the event loop to be considered paused."""
 
@@ -120,9 +123,9 @@ class Session:
         self._names = Names()
         self.log_level = logging.INFO
         """The log level for connect and disconnect messages."""
-        self._is_up = False
-        self._left_at: float | None = None
-        """When the last working connection closed. None while connected, or once the outage has been logged."""
+        self._search_began: Instant | None = None
+        self._is_search_logged = False
+        self._released: asyncio.Future[None] | None = None
         self._first: asyncio.Future[bool] | None = None
         self._is_closed = True
         self._is_pumping = False
@@ -156,6 +159,14 @@ class Session:
         except BaseException:
             await self.close()
             raise
+
+    async def finish_releases(self) -> None:
+        """Wait until a majority has every release, no node has a majority, or ``RELEASES_TIMEOUT_S`` has passed."""
+        if self.core.has_releases:
+            self._released = asyncio.get_running_loop().create_future()
+            self.core.calls.hurry()
+            self.pump()
+            await asyncio.wait([self._released], timeout=RELEASES_TIMEOUT_S)
 
     async def close(self) -> None:
         """Close all connections, and fail pending requests with ``ConnectionFailed``. This method is idempotent."""
@@ -201,6 +212,15 @@ class Session:
             f"could not connect to {names}: {why}; check the address and make sure that the node is running", reasons
         )
 
+    def why_waiting(self) -> str:
+        """Return why calls get no answer at present, or an empty string if the connected node serves them."""
+        if not self.core.is_ready:
+            return str(self.unreachable())
+        if not (obstacle := self.core.obstacle(self.clock())):
+            return ""
+        reasons = {str(route): why for route, why in self._reasons.items()} | {str(self.endpoint): obstacle}
+        return "no node can serve this client: " + "; ".join(f"{node}: {why}" for node, why in sorted(reasons.items()))
+
     def pause_behind(self, campaign: Campaign) -> Pause | None:
         """Return the process pause that caused the lease to be lost, or None if no pause explains the loss."""
         pause = self.pause
@@ -234,6 +254,10 @@ class Session:
                     self._handle(event)
         finally:
             self._is_pumping = False
+        if links.is_searching or self._search_began is not None:
+            self._log_long_search(now)
+        if self._released is not None and not self.core.has_releases:
+            self._stop_waiting_for_releases()
         if self._flush is None and not self._is_closed and links.has_writes:
             self._flush = asyncio.get_running_loop().call_soon(self._write)
         if not self._is_closed:
@@ -309,14 +333,13 @@ class Session:
                     self._reasons[link.route] = reason
             case Unreachable():
                 self._report_first_attempt(False)
-                self._log_long_disconnection(asyncio.get_running_loop().time())
+                if not self.core.is_ready or self.core.calls.obstacle == NO_MAJORITY:
+                    self._stop_waiting_for_releases()
 
     def _handle(self, event: Event) -> None:
         match event:
             case Ready():
                 logger.log(self.log_level, "connected to %s", self.endpoint, extra=about(peer=self.endpoint))
-                self._is_up = True
-                self._left_at = None
                 self._reasons.clear()
                 self._report_first_attempt(True)
             case Announced(endpoints):
@@ -324,10 +347,6 @@ class Session:
                     self.routes.learn(endpoints)
                     self._resolve_ahead()
                     self.on_learned()
-            case Ended():
-                if self._is_up:
-                    self._is_up = False
-                    self._left_at = asyncio.get_running_loop().time()
             case Replied(request, message):
                 if request.owner is not None and not request.owner.done():
                     request.owner.set_result(message)
@@ -340,6 +359,11 @@ class Session:
     def _report_first_attempt(self, is_ready: bool) -> None:
         if self._first is not None and not self._first.done():
             self._first.set_result(is_ready)
+
+    def _stop_waiting_for_releases(self) -> None:
+        if self._released is not None:
+            self._released.set_result(None)
+            self._released = None
 
     def _write(self) -> None:
         self._flush = None
@@ -404,11 +428,18 @@ class Session:
                 self.pause = Pause(now, length_ms, is_suspend=counted_ms < length_ms / 2)
         return now
 
-    def _log_long_disconnection(self, now_s: float) -> None:
-        """Log a single warning with the connection errors once an outage has lasted ``UNREACHABLE_S``.
+    def _log_long_search(self, now: Instant) -> None:
+        """Log a single warning with the reasons once the search for a node has lasted ``UNREACHABLE_S``.
 
-        Without the warning, the client would appear to hang.
+        Without the warning, the client would appear to hang. The first search is left to the caller of ``start``.
         """
-        if self._left_at is not None and now_s - self._left_at >= UNREACHABLE_S:
-            self._left_at = None
-            logger.warning("%s (the client keeps trying)", self.unreachable())
+        if not self._links.is_searching or self.core.hello is None:
+            self._search_began = None
+            self._is_search_logged = False
+        elif self._search_began is None:
+            self._search_began = now
+        elif self._is_search_logged or elapsed_ms(self._search_began, now) < UNREACHABLE_S * 1000:
+            return
+        elif why := self.why_waiting():
+            self._is_search_logged = True
+            logger.warning("%s (the client keeps trying)", why)

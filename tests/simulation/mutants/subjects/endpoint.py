@@ -218,7 +218,7 @@ MUTANTS = (
            "not origin or origin_of(client) != origin", "False",
            ("test_l21_generation_from_another_origin_is_not_replaced",)),
     Mutant("a declaration moves to another connection", "L21", "declare_at_origin",
-           "is_repeatable=False", "is_repeatable=True",
+           "repeat=Repeat.NEVER", "repeat=Repeat.ANYWHERE",
            ("test_l21_declaration_is_not_repeated_on_the_next_connection",)),
     Mutant("an injected endpoint claims without a seal", "L21", "_arguments",
            '"--sealed",', "",

@@ -194,7 +194,7 @@ def test_client_gives_up_its_leases_but_not_its_permanent_locks_when_it_is_close
 
 def test_duplicate_release_requests_are_merged_into_one_on_reconnect(world: World) -> None:
     for _ in range(5):
-        request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A), is_repeatable=True)
+        request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A), world.now)
         world.core.drop(request)
     world.cut()
     assert released(world.connect()) == [A]
@@ -202,7 +202,7 @@ def test_duplicate_release_requests_are_merged_into_one_on_reconnect(world: Worl
 
 def test_abandoned_request_to_release_the_lease_of_another_client_is_not_resent(world: World) -> None:
     """The caller has stopped waiting, and the holder is still using the lease."""
-    request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A, is_holder=False), is_repeatable=True)
+    request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A, is_holder=False), world.now)
     world.core.drop(request)
     world.cut()
     assert released(world.connect()) == []

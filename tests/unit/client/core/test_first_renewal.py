@@ -107,7 +107,7 @@ def test_deferred_request_to_step_down_does_not_apply_to_a_later_term() -> None:
 def test_keepalive_sent_while_awaiting_grant_does_not_postpone_first_renewal() -> None:
     world = World()
     world.ask(holder=BOB)
-    world.after(400)
+    world.pause(400)
     _, asked = world.ask()
     (keepalive,) = of(world.after(600), wire.KeepAlive)
     world.hear(wire.KeptAlive(keepalive.seq, 0))

@@ -8,7 +8,7 @@ import pytest
 from leaderlease.client.core import session as client_core
 from leaderlease.client.core.campaign import RETRY_MAX_MS, Campaign, Phase
 from leaderlease.client.core.clock import Instant, system_clock
-from leaderlease.client.core.events import Ended, Lapsed, Replied, StepDown, Won
+from leaderlease.client.core.events import Lapsed, Replied, StepDown, Won
 from leaderlease.errors import ConfigError, ConnectionFailed
 from leaderlease.paxos.lease import RHO_PPM_WITHOUT_RAW_CLOCK, validity_ms
 from leaderlease.wire import session as wire
@@ -185,14 +185,9 @@ def test_acquire_retry_delay_grows_from_zero_to_maximum(world: World) -> None:
     for _ in range(14):
         world.hear(wire.Failed(asked.request, "unknown", "no answer"))
         waited = 0
-        while not (found := of(world.after(0), wire.AcquireRequest)):
+        while not (found := world.answer_keepalives(world.after(10 if waited else 0))):
             waited += 10
             assert waited <= RETRY_MAX_MS
-            found = of(world.after(10), wire.AcquireRequest)
-            if found:
-                break
-            for seq in range(200):
-                world.core._keepalives.answered(seq)
         asked = found[0]
         pauses.append(waited)
     assert pauses[0] == 0
@@ -227,9 +222,9 @@ def test_session_rejects_leases_and_requests_beyond_its_limits(world: World, mon
     world.ask(is_waiting=False)
     with pytest.raises(ConfigError, match="at most 1 leases"):
         world.core.campaign("shop/other", BOB, 3_000, True, world.now)
-    world.core.ask(wire.StatusRequest(0), is_repeatable=True)
+    world.core.ask(wire.StatusRequest(0), world.now)
     with pytest.raises(ConnectionFailed, match=r"pending requests \(limit 1\)"):
-        world.core.ask(wire.StatusRequest(0), is_repeatable=True)
+        world.core.ask(wire.StatusRequest(0), world.now)
 
 
 # --- time --------------------------------------------------------------------------------------------------------
@@ -297,7 +292,7 @@ def test_h28_session_rejects_node_of_another_cluster(world: World) -> None:
         world.core.open(world.now)
         world.hear(msgspec.structs.replace(HELLO, cluster="another"))
         assert not world.core.is_ready
-        assert "cluster another" in world.told(Ended)[-1].reason
+        assert "cluster another" in world.core.reason
     world.core.open(world.now)
     world.hear(msgspec.structs.replace(HELLO, cluster=""))
     world.hear(msgspec.structs.replace(HELLO, cluster="another"))
@@ -322,9 +317,9 @@ def test_h28_session_rejects_the_old_quorum_after_connecting_to_the_recovered_on
 
 def test_request_is_sent_once_per_connection_and_answered_once(world: World) -> None:
     """A duplicate reply is ignored (H35)."""
-    request = world.core.ask(wire.StatusRequest(0), is_repeatable=True)
+    request = world.core.ask(wire.StatusRequest(0), world.now)
     assert len(of(world.sent(), wire.StatusRequest)) == 1
-    world.core._send(request)
+    world.core._send(request, world.now)
     assert world.sent() == []
     for _ in range(2):
         world.hear(wire.Done(request.id, 1))

@@ -73,5 +73,5 @@ def test_request_to_resume_leases_is_split_if_it_exceeds_the_size_limit(
     for request, failed in zip(requests, [("shop/a",), ("shop/d",), ()], strict=True):
         resumes.answered(wire.Resumed(request.request, True, failed))
     assert (resumes.renewed, resumes.failed) == (3, 2)
-    assert resumes.requests([], 2, world.now, next_request) == []
+    resumes.stop()
     assert (resumes.renewed, resumes.failed, resumes.is_repeating) == (None, 0, False)

@@ -3,9 +3,10 @@
 import msgspec
 import pytest
 
+from leaderlease.client.core.calls import PATIENCE_MIN_MS
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import READINGS_MAX, Instant, Readings
-from leaderlease.client.core.events import Ended, Failure, Lapsed, Ready, Rejected, Replied, StepDown
+from leaderlease.client.core.events import Failure, Lapsed, Ready, Rejected, Replied, StepDown
 from leaderlease.client.core.keepalive import ANSWER_MAX_MS, IDLE, IDLE_PERIOD_MS, Pace, pace_of
 from leaderlease.client.core.requests import WATCH_BUFFER_MAX
 from leaderlease.client.core.session import HELLO_TIMEOUT_MS, SessionCore
@@ -145,8 +146,9 @@ def test_release_request_is_retried_until_a_majority_acknowledges_it(world: Worl
         (again,) = (m for m in world.connect() if isinstance(m, wire.ReleaseRequest))
         assert again.nonce == ALICE.nonce
         world.hear(wire.Failed(again.request, code, "1 of 3 nodes answers"))
-        assert [type(m) for m in world.after(100)] == [wire.ReleaseRequest]
+        assert world.answer_keepalives(world.after(100)) == [again]
     world.hear(wire.Done(again.request, 1))
+    world.answer_keepalives(world.after(PATIENCE_MIN_MS))
     world.core.close("cut", world.now)
     assert not [m for m in world.connect() if isinstance(m, wire.ReleaseRequest)]
 
@@ -195,19 +197,22 @@ def test_keepalive_period_is_a_third_of_the_shortest_duration(world: World) -> N
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
     assert forever.remaining_ms(world.now) == float("inf")
     campaign, _ = world.ask(600, holder=BOB)
+    world.answer_keepalives(world.after(PATIENCE_MIN_MS))
     assert world.core.due_ms(world.now) == 200
     world.core.abandon(campaign, world.now)
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
 
 
-def test_candidate_disconnects_if_keepalive_is_unanswered_for_one_period(world: World) -> None:
+def test_candidate_leaves_an_older_node_if_keepalive_is_unanswered_for_one_period(world: World) -> None:
+    world.cut()
+    world.connect(wire.Hello("peer", 1, 1, level=wire.RESUME_LEVEL - 1))
     world.ask(600)
     world.after(200)
     world.after(199)
     assert world.core.is_open
     world.after(1)
     assert not world.core.is_open
-    assert "200 ms" in world.told(Ended)[-1].reason
+    assert "200 ms" in world.core.reason
 
 
 def test_client_behind_a_slow_tunnel_waits_longer_for_the_handshake() -> None:
@@ -225,7 +230,7 @@ def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> N
     world.core.open(world.now)
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS
     world.after(HELLO_TIMEOUT_MS)
-    assert "no hello" in world.told(Ended)[-1].reason
+    assert "no hello" in world.core.reason
     for message, reason in (
         (wire.KeptAlive(1, 1), said.NO_HELLO),
         (versions(2, 3), "protocol versions 2 to 3"),
@@ -233,22 +238,22 @@ def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> N
     ):
         world.core.open(world.now)
         world.hear(message)
-        assert reason in world.told(Ended)[-1].reason
+        assert reason in world.core.reason
     world.connect()
     assert world.told(Ready)[-1].hello is HELLO
     world.core.close("cut", world.now)
     world.core.open(world.now)
     world.hear(wire.Hello("peer", 1, 1, cluster="c2"))
-    assert "cluster c2" in world.told(Ended)[-1].reason
+    assert "cluster c2" in world.core.reason
 
 
-def test_client_retries_reads_but_not_commands_after_losing_its_connection(world: World) -> None:
-    """The node may already have executed the command, so it is not safe to resend."""
-    read = world.core.ask(wire.GetRequest(0, NAME), is_repeatable=True)
-    command = world.core.ask(wire.RevokeRequest(0, NAME, 1), is_repeatable=False)
+def test_s17_step_down_without_a_term_is_not_repeated_after_losing_the_connection(world: World) -> None:
+    """The node may already have executed it, so a repeat could reach the next holder."""
+    read = world.core.ask(wire.GetRequest(0, NAME), world.now)
+    command = world.core.ask(wire.StepDownRequest(0, NAME), world.now)
     world.sent()
     world.core.close("cut", world.now)
-    unsent = world.core.ask(wire.RevokeRequest(0, NAME, 2), is_repeatable=False)
+    unsent = world.core.ask(wire.StepDownRequest(0, NAME), world.now)
     again = world.connect()
     assert world.told(Failure)[-1].request is command
     assert isinstance(world.told(Failure)[-1].error, OutcomeUnknown)
@@ -273,7 +278,7 @@ def test_client_never_overestimates_when_a_message_was_sent() -> None:
 
 
 def test_watch_reports_a_resync_when_its_buffer_overflows(world: World) -> None:
-    watch = world.core.watch("shop/", False, 0)
+    watch = world.core.watch("shop/", False, 0, world.now)
     for term in range(1, WATCH_BUFFER_MAX + 2):
         world.hear(wire.Transition(watch.id, NAME, "acquired", term, ALICE, 0))
     assert [t.kind for t in watch.buffer] == ["resync"]
@@ -282,7 +287,7 @@ def test_watch_reports_a_resync_when_its_buffer_overflows(world: World) -> None:
 @pytest.mark.parametrize("prefix", [NAME, "shop/"])
 @pytest.mark.parametrize("holder", [ALICE, None], ids=["held", "vacant"])
 def test_watch_does_not_repeat_a_resync_as_the_state_of_the_next_node(world: World, prefix: str, holder) -> None:
-    watch = world.core.watch(prefix, prefix == NAME, 0)
+    watch = world.core.watch(prefix, prefix == NAME, 0, world.now)
     for kind in ("resync", "state", "state"):
         world.hear(wire.Transition(watch.id, NAME, kind, 3, holder, 0))
     assert [t.kind for t in watch.buffer] == ["resync"]
@@ -299,7 +304,7 @@ def test_watch_does_not_repeat_a_resync_as_the_state_of_the_next_node(world: Wor
     ids=["ended", "other holder", "next term", "changed back"],
 )
 def test_watch_reports_a_state_that_has_changed_since_a_resync(world: World, changes) -> None:
-    watch = world.core.watch(NAME, True, 0)
+    watch = world.core.watch(NAME, True, 0, world.now)
     for change in changes:
         world.hear(wire.Transition(watch.id, NAME, *change, 0))
     assert [(t.kind, t.term, t.holder) for t in watch.buffer] == changes

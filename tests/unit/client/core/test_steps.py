@@ -161,7 +161,7 @@ def test_background_release_of_lease_is_skipped_when_too_many_requests_are_pendi
 ) -> None:
     monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world = World()
-    world.core.ask(GET, is_repeatable=True)
+    world.core.ask(GET, world.now)
     world.core.abandon(world.ask()[0], world.now)
     world.cut()
     assert _releases(world.connect()) == []
@@ -182,6 +182,7 @@ def test_s9_release_request_is_retried_with_backoff_while_there_is_no_majority()
     request = world.core.release(world.hold(), "", world.now)
     for pause_ms in (2 * RETRY_FIRST_MS, 4 * RETRY_FIRST_MS):
         world.hear(wire.Failed(request.id, "quorum", "too few"))
+        world.core.stop_holding(request, world.now)
         assert world.core.due_ms(world.now) == pause_ms
         assert world.after(pause_ms) == [request.message]
     assert [(failure.request, failure.error.code) for failure in world.told(Failure)] == [(request, "quorum")]
@@ -189,7 +190,7 @@ def test_s9_release_request_is_retried_with_backoff_while_there_is_no_majority()
 
 def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:
     world = World()
-    requests = [world.core.ask(wire.ReleaseRequest(0, NAME, ALICE.nonce), is_repeatable=True) for _ in range(2)]
+    requests = [world.core.ask(wire.ReleaseRequest(0, NAME, ALICE.nonce), world.now) for _ in range(2)]
     for request in requests:
         world.hear(wire.Done(request.id))
         world.core.drop(request)
@@ -199,7 +200,7 @@ def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:
 def test_s9_only_release_requests_are_retried_after_a_node_rejects_the_session() -> None:
     world = World()
     world.core.release(world.hold(), "", world.now)
-    request = world.core.ask(GET, is_repeatable=True)
+    request = world.core.ask(GET, world.now)
     world.hear(wire.Refused("invalid", "too large"))
     (failure,) = world.told(Failure)
     assert (failure.request, failure.error.code, str(failure.error)) == (request, "invalid", "too large")
@@ -209,7 +210,7 @@ def test_s9_only_release_requests_are_retried_after_a_node_rejects_the_session()
 
 def test_s8_client_reads_the_current_generation_before_it_updates_a_declaration() -> None:
     world = World()
-    request = world.core.ask(wire.DeclareRequest(0, NAME, None), is_repeatable=True)
+    request = world.core.ask(wire.DeclareRequest(0, NAME, None), world.now)
     world.sent()
     assert world.hear(wire.DeclaredSpecs(request.id, (), "", (4,))) == [wire.DeclareRequest(request.id, NAME, None, 4)]
     world.hear(done := wire.Done(request.id))
@@ -218,7 +219,7 @@ def test_s8_client_reads_the_current_generation_before_it_updates_a_declaration(
 
 def test_watch_resumes_where_it_left_off_after_a_reconnect() -> None:
     world = World()
-    watch = world.core.watch(NAME, True, 0)
+    watch = world.core.watch(NAME, True, 0, world.now)
     world.hear(wire.Transition(watch.id, NAME, "acquired", 3, ALICE, 0))
     world.cut()
     assert of(world.connect(), wire.WatchRequest) == [wire.WatchRequest(watch.id, NAME, True, 3)]
@@ -285,7 +286,7 @@ def test_h18_lost_lease_is_not_requested_after_reconnect() -> None:
 def test_h23_lease_of_another_client_cannot_be_released_through_an_outdated_node() -> None:
     world = World()
     world.cut()
-    request = world.core.ask(wire.ReleaseRequest(0, NAME, BOB.nonce, is_holder=False), is_repeatable=True)
+    request = world.core.ask(wire.ReleaseRequest(0, NAME, BOB.nonce, is_holder=False), world.now)
     assert _releases(world.connect(replace(HELLO, level=0))) == []
     (failure,) = world.told(Failure)
     assert (failure.request, failure.error.code) == (request, "refused")

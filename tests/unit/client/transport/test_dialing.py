@@ -12,7 +12,7 @@ def test_holder_dials_a_refusing_node_again_in_time_although_its_last_attempt_ha
     """The first node is restarting, and is back a moment later."""
     routes = Routes([parse_endpoint("restarting:1"), parse_endpoint("hung:1")], has_tls=False)
     restarting, hung = routes.own
-    dialing = Dialing(routes, restarting, chance=lambda: 0.99, on_all_failed=lambda: None)
+    dialing = Dialing(routes, restarting, chance=lambda: 0.99, on_all_failed=lambda now: None)
     dialed = []
     for now_ms in range(SPARE_MS // 2):
         busy = [hung] if hung in dialed else []

@@ -6,7 +6,6 @@ import pytest
 
 from leaderlease.client.core import resumes
 from leaderlease.client.core import session as core
-from leaderlease.client.core.campaign import Phase
 from leaderlease.client.transport.links import SPARE_KEPT_MS, STABLE_MS
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.paxos.messages import Prepare, Renew
@@ -255,20 +254,6 @@ def test_holder_leaves_a_partitioned_node_even_if_the_node_sends_no_goaway() -> 
     assert (mover.lost, mover.node) == (0, "2")
 
 
-@pytest.mark.parametrize("duration_ms", [3_000, None])
-def test_client_without_leases_uses_one_connection_at_a_time(duration_ms: int | None) -> None:
-    cluster = Cluster()
-    Mover(cluster).hold(1, None)
-    mover = Mover(cluster)
-    waiting = mover.core.campaign("shop/l0", Holder("bob", "", "b" * 32), duration_ms, True, mover.now)
-    mover.run(100)
-    mover.hung = {"1", "2"}
-    for _ in range(1_700):
-        mover.run(10)
-        assert len(mover.connected()) <= 1
-    assert (waiting.phase, mover.node) == (Phase.WANTED, "3")
-
-
 def test_client_backs_off_when_all_nodes_are_unreachable() -> None:
     mover = Mover(Cluster())
     mover.refusing = {"1", "2", "3"}
@@ -283,15 +268,3 @@ def test_resume_requests_are_split_to_fit_the_frame_limit(name_chars: int, count
     found = resumes.Resumes().requests([campaign] * count, 1, Mover(Cluster()).now, iter(range(1, 9)).__next__)
     assert (len(found), sum(len(request.leases) for request in found)) == (requests, count)
     assert all(CLIENT.encode([request]) and len(request.leases) <= wire.RESUMED_MAX for request in found)
-
-
-@pytest.mark.parametrize("duration_ms", [60_000, None])
-def test_release_reaches_another_node_within_15_seconds_when_the_holders_node_hangs(duration_ms: int | None) -> None:
-    mover = Mover(Cluster()).hold(duration_ms=duration_ms)
-    mover.run(10)  # Just after a keepalive, the client takes longest to notice.
-    mover.hang("1")
-    request = mover.core.release(mover.held[0], "", mover.now)
-    mover.run(2_000)
-    mover.core.drop(request)
-    mover.run(13_000)
-    assert mover.sent(wire.ReleaseRequest, "2") == [request.message]

@@ -1,0 +1,143 @@
+"""Pure logic that decides when the calls of a session need another node (S17).
+
+A call is a request, a candidate or a watch. No call is ever sent on two connections at once: the session moves, and
+then repeats it. So there is no duplicate to cancel (S5).
+
+Rule 1: a slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
+        answers when a majority has answered it. One check serves all calls, and one is pending at a time.
+Rule 2: a check is due when a call has waited for ``patience_ms``, and then every ``CHECK_PERIOD_MS``.
+Rule 3: the session asks other nodes while a check is late, or its node reports an obstacle.
+Rule 4: the patience is twice the time of recent keepalives. So a quorum that is slow as a whole gets fewer questions.
+Rule 5: an answer that lacks a majority is held back while the session looks for a node that has one.
+"""
+
+import math
+from typing import Any, Final
+
+from leaderlease.client.core.clock import Instant, elapsed_ms
+from leaderlease.client.core.keepalive import KeepAlives
+from leaderlease.wire.reasons import NO_MAJORITY
+
+PATIENCE_MIN_MS: Final = 100
+PATIENCE_MAX_MS: Final = 700
+"""How long a new call waits before a check, and how long that check may take."""
+CHECK_PERIOD_MS: Final = 1_000
+CHECK_LATE_MS: Final = 500
+"""How often the node is checked for calls that keep waiting, such as queued candidates, and how long that may take."""
+HOLD_MAX_MS: Final = 1_000
+"""How long after its first answer without a majority a call gets such an answer at the latest."""
+
+Call = Any
+"""A ``Request``, a ``Campaign`` or a ``Watch``."""
+
+
+class Calls:
+    """The calls that wait for the connected node.
+
+    Attributes:
+        may_move: Whether the session is connected, and may leave its node for the sake of a call.
+        obstacle: Why the node cannot serve calls, according to its latest answer. Empty if it can.
+        waiting: The calls, each with the time of its first answer that lacked a majority, if any.
+        held: The answers that are held back (rule 5).
+    """
+
+    def __init__(self, keepalives: KeepAlives) -> None:
+        self._keepalives = keepalives
+        self.may_move = False
+        self.obstacle = ""
+        self.patience_ms: float = PATIENCE_MIN_MS
+        self.waiting: dict[Call, Instant | None] = {}
+        self.held: dict[Call, Any] = {}
+        self._unchecked: dict[Call, tuple[int, Instant]] = {}
+        """The calls that no check has covered yet, oldest first, with the preceding sequence number and the time."""
+
+    def disconnected(self) -> None:
+        """Forget what is known about the node."""
+        self.may_move = False
+        self.obstacle = ""
+        self._unchecked.clear()
+
+    def wait(self, call: Call, now: Instant) -> None:
+        """Record that a call waits from now on, until ``end``."""
+        self.waiting.setdefault(call)
+        self.held.pop(call, None)
+        self._unchecked.pop(call, None)
+        self._unchecked[call] = (self._keepalives.last, now)
+
+    def end(self, call: Call) -> None:
+        """Forget a call. Do nothing if it does not wait."""
+        if call in self.waiting:
+            del self.waiting[call]
+            self.held.pop(call, None)
+            self._unchecked.pop(call, None)
+
+    def lacks_majority(self) -> None:
+        """Record that the node has refused a call for lack of a majority."""
+        self.obstacle = NO_MAJORITY
+
+    def hold(self, call: Call, answer: Any, now: Instant) -> bool:
+        """Hold back an answer that lacks a majority. Return False if the caller must get it now (rule 5)."""
+        if not self.may_move or call not in self.waiting:
+            return False
+        first = self.waiting[call] or now
+        if elapsed_ms(first, now) >= HOLD_MAX_MS:
+            return False
+        self.wait(call, now)
+        self.waiting[call] = first
+        self.held[call] = answer
+        return True
+
+    def hold_ms(self, call: Call, now: Instant) -> float:
+        """Return the milliseconds for which the answer to a call may still be held back."""
+        return HOLD_MAX_MS - elapsed_ms(self.waiting[call] or now, now)
+
+    def measure(self, took_ms: float) -> None:
+        """Record how long the node took to answer a keepalive (rule 4)."""
+        self.patience_ms = min(PATIENCE_MAX_MS, max(PATIENCE_MIN_MS, 2 * took_ms, self.patience_ms / 2))
+
+    def take_checked(self, seq: int) -> list[Call]:
+        """Return the calls that began to wait before message ``seq``, after which a majority has answered the node."""
+        checked = []
+        for call, (after, _) in self._unchecked.items():
+            if after >= seq:
+                break
+            checked.append(call)
+        for call in checked:
+            del self._unchecked[call]
+        return checked
+
+    def hurry(self) -> None:
+        """Check the node at once if a call waits for that."""
+        if self._unchecked and self.may_move:
+            self._keepalives.hurry()
+
+    def due_ms(self, now: Instant) -> float:
+        """Return the milliseconds until a check must be sent, or an answer must no longer be held back."""
+        due_ms = self.check_ms(now)
+        # The answers are held in the order of their arrival, which is nearly that of their deadlines.
+        return min(due_ms, self.hold_ms(next(iter(self.held)), now)) if self.held else due_ms
+
+    def check_ms(self, now: Instant) -> float:
+        """Return the milliseconds until the next check is due, or infinity if none is needed (rules 1 and 2)."""
+        if not (self.may_move and self.waiting):
+            return math.inf
+        if self.obstacle or not self._unchecked:
+            return self._keepalives.retry_ms(CHECK_PERIOD_MS, now)
+        _, since = next(iter(self._unchecked.values()))
+        return max(self.patience_ms - elapsed_ms(since, now), self._keepalives.retry_ms(0, now))
+
+    def doubt_ms(self, now: Instant, *, timeout_ms: float, is_holder: bool) -> float:
+        """Return the milliseconds until the session should look for a better node (rule 3).
+
+        A holder without calls leaves that to ``Trust``, because a stalled disk does not stop renewals. ``timeout_ms``
+        is how long the shortest lease of the session can wait for an answer.
+        """
+        if not self.may_move:
+            return math.inf
+        if self.obstacle and (self.waiting or not is_holder):
+            return 0.0
+        since = self._keepalives.waiting_since
+        if since is None or not self.waiting:
+            return math.inf
+        late_ms = self.patience_ms if self._unchecked else max(self.patience_ms, min(CHECK_LATE_MS, timeout_ms))
+        return max(0.0, late_ms - elapsed_ms(since, now))

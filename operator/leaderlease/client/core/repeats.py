@@ -1,0 +1,60 @@
+"""The table of requests: which may be repeated at another node. The protocol says why that is safe (S17)."""
+
+from enum import Enum
+from typing import Any, Final
+
+from leaderlease.wire import session as wire
+from leaderlease.wire.session.members import MembersRequest
+
+
+class Repeat(Enum):
+    """When a request is sent again."""
+
+    ANYWHERE = "the session moves for it if its node is slow or has no majority"
+    AFTER_RECONNECT = "it stays at its node while the connection lasts"
+    NEVER = "it stays at its node, and its outcome is unknown if the connection ends"
+
+
+REPEATS: Final[dict[type, Repeat]] = {
+    wire.GetRequest: Repeat.ANYWHERE,
+    wire.VerifyRequest: Repeat.ANYWHERE,
+    wire.ListRequest: Repeat.ANYWHERE,
+    wire.SpecsRequest: Repeat.ANYWHERE,
+    wire.DetailsRequest: Repeat.ANYWHERE,
+    wire.StatusRequest: Repeat.ANYWHERE,
+    wire.ReleaseRequest: Repeat.ANYWHERE,
+    wire.StepDownRequest: Repeat.ANYWHERE,
+    wire.RevokeRequest: Repeat.ANYWHERE,
+    wire.DeclareRequest: Repeat.ANYWHERE,
+    wire.KeysRequest: Repeat.ANYWHERE,
+    wire.ConfirmLocksRequest: Repeat.ANYWHERE,
+    wire.NoteRefusalRequest: Repeat.ANYWHERE,
+    MembersRequest: Repeat.ANYWHERE,
+}
+"""The rule for each kind of request that has a single answer. ``repeat_of`` has the exceptions."""
+
+
+def repeat_of(message: Any) -> Repeat:
+    """Return when a request is sent again."""
+    if type(message) is MembersRequest and message != MembersRequest(message.request):
+        return Repeat.AFTER_RECONNECT
+    if type(message) is wire.StepDownRequest and not message.term:
+        return Repeat.NEVER
+    return REPEATS[type(message)]
+
+
+def could_act_twice(message: Any, hello: wire.Hello) -> bool:
+    """Return whether a repeat of a request is unsafe at this node, although the table allows it."""
+    return type(message) is wire.StepDownRequest and hello.level < wire.STEP_DOWN_TERM_LEVEL
+
+
+def lacks_majority(answer: Any) -> bool:
+    """Return whether a node that reaches a majority could give a better answer."""
+    match answer:
+        case wire.Failed():
+            return answer.code == "quorum"
+        case wire.Leases() | wire.DeclaredSpecs():
+            return answer.is_stale
+        case wire.NodeStatus():
+            return not answer.is_quorum_available
+    return False
