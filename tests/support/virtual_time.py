@@ -65,10 +65,12 @@ class VirtualTime:
     Attributes:
         now_s: The current virtual time. Increase it to simulate a process pause.
         errors: The unhandled exceptions from callbacks and tasks.
+        connect_s: How long it takes to open a connection, or to have it refused.
     """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now_s = START_S
+        self.connect_s = 0.0
         self.errors: list[dict[str, Any]] = []
         self._servers: dict[int, Callable[[], asyncio.Protocol]] = {}
         self._workers: set[Worker] = set()
@@ -100,7 +102,14 @@ class VirtualTime:
         return SimpleNamespace(sockets=[SimpleNamespace(getsockname=lambda: (host, port))], close=lambda: None)
 
     async def _connect(self, addresses: Addresses, **options: Any) -> socket.socket:
-        ours, theirs = socket.socketpair()
+        if self.connect_s:
+            await asyncio.sleep(self.connect_s)
         _, port = addresses[0][-1]
-        await asyncio.get_running_loop().create_connection(self._servers[port], sock=theirs)
+        protocol = self._servers[port]()  # raises ConnectionRefusedError to refuse
+        ours, theirs = socket.socketpair()
+        try:
+            await asyncio.get_running_loop().create_connection(lambda: protocol, sock=theirs)
+        except asyncio.CancelledError:
+            ours.close()
+            raise
         return ours
