@@ -6,6 +6,7 @@ member sends requests over a connection of its own, pings over it, and closes it
 
 import asyncio
 import errno
+import gc
 import itertools
 import math
 import random
@@ -417,4 +418,9 @@ def simulate(scenario: Callable[[ServedCluster], Awaitable[T]]) -> T:
 
     with pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.setattr(random, "random", random.Random(1).random)
-        return asyncio.run(run(monkeypatch))
+        # Afterwards, one collection of the youngest generation frees everything. That saves many full collections.
+        gc.disable()
+        try:
+            return asyncio.run(run(monkeypatch))
+        finally:
+            gc.enable()

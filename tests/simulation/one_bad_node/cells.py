@@ -116,14 +116,14 @@ class Scene:
 
     Attributes:
         other: A client of a healthy node.
-        also_seen: Reads a further effect.
+        effect: Reads what others see. By default, that is the lease, its declaration and the tracked leases.
     """
 
     other: Client
 
     def __init__(self, cluster: ServedCluster, fault: Fault, moment: str, route: str) -> None:
         self.cluster = cluster
-        self.also_seen: Callable[[], Awaitable[Any]] = lambda: asyncio.sleep(0)
+        self.effect: Callable[[], Awaitable[Any]] = self._effect
         self._fault = fault
         self._moment = moment
         self._route = route
@@ -189,11 +189,9 @@ class Scene:
                 self._fault.strike(self.cluster)
 
     async def _effect(self) -> Any:
-        info, declaration, more = await asyncio.gather(
-            self.other.get(NAME), self.other.declaration(NAME), self.also_seen()
-        )
+        info, declaration = await asyncio.gather(self.other.get(NAME), self.other.declaration(NAME))
         leases = [(one.identity, one.term, one.lost.is_set(), one.step_down_requested.is_set()) for one in self._leases]
-        return {"lease": brief(info), "generation": declaration.generation, "lost, asked": leases, "more": more}
+        return {"lease": brief(info), "generation": declaration.generation, "lost, asked": leases}
 
     async def play(self, row: "Play") -> Outcome:
         """Run a row, let the bad node recover, and return what happened."""
@@ -212,10 +210,10 @@ class Scene:
             moments = frozenset(self._moments)
             # A release may continue in the background.
             await asyncio.sleep(max(0.1, self._fault.delay_s - took_s))
-            effect = await self._effect()
+            effect = await self.effect()
             self.cluster.heal()
             await asyncio.sleep(RECOVERY_S)
-            return Outcome(result, took_s, effect, await self._effect(), moments)
+            return Outcome(result, took_s, effect, await self.effect(), moments)
         finally:
             for task in self._tasks:
                 task.cancel()

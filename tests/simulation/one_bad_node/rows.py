@@ -420,8 +420,8 @@ async def withdraw(scene: Scene, after: int | None) -> Any:
 async def set_keys(scene: Scene) -> Any:
     """A copy of the request that the bad node handles later would bring back the old keys."""
     # No call reads the keys, but a write reveals their generation.
-    scene.also_seen = partial(scene.other.set_keys, "issuer", "later", JWKS)
-    return await (await scene.ready()).set_keys("issuer", "first", JWKS), await scene.also_seen()
+    scene.effect = partial(scene.other.set_keys, "issuer", "later", JWKS)
+    return await (await scene.ready()).set_keys("issuer", "first", JWKS), await scene.effect()
 
 
 @row("Quorum.confirm_locks")
