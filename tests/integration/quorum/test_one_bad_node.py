@@ -1,0 +1,134 @@
+"""Real programs whose first node is frozen or cut off. ``simulation/one_bad_node`` has every call and every fault."""
+
+import itertools
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.wire.spec import Spec
+from support.bad_node import CUT_OFF, FROZEN, BadNode, breakable
+from support.endpoints import LeaseEndpoints, code_of, declare
+from support.processes import succeed, type_in
+from support.sidecars import Sidecars
+from support.tables import first_in_ci
+from support.waiting import PATIENCE_S, until
+from support.wrappers import SHELL, Runs, end, next_line
+
+LONG_S = 600
+"""A lease that outlasts a test's patience, so that only a release lets the next holder start."""
+cut_off_in_ci = pytest.mark.parametrize("fault", first_in_ci([CUT_OFF, FROZEN]))
+frozen_in_ci = pytest.mark.parametrize("fault", first_in_ci([FROZEN, CUT_OFF]))
+_numbers = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def bad(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BadNode]:
+    with breakable(tmp_path_factory.mktemp("quorum")) as made:
+        yield made
+
+
+@pytest.fixture
+def other(bad: BadNode) -> Iterator[blocking.Client]:
+    """A client of the healthy nodes."""
+    with blocking.connect(bad.quorum.endpoints[1:], timeout=PATIENCE_S) as made:
+        yield made
+
+
+@pytest.fixture
+def name() -> str:
+    return f"test/lease-{next(_numbers)}"
+
+
+@cut_off_in_ci
+def test_commands_read_what_their_node_has_missed(bad: BadNode, other: blocking.Client, name: str, fault: str) -> None:
+    nodes = bad.quorum.nodes
+    with bad.failing(fault):
+        lease = other.acquire(name, "alice", duration=LONG_S)
+        succeed(f"leaderlease verify {name} {lease.term}", nodes)
+        assert "alice" in succeed(f"leaderlease get {name}", nodes).out
+        assert "alice" in succeed("leaderlease get", nodes).out
+
+
+@cut_off_in_ci
+def test_run_without_waiting_runs_its_job(bad: BadNode, other: blocking.Client, name: str, fault: str) -> None:
+    line = f"leaderlease run --endpoints {bad.quorum.endpoints_from(0)} --lease {name} --duration {LONG_S}s --wait 0"
+    with bad.failing(fault):
+        ran = type_in(f"{line} -- echo done")
+        assert (ran.code, ran.out) == (0, "done\n"), ran
+        assert other.acquire(name, "bob", timeout=PATIENCE_S).term == 2
+
+
+@frozen_in_ci
+def test_run_releases_a_permanent_lock(
+    bad: BadNode, other: blocking.Client, name: str, fault: str, tmp_path: Path
+) -> None:
+    other.declare(name, duration="never")
+    with closing(Runs(bad.quorum, name, tmp_path)) as runs:
+        process = runs.start(*SHELL, "echo started; read", options=("--duration", "never"), stdin=subprocess.PIPE)
+        assert next_line(process).strip() == "started"
+        with bad.failing(fault):
+            assert process.stdin is not None
+            print(file=process.stdin, flush=True)
+            code, _, err = end(process)
+            assert code == 0, err
+            assert other.try_acquire(name, "bob"), err
+
+
+@frozen_in_ci
+def test_blocking_client_uses_the_majority(bad: BadNode, other: blocking.Client, name: str, fault: str) -> None:
+    endpoints = bad.quorum.endpoints
+    with blocking.connect(endpoints) as holder, blocking.connect(endpoints) as reader:
+        lease = holder.acquire(name, "alice", duration=LONG_S)
+        with bad.failing(fault):
+            assert lease.release()
+            holder.close()
+            assert other.acquire(name, "bob", duration=LONG_S, timeout=PATIENCE_S).term == 2
+            assert [(info.term, info.holder.name) for info in reader.list(name)] == [(2, "bob")]
+            assert reader.verify(name, 2)
+
+
+@cut_off_in_ci
+def test_waiting_sidecar_verifies_and_takes_over(
+    bad: BadNode, other: blocking.Client, name: str, fault: str, tmp_path: Path
+) -> None:
+    short = name.partition("/")[2]
+    other.declare(name, duration=LONG_S)
+    lease = other.acquire(name, "alice")
+    with closing(Sidecars(tmp_path, bad.quorum.endpoints)) as sidecars:
+        sidecar = sidecars.start("pod", short)
+        until("the sidecar sees the holder", lambda: sidecar.document()["term"] == 1)
+        with bad.failing(fault):
+            assert sidecar.ask("GET", f"/v1/leases/{short}/verify?term=1").status == 200
+            lease.release()
+            assert sidecar.until_leader()["term"] == 2
+
+
+@frozen_in_ci
+def test_leading_sidecar_releases(bad: BadNode, other: blocking.Client, name: str, fault: str, tmp_path: Path) -> None:
+    short = name.partition("/")[2]
+    other.declare(name, duration=LONG_S)
+    with closing(Sidecars(tmp_path, bad.quorum.endpoints)) as sidecars:
+        sidecar = sidecars.start("pod", short)
+        sidecar.until_leader()
+        with bad.failing(fault):
+            assert sidecar.ask("POST", f"/v1/leases/{short}/release").status == 200
+            assert not other.verify(name, 1)
+
+
+@cut_off_in_ci
+def test_lease_endpoint_claims_and_releases(
+    bad: BadNode, other: blocking.Client, name: str, fault: str, tmp_path: Path
+) -> None:
+    declare(bad.quorum.endpoints, name, Spec(1000 * LONG_S))
+    with closing(LeaseEndpoints(tmp_path, bad.quorum.endpoints)) as endpoints:
+        endpoint = endpoints.start("pod", name, "--step-down-grace", "0s")
+        until("the Lease is vacant", lambda: endpoint.holder() == "")
+        with bad.failing(fault):
+            assert endpoint.until_accepted("elector", 60) == 1
+            assert code_of(endpoint.put("")) == (200, "")
+            assert other.acquire(name, "bob", timeout=PATIENCE_S).term == 2
+            until("the endpoint shows the next holder", lambda: endpoint.holder() == "leaderlease/bob")
