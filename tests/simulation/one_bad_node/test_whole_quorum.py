@@ -21,7 +21,8 @@ REFUSAL_MAX_S = 3.0
 OUTAGE_S = 20.0
 RETURN_MAX_S = 5.0
 """The members dial each other again, and then the client may need the 2 s that it has with one bad node."""
-SLOW_MS = 300
+SLOW_MS = {"messages": 200, "disks": 300}
+"""One message and one write. A call then takes 0.3 s or longer."""
 ROUNDS = 10
 CONNECTIONS_MAX = 10
 VACANT = "shop/vacant"
@@ -151,16 +152,16 @@ def test_waiting_call_logs_a_lost_majority_once_and_continues(
 
 
 @each_route
-@pytest.mark.parametrize("slow", ["messages", "disks"])
+@pytest.mark.parametrize("slow", SLOW_MS)
 def test_client_of_a_slow_quorum_stays_and_sends_each_request_once(slow: str, route: str) -> None:
     counted = (wire.DeclareRequest, wire.AcquireRequest, wire.VerifyRequest, wire.ReleaseRequest, wire.GetRequest)
 
     async def scenario(cluster: ServedCluster) -> None:
         client = await caller(cluster, route)
         if slow == "messages":
-            cluster.delay(SLOW_MS)
+            cluster.delay(SLOW_MS[slow])
         else:
-            cluster.write_ms = SLOW_MS
+            cluster.write_ms = SLOW_MS[slow]
         await asyncio.sleep(NOTICED_S)  # the nodes adapt their timeouts to the round trips of their pings
         for number in range(1, ROUNDS + 1):
             assert await client.declare(NAME, duration=LONG_LEASE) == number
