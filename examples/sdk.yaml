@@ -32,7 +32,7 @@ data:
     import signal
     from pathlib import Path
 
-    from leaderlease import LeaseLost, blocking
+    from leaderlease import blocking
 
     LEASE = f"{os.environ['POD_NAMESPACE']}/invoices"
     FILES = Path("/var/run/leaderlease")
@@ -49,14 +49,9 @@ data:
             lease.check(need=0.2)  # before each act; give lease.term to what you write to
 
 
-    signal.signal(signal.SIGTERM, lambda *_: exit())  # leaves the blocks below, which releases the lease
+    signal.signal(signal.SIGTERM, lambda *_: exit())  # leaves the election below, which releases the lease
     with blocking.connect(tls=(None, None, str(FILES / "ca.crt")), token=token, pod_uid=os.environ["POD_UID"]) as client:
-        while True:
-            try:
-                with client.lead(LEASE, identity=os.environ["POD_NAME"]) as lease:
-                    work(lease)
-            except LeaseLost as error:
-                print("I stand by:", error)
+        blocking.elect(client, LEASE, os.environ["POD_NAME"], on_started=work, on_stopped=lambda: print("I stand by"))
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -4,6 +4,7 @@ With --preload the application is loaded before the workers are forked. A client
 each worker makes its own after the fork.
 """
 
+import math
 import os
 import threading
 from collections.abc import Callable, Iterable
@@ -27,7 +28,7 @@ def work(lease: blocking.Lease) -> None:
 
 def campaign() -> None:
     """Take part in the election for as long as this worker runs."""
-    with blocking.connect(wait=30) as client:
+    with blocking.connect(wait=math.inf) as client:  # nothing restarts this thread if it gives up
         blocking.elect(client, "shop/mails", f"worker-{os.getpid()}", on_started=work)
 
 

@@ -1,12 +1,14 @@
 """A web application of which one process does the work that must not run twice: uvicorn starlette_app:app.
 
 The election has a task of its own, so that the application campaigns again after a loss and serves on meanwhile.
+If that task fails, the server stops and logs the error. Otherwise it would look healthy and never lead.
 """
 
 import asyncio
 import contextlib
 import itertools
 import os
+import signal
 import socket
 from collections.abc import AsyncIterator
 
@@ -32,11 +34,16 @@ async def lifespan(app: Starlette) -> AsyncIterator[None]:
     def stopped() -> None:
         app.state.term = 0
 
+    def ended(task: asyncio.Task[None]) -> None:
+        if not task.cancelled():
+            signal.raise_signal(signal.SIGTERM)
+
     stopped()
     identity = f"{socket.gethostname()}-{os.getpid()}"
     async with leaderlease.connect(wait=30) as client:
         election = leaderlease.elect(client, "shop/reports", identity, on_started=work, on_stopped=stopped)
         task = asyncio.create_task(election)
+        task.add_done_callback(ended)
         yield
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):

@@ -19,6 +19,8 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
+from support.declining import Declining
+from support.fakenode import FakeNode
 from support.program import Program
 from support.waiting import PATIENCE_S, until, until_async
 
@@ -70,6 +72,20 @@ async def test_starlette_example_is_reelected_after_stepping_down(
         await asyncio.to_thread(ask_to_step_down, endpoints, "shop/reports")
         await until_async(lambda: app.state.term > first)
     assert app.state.term == 0
+
+
+async def test_starlette_example_stops_its_server_if_the_election_fails(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Declining(node, "shop/reports")
+    signals: list[int] = []
+    monkeypatch.setattr(signal, "raise_signal", signals.append)
+    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", node.endpoint)
+    app = load("starlette_app", monkeypatch).app
+    with pytest.raises(blocking.LeaseRefused):
+        async with app.router.lifespan_context(app):
+            await until_async(lambda: signals)
+    assert signals == [signal.SIGTERM]
 
 
 @pytest.mark.slow

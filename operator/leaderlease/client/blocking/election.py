@@ -4,11 +4,13 @@ import asyncio
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from leaderlease.client import arguments
 from leaderlease.client.blocking.client import Client
-from leaderlease.client.blocking.lease import Lease
-from leaderlease.client.election import LOST_PAUSE_S, observe
+from leaderlease.client.blocking.lease import Lead, Lease
+from leaderlease.client.blocking.ticket import Ticket
+from leaderlease.client.election import LOST_PAUSE_S, campaign, log_failed_callback, observe
 from leaderlease.client.queries import Duration
 from leaderlease.errors import LeaseLost
 
@@ -31,22 +33,28 @@ def elect(
     arguments.
 
     Raises:
-        LeaderLeaseError: The election cannot continue. Losing the lease is not an error. Exceptions from ``on_started``
-            propagate unchanged.
+        LeaderLeaseError: The election cannot continue. ``LeaseLost`` is not an error, even in an exception group. Other
+            exceptions from ``on_started`` and ``on_stopped`` propagate.
     """
     arguments.functions(on_started=on_started, on_stopped=on_stopped, on_new_leader=on_new_leader)
+
+    def acquire(ticket: Ticket) -> Lease:
+        lease = client._request_lease(ticket, partial(campaign, client._inner, name, identity, duration), None)
+        assert isinstance(lease, Lease)
+        return lease
+
     with _observe_leaders(client, name, on_new_leader):
         is_done = False
         while not is_done:
             try:
-                with client.lead(name, identity, duration=duration) as lease:
+                with Lead(acquire) as lease:
                     try:
                         on_started(lease)
                         is_done = not lease.ending.is_set()
                     finally:
                         if on_stopped is not None:
                             on_stopped()
-            except LeaseLost:
+            except* LeaseLost:
                 is_done = False
             if not is_done:
                 time.sleep(LOST_PAUSE_S)
@@ -58,10 +66,13 @@ def _observe_leaders(client: Client, name: str, on_new_leader: Callable[[str, in
         yield
         return
 
-    async def tell(identity: str, term: int) -> None:
-        await asyncio.to_thread(on_new_leader, identity, term)
+    def tell(identity: str, term: int) -> None:
+        try:
+            on_new_leader(identity, term)
+        except BaseException as error:  # noqa: BLE001  (SystemExit would end the thread that renews all leases)
+            log_failed_callback(name, error)
 
-    stop = client._start(lambda inner: observe(inner, name, tell))
+    stop = client._start(lambda inner: observe(inner, name, lambda *leader: asyncio.to_thread(tell, *leader)))
     try:
         yield
     finally:
