@@ -15,15 +15,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 import leaderlease
-from leaderlease.errors import LeaseLost, OutcomeUnknown
+from leaderlease.errors import LeaseLost, LeaseRefused, OutcomeUnknown
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.run import status_file, wrapper
 from leaderlease.run.watchdog import WatchdogLink
-from leaderlease.run.wrapper import CommandNotFound, RunConfig, WatchdogGone, Wrapper
+from leaderlease.run.wrapper import CommandNotFound, NotElected, RunConfig, WatchdogGone, Wrapper
 from leaderlease.wire import session as wire
 from leaderlease.wire.session import lease_mark
+from support.declining import ACTIVE, PASSING, Declining
 from support.fakenode import FakeQuorum
 from support.refusals import names, raises
 from support.slow_disk import SlowDisk
@@ -371,3 +373,67 @@ async def test_wrapper_does_not_leave_the_lease_held_if_interrupted_while_campai
     await settle()
     is_cancelled = any(isinstance(message, wire.CancelRequest) for _, message in run.quorum.log)
     assert is_cancelled or run.releases() == [""]
+
+
+@pytest.mark.parametrize("cause", PASSING)
+async def test_wrapper_waits_through_a_refusal_that_passes_and_logs_it_once_each_time(
+    run: Run, caplog: pytest.LogCaptureFixture, cause: str
+) -> None:
+    declining = Declining(run.node, NAME)
+    run.quorum.take(NAME, Holder("bob", "", "b" * 32))
+    declining.declare(PASSING[cause])
+    await run.start()
+    for spec in (ACTIVE, PASSING[cause], ACTIVE):
+        await asyncio.sleep(30)
+        declining.declare(spec)
+    run.quorum.lease(NAME).holder = None
+    await asyncio.sleep(6)
+    assert run.orders[0][0] == "start"
+    assert [cause in message for message in caplog.messages] == [True, True]
+
+
+async def test_signal_ends_a_wrapper_that_waits_through_a_pause(run: Run) -> None:
+    Declining(run.node, NAME).declare(PASSING["Paused"])
+    await run.start()
+    run.handlers[signal.SIGTERM]()
+    assert (await run.task, elapsed_ms()) == (128 + signal.SIGTERM, 0)
+
+
+@pytest.mark.parametrize("settings", [{"is_once": True}, {"wait_s": 0}, {"wait_s": 60}])
+async def test_pause_ends_a_wrapper_that_runs_once_or_has_a_wait_time(run: Run, settings: dict[str, Any]) -> None:
+    Declining(run.node, NAME).declare(PASSING["Paused"])
+    await run.start(**settings)
+    with pytest.raises(LeaseRefused):
+        await run.task
+
+
+async def test_end_of_the_wait_time_names_the_cause_that_the_client_knows(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def acquire(*_: object, timeout: float, **__: object) -> None:
+        raise TimeoutError(f"{NAME}: the lease was not granted within {timeout:g} s: 1 of 3 nodes answers")
+
+    monkeypatch.setattr(leaderlease.Client, "acquire", acquire)
+    await run.start(wait_s=8)
+    with raises(NotElected, "within 8 s: 1 of 3 nodes answers"):
+        await run.task
+
+
+async def test_end_of_the_wait_time_names_the_endpoint_that_hangs(run: Run) -> None:
+    run.node.silent.add(wire.Hello)
+    await run.start(wait_s=0.1, endpoints=run.node.endpoint)
+    with raises(NotElected, run.node.endpoint):
+        await run.task
+
+
+@pytest.mark.parametrize(("asked", "warnings"), [("never", 1), ("3s", 1), ("1m", 0)])
+async def test_wrapper_warns_once_if_the_declaration_overrides_its_duration(
+    run: Run, asked: str, warnings: int
+) -> None:
+    run.node.answers[wire.AcquireRequest] = lambda at, request: at.answer(replace(request, duration_ms=60_000))
+    await run.start(asked)
+    await run.push(wire.StepDownRequested, "")
+    await run.report("exited 0")
+    await asyncio.sleep(1)
+    assert run.quorum.lease(NAME).term == 2
+    assert sum(f"--duration {asked}" in message and "1m" in message for message in run.messages) == warnings
