@@ -17,7 +17,7 @@ from leaderlease.sidecar.view import View
 
 RETRY_FIRST_S: Final = 0.25
 RETRY_MAX_S: Final = 5.0
-"""Maximum delay between retries of a rejected request, for example for a lease that is not declared yet.
+"""Maximum delay between retries of a release that has failed.
 
 The delay starts at ``RETRY_FIRST_S`` and doubles after each attempt.
 """

@@ -315,3 +315,19 @@ def test_identity_and_namespace_default_to_downward_api_variables(sidecars: Side
             process.kill()
     assert (found["lease"], found["identity"], found["leader"]) == ("shop/downward", "pod-x", "pod-x")
     assert found["valid_until_boottime_ms"] < boot_ms() + 3_000, "the default duration is 3 s"
+
+
+def test_holder_refuses_to_step_down_from_a_paused_lease_but_releases_it(
+    sidecars: Sidecars, nodes: LocalQuorum
+) -> None:
+    with blocking.connect(nodes.endpoints) as client:
+        client.declare("test/paused", duration=LONG_LEASE)
+        holder = sidecars.start("pod-a", "paused", "--duration", "7s")
+        holder.until_leader()
+        until("it warns about the flag", lambda: "--duration 7s" in holder.output)
+        for mode in ("Paused", "ObserveOnly"):
+            client.declare("test/paused", duration=LONG_LEASE, mode=mode)
+            refused(holder.ask("POST", "/v1/leases/paused/step-down"), 503, mode)
+            refused(holder.ask("POST", "/v1/leases/paused/transfer", '{"successor": "pod-b"}'), 503, mode)
+    assert holder.is_leader()
+    assert holder.ask("POST", "/v1/leases/paused/release").status == 200

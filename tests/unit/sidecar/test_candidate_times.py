@@ -718,3 +718,12 @@ async def test_h23_sidecar_does_not_release_a_saved_lease_on_shutdown_if_the_app
         assert (life.said, _marks(tmp_path), life.view.state) == ([], [], "stopped")
     await settle()
     assert not _releases(quorum)
+
+
+async def test_candidate_logs_a_repeated_refusal_once(
+    quorum: FakeQuorum, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    times = _times(quorum, wire.AcquireRequest, refusals=5)
+    async with living(quorum, tmp_path):
+        await asyncio.sleep(20)
+    assert (len(times), sum("not today" in message for message in caplog.messages)) == (6, 1)

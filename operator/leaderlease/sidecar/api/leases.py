@@ -41,6 +41,8 @@ from leaderlease.sidecar.view import View
 
 QUORUM_TIMEOUT_S: Final = 3.0
 """Timeout for requests to the quorum. On timeout, the API responds with status 503."""
+MODE_TIMEOUT_S: Final = 2.0
+"""How long the holder tries to read the lease's mode before it steps down on request."""
 ACTIONS: Final = ("verify", "release", "step-down", "transfer")
 READ: Final = (*GET, "OPTIONS")
 
@@ -243,11 +245,26 @@ class Api:
         view = candidate.view
         favour = f" in favour of {successor}" if successor else ""
         lease = view.lease
-        if lease is not None and candidate.step_down(successor, f"the application asked to step down{favour}"):
-            return json_response(202, {"lease": view.name, "stepping_down": True, "term": lease.term})
-        known = view.term if view.leader and not view.is_stale() else None
+        if lease is None:
+            known = view.term if view.leader and not view.is_stale() else None
+        else:
+            known = lease.term
+            if not view.is_stepping_down:
+                await self._check_mode(view.name)
+            if view.lease is lease and candidate.step_down(successor, f"the application asked to step down{favour}"):
+                return json_response(202, {"lease": view.name, "stepping_down": True, "term": lease.term})
         term = await _ask(self._parts.client.step_down(view.name, successor, term=known))
         return json_response(202, {"lease": view.name, "stepping_down": True, "term": term or view.term})
+
+    async def _check_mode(self, name: str) -> None:
+        """Refuse a step-down that nobody could follow, as a node does. A holder may step down without a majority."""
+        try:
+            async with asyncio.timeout(MODE_TIMEOUT_S):
+                spec = (await self._parts.client.declaration(name)).spec
+        except (LeaderLeaseError, TimeoutError):
+            return
+        if spec is not None and spec.mode != "Active":
+            raise HttpError(503, f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
 
     async def _release(self, candidate: Candidate, successor: str) -> Answer:
         """Release the lease and return the HTTP response.

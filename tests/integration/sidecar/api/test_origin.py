@@ -127,7 +127,7 @@ async def test_trailing_newline_is_stripped_from_the_successor_name(
         asked.append(named)
         return True
 
-    view = SimpleNamespace(name="shop/billing", lease=SimpleNamespace(term=1))
+    view = SimpleNamespace(name="shop/billing", lease=SimpleNamespace(term=1), is_stepping_down=True)
     parts = SimpleNamespace(candidates={"billing": SimpleNamespace(view=view, step_down=step_down)})
     request = Request("POST", "/v1/leases/billing/transfer", query, {}, body)
     await cast(Any, Api(cast(Parts, parts), is_local=True).handle(request))
