@@ -38,6 +38,8 @@ def describe(command: click.Command) -> dict[str, Any]:
 
 def _describe_parameter(parameter: click.Parameter) -> dict[str, Any]:
     kind, default, variables = parameter.type, parameter.default, parameter.envvar
+    if parameter.multiple and isinstance(default, list) and len(default) == 1:
+        (default,) = default
     # Without a default, the attribute depends on the version of click.
     has_default = isinstance(default, str | int | float) and default is not False
     found = {

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 import msgspec
 
+from leaderlease.cli import warn
 from leaderlease.cli.connection import Connection, connection_options
 from leaderlease.cli.output import Table, output_option, plain, show
 from leaderlease.client import arguments
@@ -40,14 +41,15 @@ CLOSED: Final = (
 @click.command(short_help="List, export and apply the declarations.")
 @click.option(
     "--apply",
-    "file",
+    "files",
+    multiple=True,
     type=click.Path(path_type=Path, readable=False),
     metavar="FILE",
-    help="Declare everything in this export; - reads standard input. Other declarations stay.",
+    help="Declare everything in this export; - reads standard input. Repeatable. Other declarations stay.",
 )
 @connection_options
 @output_option
-def declarations(file: Path | None, connection: Connection, output: str) -> None:
+def declarations(files: tuple[Path, ...], connection: Connection, output: str) -> None:
     """List the lease declarations. Use -o yaml or -o json to create a backup, and --apply to restore it.
 
     After a recovery, a declaration is possibly out of date until you declare it again.
@@ -56,8 +58,8 @@ def declarations(file: Path | None, connection: Connection, output: str) -> None
     leaderlease declarations -o yaml > declarations.yaml
     leaderlease declarations --apply declarations.yaml
     """
-    if file is not None:
-        exported = _read_export(file)
+    if files:
+        exported = _read_exports(files)
         # L21: the backup may be older than the removal of a seal.
         wanted = {name: closed(spec) for name, spec in exported.items()}
         connection.run(lambda client: _apply(client, wanted))
@@ -140,6 +142,17 @@ async def _for_each(names: Sequence[str], request: Callable[[str], Awaitable[T]]
                 raise answer
             answers.append(answer)
     return answers
+
+
+def _read_exports(files: Sequence[Path]) -> dict[str, Spec]:
+    """Read several exports. Of two declarations of one lease, the later one counts."""
+    wanted: dict[str, Spec] = {}
+    for file in dict.fromkeys(files):
+        for name, spec in _read_export(file).items():
+            if wanted.get(name, spec) != spec:
+                warn(f"--apply: {file} overrides the declaration of {name} in an earlier file")
+            wanted[name] = spec
+    return wanted
 
 
 def _read_export(file: Path) -> dict[str, Spec]:

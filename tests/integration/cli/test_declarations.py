@@ -118,3 +118,13 @@ def test_confirm_locks_command_rejects_a_wrong_recovery_counter(ask: Cli) -> Non
     assert ask("quorum", "confirm-locks", "0").code == 0
     ran = ask("quorum", "confirm-locks", "1")
     assert (ran.code, "in era 0, not 1" in ran.err) == (2, True)
+
+
+def test_apply_reads_every_file_and_warns_about_a_conflict(ask: Cli, endpoints: str, tmp_path: Path) -> None:
+    first, second = tmp_path / "first", tmp_path / "second"
+    first.write_text(json.dumps({"items": [{"name": f"files/{name}", "duration_ms": 1_000} for name in "ab"]}))
+    second.write_text(json.dumps({"items": [{"name": "files/b", "duration_ms": 2_000}]}))
+    ran = ask("declarations", "--apply", first, "--apply", second)
+    assert (ran.code, "files/a" in ran.err, "files/b" in ran.err) == (0, False, True)
+    with blocking.connect(endpoints) as client:
+        assert [client.declaration(f"files/{name}").spec for name in "ab"] == [Spec(1_000), Spec(2_000)]

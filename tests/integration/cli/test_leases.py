@@ -176,6 +176,36 @@ def test_declare_stores_preference_and_renewal_timing(ask: Cli, endpoints: str) 
     assert json.loads(ask("declare", "ops/c", "-o", "json").out)["preference"] == "None"
 
 
+def test_declare_warns_about_the_settings_that_it_resets(ask: Cli, endpoints: str) -> None:
+    with blocking.connect(endpoints) as client:
+        client.declare("ops/reset", duration="20s", lock_delay="2s", identities=["a", "b"], service_accounts=["web"])
+    ran = ask("declare", "ops/reset", "--mode", "Paused", "--lock-delay", "0")
+    assert (ran.code, "--lock-delay" in ran.err) == (0, False)
+    names(ran.err, "--duration 20s", "--identity a,b", "service_accounts web")
+    assert ask("declare", "ops/reset", "--mode", "Active").err == ""
+
+
+@pytest.mark.parametrize("flag", ["--retry-period", "--renew-deadline", "--lock-delay", "--no-failback"])
+def test_declare_warns_about_a_time_that_is_rounded_to_zero(ask: Cli, flag: str) -> None:
+    ran = ask("declare", "ops/rounded", flag, "0.1ms")
+    assert ran.code == 0
+    names(ran.err, flag, "0.1ms")
+    assert ask("declare", "ops/rounded", flag, "0ms").err == ""
+
+
+def test_withdraw_warns_unless_the_lease_is_declared(ask: Cli) -> None:
+    never = ask("withdraw", "ops/typo")
+    ask("declare", "ops/typo")
+    results = [never, ask("withdraw", "ops/typo"), ask("withdraw", "ops/typo")]
+    assert [(ran.code, "ops/typo" in ran.err) for ran in results] == [(0, True), (0, False), (0, True)]
+
+
+def test_repeated_option_that_takes_one_value_gets_a_warning(ask: Cli, endpoints: str) -> None:
+    ran = ask("get", NAME, "--endpoints", "127.0.0.1:1", f"--endpoints={endpoints}")
+    assert (ran.code, "--endpoints" in ran.err) == (0, True)
+    assert ask("declare", "ops/repeated", "--identity", "a", "--identity", "b").err == ""
+
+
 def test_mode_option_is_case_insensitive(ask: Cli) -> None:
     assert json.loads(ask("declare", "ops/b", "--mode", "paused", "-o", "json").out)["mode"] == "Paused"
 

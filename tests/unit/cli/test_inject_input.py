@@ -351,3 +351,21 @@ def test_no_warning_is_printed_for_an_inject_label_on_a_service_or_in_a_selector
         workload(spec=f"{{template: {BARE_TEMPLATE}}}"),
     ]
     injected(run_inject("---\n".join([*others, POD])))
+
+
+@pytest.mark.parametrize("first", [POD, POD.rstrip(), f"---\n{POD}...\n", JSON_POD, JSON_POD * 2])
+@pytest.mark.parametrize("second", [POD, f"{JSON_POD}\n{JSON_POD}\n"])
+def test_several_files_become_one_yaml_stream(cli: Cli, tmp_path: Path, first: str, second: str) -> None:
+    (tmp_path / "a").write_text(first)
+    (tmp_path / "b").write_text(second)
+    count = (first + second).count("Pod")
+    out = injected(cli("inject", "-f", tmp_path / "a", "-f", tmp_path / "b", "--endpoints", "node:7400"), count)
+    assert [one["kind"] for one in yaml.safe_load_all(out) if one] == ["Pod"] * count
+
+
+def test_error_in_one_of_several_files_names_that_file(cli: Cli, tmp_path: Path) -> None:
+    (tmp_path / "a").write_text("a: b\nc: [\n")
+    (tmp_path / "b").write_text(POD)
+    ran = cli("inject", "-f", tmp_path / "a", "-f", tmp_path / "b", "--endpoints", "node:7400")
+    refused(ran, 2, f"{tmp_path / 'a'}, line")
+    assert ran.out == ""

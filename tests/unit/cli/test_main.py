@@ -1,6 +1,7 @@
 """Top-level CLI behavior: help, version and usage errors."""
 
 import json
+import logging
 
 import pytest
 
@@ -50,3 +51,14 @@ def test_command_descriptions_in_help_are_not_truncated(cli: Cli) -> None:
     commands = cli("--help").out.partition("Try it:\n")[2]
     assert "sidecar" in commands
     assert "..." not in commands
+
+
+def test_warning_of_the_sdk_reaches_standard_error_of_a_command_without_a_log(
+    cli: Cli, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cli("version")
+    logger = logging.getLogger("leaderlease.example")
+    monkeypatch.setattr(logger, "propagate", False)  # pytest has handlers at the root
+    logger.info("connected")
+    logger.warning("no majority; token=abc")
+    assert capsys.readouterr() == ("", "leaderlease: warning: no majority; token=***\n")
