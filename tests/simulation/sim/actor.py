@@ -268,7 +268,8 @@ class Actor:
                     action.link.owner.hang_up()
             self._take_events()
             links.settle(self.clock())
-        if links.has_writes and not self._flush_planned:
+        has_writes = self.core.outgoing or any(link.outgoing for link in (links.current, *links.spares) if link)
+        if has_writes and not self._flush_planned:
             self._flush_planned = True
             self.process.soon(self._write)
         if self._timer is not None:

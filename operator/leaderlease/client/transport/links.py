@@ -215,13 +215,6 @@ class Links:
             link.outgoing = []
         return found
 
-    @property
-    def has_writes(self) -> bool:
-        """Whether any messages are waiting to be sent."""
-        if self.current is not None and (self.core.outgoing or self.current.outgoing):
-            return True
-        return any(link.outgoing for link in self.spares)
-
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until ``tick`` and ``settle`` must be called, or infinity if nothing is scheduled."""
         due = self.core.due_ms(now)

@@ -128,7 +128,7 @@ class Session:
         self._released: asyncio.Future[None] | None = None
         self._first: asyncio.Future[bool] | None = None
         self._is_closed = True
-        self._is_pumping = False
+        self._is_reporting = False
 
     @property
     def endpoint(self) -> Endpoint | None:
@@ -177,6 +177,7 @@ class Session:
         self._names.close()
         if self._flush is not None:
             self._flush.cancel()
+            self._flush = None
             self._write()
         current = self._links.current
         for connection in list(self._connections):
@@ -212,14 +213,15 @@ class Session:
             f"could not connect to {names}: {why}; check the address and make sure that the node is running", reasons
         )
 
-    def why_waiting(self) -> str:
-        """Return why calls get no answer at present, or an empty string if the connected node serves them."""
+    def why_waiting(self) -> ConnectionFailed | None:
+        """Return why calls get no answer at present, or None if the connected node serves them."""
         if not self.core.is_ready:
-            return str(self.unreachable())
+            return self.unreachable()
         if not (obstacle := self.core.obstacle(self.clock())):
-            return ""
+            return None
         reasons = {str(route): why for route, why in self._reasons.items()} | {str(self.endpoint): obstacle}
-        return "no node can serve this client: " + "; ".join(f"{node}: {why}" for node, why in sorted(reasons.items()))
+        why = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in sorted(reasons.items()))
+        return ConnectionFailed(f"no node can serve this client: {why}", reasons)
 
     def pause_behind(self, campaign: Campaign) -> Pause | None:
         """Return the process pause that caused the lease to be lost, or None if no pause explains the loss."""
@@ -232,37 +234,13 @@ class Session:
         return pause if is_recent and is_long else None
 
     def pump(self) -> None:
-        """Process pending connection actions and session events. Must be called after every call to ``core``."""
-        if self._is_pumping:
-            return
-        self._is_pumping = True
-        links = self._links
-        try:
-            while True:
-                now = self._now()
-                if not self._is_closed:
-                    links.settle(now)
-                if not links.actions and not self.core.events:
-                    break
-                actions = links.actions
-                events = self.core.events
-                links.actions = []
-                self.core.events = []
-                for action in actions:
-                    self._carry_out(action)
-                for event in events:
-                    self._handle(event)
-        finally:
-            self._is_pumping = False
-        if links.is_searching or self._search_began is not None:
-            self._log_long_search(now)
-        if self._released is not None and not self.core.has_releases:
-            self._stop_waiting_for_releases()
-        if self._flush is None and not self._is_closed and links.has_writes:
-            self._flush = asyncio.get_running_loop().call_soon(self._write)
-        if not self._is_closed:
-            self._due = (now, links.due_ms(now))
-            self._arm(now)
+        """Report the session's events, and plan a flush. Must be called after every call to ``core``.
+
+        The flush runs after the tasks that these events wake, so that one serves their next calls, too.
+        """
+        self._report()
+        if self._flush is None and not self._is_closed:
+            self._flush = asyncio.get_running_loop().call_soon(self._flush_now)
 
     # --- what the connections report -------------------------------------------------------------------------
 
@@ -294,6 +272,43 @@ class Session:
         self.pump()
 
     # --- internals -------------------------------------------------------------------------------------------
+
+    def _report(self) -> None:
+        """Carry out the pending actions, and pass on the pending events."""
+        if self._is_reporting:
+            return
+        self._is_reporting = True
+        links = self._links
+        try:
+            while links.actions or self.core.events:
+                actions, links.actions = links.actions, []
+                events, self.core.events = self.core.events, []
+                for action in actions:
+                    self._carry_out(action)
+                for event in events:
+                    self._handle(event)
+        finally:
+            self._is_reporting = False
+
+    def _flush_now(self) -> None:
+        """Choose the connections, write to them, and set the timer."""
+        links = self._links
+        try:
+            while True:
+                now = self._now()
+                links.settle(now)
+                if not links.actions and not self.core.events:
+                    break
+                self._report()
+        finally:
+            self._flush = None
+        self._write()
+        if links.is_searching or self._search_began is not None:
+            self._log_long_search(now)
+        if self._released is not None and not self.core.has_releases:
+            self._stop_waiting_for_releases()
+        self._due = (now, links.due_ms(now))
+        self._arm(now)
 
     def _renew_token(self, read: Callable[[], str | None]) -> str:
         """Reload the session's token by calling ``read``. Return an error message, or an empty string on success."""
@@ -366,7 +381,6 @@ class Session:
             self._released = None
 
     def _write(self) -> None:
-        self._flush = None
         for link, messages in self._links.writes():
             try:
                 frames = CLIENT.encode_many(messages)
@@ -383,7 +397,7 @@ class Session:
             return CLIENT.encode([message])
         except LocalProtocolError as error:
             self.core.receive(Failed(getattr(message, "request", 0), ConfigError.code, str(error)), self._now())
-            asyncio.get_running_loop().call_soon(self.pump)
+            self.pump()
             return b""
 
     def _arm(self, now: Instant) -> None:
@@ -431,15 +445,15 @@ class Session:
     def _log_long_search(self, now: Instant) -> None:
         """Log a single warning with the reasons once the search for a node has lasted ``UNREACHABLE_S``.
 
-        Without the warning, the client would appear to hang. The first search is left to the caller of ``start``.
+        Without the warning, the client would appear to hang.
         """
-        if not self._links.is_searching or self.core.hello is None:
+        if not self._links.is_searching:
             self._search_began = None
             self._is_search_logged = False
         elif self._search_began is None:
             self._search_began = now
         elif self._is_search_logged or elapsed_ms(self._search_began, now) < UNREACHABLE_S * 1000:
             return
-        elif why := self.why_waiting():
+        elif (self.core.is_ready or self._reasons) and (why := self.why_waiting()):
             self._is_search_logged = True
             logger.warning("%s (the client keeps trying)", why)
