@@ -202,11 +202,12 @@ def test_k9_member_that_missed_compaction_discards_stale_value() -> None:
 def test_k9_next_compaction_removes_leases_left_over_by_interrupted_compaction() -> None:
     cluster = Cluster()
     _released(cluster)
+    cluster.run(5_000)  # until the release is on disk
     assert cluster.compact(run_ms=400).step == "dropping"
-    cluster.run(120)
-    cluster.restart(3)
-    cluster.run(1_000)
-    assert _keeping(cluster) == "3"
+    for member in "123":
+        cluster.restart(member)
+    cluster.run(2_000)
+    assert _keeping(cluster) == "123"
     assert (cluster.compact().epoch, _keeping(cluster)) == (3, "")
 
 

@@ -377,9 +377,8 @@ def test_v5_member_that_restarted_during_a_compaction_drops_the_rest_later() -> 
     cluster.compact(run_ms=400)
     assert cluster[3].driver.epoch == 2
     cluster.restart(3)
+    assert len(on_disk(cluster, 3)) == 30
     cluster.run(6_000)
-    assert (len(on_disk(cluster, 1)), len(on_disk(cluster, 3))) == (0, 30)
-    _compare_twice(cluster)
     assert (on_disk(cluster, 3), next_term(cluster, names(30)[0])) == ({}, 2)
 
 

@@ -83,6 +83,8 @@ class Members(msgspec.Struct, frozen=True, array_like=True, tag="MB", gc=False):
         copied, registers: The slowest node's progress while registers are being copied or dropped.
         vacant: The number of vacant leases at the responding node, which a compaction could drop.
         floor: All new terms are greater than this value. None if the node's version does not support compaction.
+        unfinished: In the last response to a compaction, the names of the members that may have kept vacant leases,
+            because they were down, restarted or stalled. None in other responses, and below protocol level 8.
     """
 
     request: int
@@ -94,6 +96,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, tag="MB", gc=False):
     registers: int = 0
     vacant: int = 0
     floor: int | None = None
+    unfinished: tuple[str, ...] | None = None
 
     def member(self, name: str) -> MemberInfo:
         """Return the member with the given name or UUID.

@@ -123,7 +123,7 @@ class CatchUp:
         if driver.is_stopped:
             return
         self._request += 1
-        driver.broadcast(DigestRequest(driver.epoch, self._request, driver.acceptor.is_partial))
+        driver.broadcast(DigestRequest(driver.epoch, self._request, self.differences.wants_sums))
         driver.ports.call_later(DIGEST_PERIOD_MS, self._compare)
 
     def on_digest(self, origin: str, message: DigestReply) -> None:
@@ -131,6 +131,7 @@ class CatchUp:
         if message.sums:
             self.differences.on_sums(origin, message.sums)
         else:
+            self.differences.on_no_sums(origin)
             self._on_compared(origin, message.digest == self._driver.acceptor.digest)
 
     def _on_compared(self, origin: str, is_equal: bool) -> None:

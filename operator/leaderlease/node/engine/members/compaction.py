@@ -1,7 +1,7 @@
 """Deletes the registers of vacant leases after a compaction, as a slow job, so that the node keeps serving (K9).
 
 Keeping a register is always safe, so lease operations do not wait for the deletion. If a crash interrupts the deletion,
-the next compaction removes the remaining registers, unless a comparison with another member has done so before (V5).
+the node drops the rest when it compares its leases with a member that has finished (V5), or in the next compaction.
 """
 
 from collections.abc import Callable

@@ -5,6 +5,9 @@ Rule 1: under load, some buckets differ at every moment. A bucket is read only i
 Rule 2: some differences are permanent, such as a value that was never chosen. The same difference is read again only
         after ``ROUNDS_MAX`` comparisons.
 Rule 3: a member only takes over what it lacks. The other member does the same in the other direction.
+Rule 4: a member that starts in the epoch of a compaction may not have finished it. It compares sums even if all its
+        leases are in memory, and reads every differing bucket of each member once, without waiting as in rule 1. A
+        member that is still dropping sends no sums, so that this one reading finds all that it drops.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,6 +24,8 @@ from leaderlease.paxos.register import LEASE
 ROUNDS_MAX: Final = 256
 BUSY_MS: Final = 100
 """How long the next step waits while many of the values that were found are still being stored."""
+ASK_AGAIN_MS: Final = 1_000
+"""How often a restarted member asks for the sums that it still lacks (rule 4)."""
 
 
 class _Peer:
@@ -59,10 +64,35 @@ class Differences:
         self.is_busy: Callable[[], bool] = lambda: False
         self._peers: dict[str, _Peer] = {}
         self._reading: _Peer | None = None
+        self._is_restarted = driver.acceptor.epoch > 0 and driver.configuration.is_compaction
+        self._unread = set(driver.quorum.members - {driver.member}) if self._is_restarted else set()
+        """The members with which this one has yet to compare after its restart (rule 4)."""
+        if self._unread:
+            driver.ports.call_later(ASK_AGAIN_MS, self._ask_unread)
+
+    @property
+    def wants_sums(self) -> bool:
+        """Whether a digest is not enough for this member."""
+        return self._driver.acceptor.is_partial or self._is_restarted
+
+    def is_comparing(self) -> bool:
+        """Return whether this member has yet to drop what a connected member dropped in the compaction (rule 4)."""
+        return not self._unread.isdisjoint(self._driver.connected)
+
+    def _ask_unread(self) -> None:
+        driver = self._driver
+        if driver.is_stopped or not self._unread:
+            return
+        if self._reading is None:
+            for member in sorted(self._unread.intersection(driver.connected)):
+                driver.send(member, DigestRequest(driver.epoch, 0, is_partial=True))
+        driver.ports.call_later(ASK_AGAIN_MS, self._ask_unread)
 
     def begin(self) -> None:
         """Forget the differences of the previous epoch."""
         self._peers.clear()
+        self._is_restarted = False
+        self._unread.clear()
         self._reading = None
 
     def on_request(self, origin: str, message: DigestRequest) -> None:
@@ -72,10 +102,14 @@ class Differences:
         def answer(sums: bytes) -> None:
             self._driver.reply(origin, DigestReply(message.request, len(acceptor.registers), acceptor.digest, sums))
 
-        if message.is_partial is not None and (message.is_partial or acceptor.is_partial):
-            self._driver.background.run(self._settled(lambda: answer(acceptor.sums.encode())))
-        else:
+        if message.is_partial is None or not (message.is_partial or acceptor.is_partial):
             answer(b"")
+        elif acceptor.spared is None:
+            self._driver.background.run(self._settled(lambda: answer(acceptor.sums.encode())))
+
+    def on_no_sums(self, origin: str) -> None:
+        """Stop waiting for the sums of a member that has answered without them, as it does below protocol level 7."""
+        self._unread.discard(origin)
 
     def on_sums(self, origin: str, sums: bytes) -> None:
         """Compare a member's sums with the local ones, and read the buckets that keep differing."""
@@ -95,6 +129,10 @@ class Differences:
         before, peer.last = peer.last, acceptor.sums.differences(sums)
         self._on_compared(member, not peer.last)
         new = {bucket: by for bucket, by in peer.last.items() if before.get(bucket) == by != peer.read.get(bucket)}
+        if member in self._unread:
+            new = peer.last
+            if not new:
+                self._unread.discard(member)
         if new and self._reading is None and acceptor.spared is None and acceptor.next is None:
             peer.read |= new
             self._reading = peer
@@ -115,6 +153,7 @@ class Differences:
                 self._step(member, peer, buckets, compared.end)
             else:
                 self._reading = None
+                self._unread.discard(member)
 
         if self._reading is not peer or driver.is_stopped:
             return

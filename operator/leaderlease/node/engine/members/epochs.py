@@ -50,6 +50,7 @@ class Membership:
         opening: The configuration whose registers are being written to disk, or None.
         on_known: Called with each new configuration, so that the node can connect to its members.
         on_opened: Called with a configuration when this node starts voting in it.
+        is_comparing: Returns whether this node is still looking for leases that a compaction has left over (V5).
     """
 
     def __init__(self, driver: Driver, reads: Reads, comparisons: Comparisons) -> None:
@@ -60,6 +61,8 @@ class Membership:
         self.known = driver.acceptor.next or driver.configuration
         self.on_known: list[Callable[[Configuration], None]] = []
         self.on_opened: list[Callable[[Configuration], None]] = []
+        self.is_comparing: Callable[[], bool] = lambda: False
+        self._first_epoch = driver.acceptor.epoch
         self.copying = Copying(driver, comparisons, self, free=self.compaction.free, on_copied=self._try_to_open)
         self._postponed: list[tuple[str, Any]] = []
         self._told: dict[str, int] = {}
@@ -213,6 +216,8 @@ class Membership:
             registers=registers,
             to_check=to_check,
             reaches=reaches,
+            is_restarted=epoch == self._first_epoch,
+            is_comparing=self.is_comparing(),
         )
         driver.reply(origin, following)
 

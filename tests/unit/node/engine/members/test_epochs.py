@@ -190,7 +190,7 @@ def test_member_stops_prefetching_registers_after_time_limit() -> None:
     sent = Traffic(cluster, of_kind(Following, CopyRequest))
     node.on_follow("2", FollowRequest(7, is_report_only=True))
     node.on_moved("2", Moved(cluster.configuration))
-    assert sent.messages == [Following(7, 1, False, 0, 0, 0, reaches=("2",))]
+    assert sent.messages == [Following(7, 1, False, 0, 0, 0, reaches=("2",), is_restarted=True)]
     sent = Traffic(cluster, of_kind(CopyRequest))
     for request in (8, 9):
         node.on_follow("2", FollowRequest(request))
