@@ -9,6 +9,8 @@ Rule 5: a majority of the new configuration must be connected to each other. A n
         is assumed to be connected (F11).
 Rule 6: the floor of a compaction covers every term that was granted before the request. This node may not have stored
         all of them, so it sets the floor after it has copied from a majority.
+Rule 7: members keep the leases in which they differ in memory while they copy. After a compaction, they therefore start
+        to copy only when none of them is still dropping leases.
 """
 
 import logging
@@ -45,6 +47,10 @@ CHOOSE_MAX_MS: Final = 10_000
 """Timeout after which the outcome of a proposed configuration is reported as unknown."""
 OPEN_MAX_MS: Final = 60_000
 """Timeout after which the client is notified that a majority has not yet entered the new epoch."""
+REPORT_MAX_MS: Final = 1_000
+"""How long a change waits for a member to say whether it is still dropping leases (rule 7)."""
+STALL_MAX_MS: Final = 60_000
+"""How long a compaction waits for members that make no progress, before it reports them as unfinished."""
 REMEMBER_MS: Final = 60_000
 """How long the outcome of a change is kept for clients that repeat their request."""
 LEARNERS_MAX: Final = 16
@@ -188,6 +194,12 @@ class _Change:
         self.is_proposed = False
         self.progress = (0, 0)
         self.states: dict[str, Following] = {}
+        self.absent: set[str] = set()
+        """The members that were disconnected at some time after the configuration was chosen."""
+        self.finished: set[str] = set()
+        """The members that have dropped all that they may drop."""
+        self.left: dict[str, int | None] = {}
+        """The registers that each awaited member has yet to check, or None if it has not entered the epoch."""
 
 
 class MemberChanges:
@@ -212,6 +224,8 @@ class MemberChanges:
         self._request = driver.proposer.incarnation << PER_BOOT_BITS
         self._missed_since_ms: dict[str, int] = {}
         self._ended: tuple[Wanted, LeaderLeaseError | None, int] | None = None
+        self._unfinished: tuple[str, ...] = ()
+        """The names of the members that did not finish the last compaction at this node's request."""
         self.replace_after_ms = 0
         """How long a member must be unreachable before a learner of the same name replaces it. 0 means never."""
         driver.ports.call_later(WATCH_MS, self._watch)
@@ -446,6 +460,8 @@ class MemberChanges:
         except (LeaseRefused, QuorumUnavailable) as error:
             self._end(error)
             return
+        if self._waits_for_drops(change, awaited, now_ms):
+            return
         late = []
         for member in sorted(awaited):
             self._ask(member, learners=_added(change.target))
@@ -472,10 +488,7 @@ class MemberChanges:
             slowest = min(states, key=lambda state: state.copied, default=None)
             if slowest is not None:
                 change.progress = (slowest.copied, slowest.registers)
-            if now_ms - change.since_ms > PREPARE_MAX_MS:
-                names = ", ".join(member.name for member in change.target.members if member.uuid in late)
-                text = f"{names}: not caught up after {PREPARE_MAX_MS // 60_000} min; nothing was changed"
-                self._end(QuorumUnavailable(text))
+            self._end_if_too_late(change, late, now_ms)
             return
         if self._waits_for_connections(change, now_ms):
             return
@@ -487,6 +500,28 @@ class MemberChanges:
         change.step = "changing"
         change.progress = (0, 0)
         self._propose(change, now_ms + CHOOSE_MAX_MS)
+
+    def _waits_for_drops(self, change: _Change, awaited: set[str], now_ms: int) -> bool:
+        """Return whether a member may still be dropping the leases of the last compaction (rule 7)."""
+        known = self._membership.known
+        # The others might be waiting for the very member that is to be removed because it is stuck.
+        if not known.is_compaction or not awaited.issuperset(self._driver.connected):
+            return False
+        late = {member for member, state in change.states.items() if state.to_check or state.is_comparing} & awaited
+        if now_ms - change.since_ms < REPORT_MAX_MS:
+            late |= awaited - change.states.keys()
+        if not late:
+            return False
+        for member in sorted(awaited):
+            self._ask(member, is_report_only=True)
+        self._end_if_too_late(change, late, now_ms)
+        return True
+
+    def _end_if_too_late(self, change: _Change, late: Collection[str], now_ms: int) -> None:
+        if now_ms - change.since_ms > PREPARE_MAX_MS:
+            names = ", ".join(member.name for member in change.target.members if member.uuid in late)
+            text = f"{names}: not caught up after {PREPARE_MAX_MS // 60_000} min; nothing was changed"
+            self._end(QuorumUnavailable(text))
 
     def _waits_for_connections(self, change: _Change, now_ms: int) -> bool:
         """Return whether the target configuration still lacks a mutually connected majority (rule 5).
@@ -526,23 +561,39 @@ class MemberChanges:
             change.states.clear()
         for member in change.target.members:
             self._ask(member.uuid, is_report_only=True)
+            if member.uuid not in self._driver.connected:
+                change.absent.add(member.uuid)
         is_open = [member for member, state in change.states.items() if state.epoch == change.target.epoch]
         if change.target.quorum().is_met(is_open):
-            self._wait_until_dropped(change)
+            self._wait_until_dropped(change, now_ms)
         elif now_ms - change.since_ms > OPEN_MAX_MS:
             missing = change.target.quorum().missing(is_open)
             self._end(QuorumUnavailable(f"the membership was changed, but leases cannot be granted yet: {missing}"))
 
-    def _wait_until_dropped(self, change: _Change) -> None:
-        """Complete the change once all reachable members have finished deleting the registers removed by compaction."""
-        reports = [state for member, state in change.states.items() if member in self._driver.connected]
-        left = max((state.to_check or 0 for state in reports), default=0)
-        if not left:
+    def _wait_until_dropped(self, change: _Change, now_ms: int) -> None:
+        """Complete the change once no connected member makes progress in a compaction. Note the unfinished ones."""
+        left: dict[str, int | None] = {}
+        for member in self._driver.connected:
+            state = change.states.get(member)
+            if state is None or state.epoch < change.target.epoch:
+                if change.wanted.compact:
+                    left[member] = None
+            elif state.to_check:
+                left[member] = state.to_check
+            # A node of an earlier release does not say whether it has restarted.
+            elif not (member in change.absent if state.is_restarted is None else state.is_restarted):
+                change.finished.add(member)
+        if left != change.left:
+            change.left = left
+            change.since_ms = now_ms
+        if not left or now_ms - change.since_ms > STALL_MAX_MS:
+            self._unfinished = tuple(one.name for one in change.target.members if one.uuid not in change.finished)
             self._end(None)
             return
-        total = max(left, change.progress[1])
+        most = max(count or 0 for count in left.values())
+        total = max(most, change.progress[1])
         change.step = "dropping"
-        change.progress = (total - left, total)
+        change.progress = (total - most, total)
 
     def _end(self, error: LeaderLeaseError | None) -> None:
         change, self._change = self._change, None
@@ -620,6 +671,7 @@ class MemberChanges:
             registers=total,
             vacant=driver.acceptor.vacant,
             floor=known.floor,
+            unfinished=self._unfinished if wanted.compact and change is None and not message.is_dry_run else None,
         )
 
 
