@@ -163,6 +163,10 @@ class Session:
             self.shortest_ms = min((duration for duration in durations if duration is not None), default=ANSWER_MAX_MS)
         return answer_ms(self.shortest_ms)
 
+    def is_open(self) -> bool:
+        """Return whether the client can still get an answer."""
+        return not self.is_closed
+
     def push(self, message: Any) -> None:
         """Send a message to the client, unless the session is closed."""
         if not self.is_closed:

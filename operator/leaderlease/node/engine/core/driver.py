@@ -96,6 +96,7 @@ class Running(msgspec.Struct, eq=False):
     start_us: int
     limit_us: int
     due_us: int
+    is_wanted: Callable[[], bool]
     accept_us: int = 0
     is_hurried: bool = False
 
@@ -444,6 +445,7 @@ class Driver:
         on_accept: Callable[[], None] = lambda: None,
         *,
         if_undeclared: bool = False,
+        is_wanted: Callable[[], bool] = lambda: True,
     ) -> Attempt:
         """Start a Paxos attempt with a new ballot. If ``intent`` is None, only phase 1 is run.
 
@@ -452,7 +454,8 @@ class Driver:
         Accept may already have been sent.
 
         Each register has at most one running attempt. Starting a new attempt discards the previous one, like
-        ``abandon``. For ``if_undeclared``, see ``Prepare``.
+        ``abandon``. For ``if_undeclared``, see ``Prepare``. If ``is_wanted`` returns False during phase 1, the attempt
+        ends as preempted and proposes nothing.
         """
         awaited = frozenset(self.connected)
         attempt = Attempt(
@@ -468,7 +471,7 @@ class Driver:
         attempt.if_undeclared = if_undeclared
         self._ask_for_next(attempt, intent)
         self.stats.ballots_started += 1
-        self._run(attempt, on_end=on_end, on_accept=on_accept, sends=attempt.start())
+        self._run(attempt, on_end=on_end, on_accept=on_accept, sends=attempt.start(), is_wanted=is_wanted)
         return attempt
 
     def resume(
@@ -498,7 +501,14 @@ class Driver:
             running.is_hurried = True
             self._after_step(running.attempt)
 
-    def _run(self, attempt: Attempt, on_end: AttemptEnd, on_accept: Callable[[], None], sends: list[Send]) -> None:
+    def _run(
+        self,
+        attempt: Attempt,
+        on_end: AttemptEnd,
+        on_accept: Callable[[], None],
+        sends: list[Send],
+        is_wanted: Callable[[], bool] = lambda: True,
+    ) -> None:
         slowest_ms = max(self.round_trip_ms.values(), default=0.0)
         limit_ms = max(ATTEMPT_TIMEOUT_MS, ROUND_TRIPS_MAX * slowest_ms)
         limit_ms = doubled(self._failures.get(attempt.key, 0), first=limit_ms, longest=ATTEMPT_MAX_MS)
@@ -511,6 +521,7 @@ class Driver:
             start_us=start_us,
             limit_us=limit_us,
             due_us=start_us + limit_us,
+            is_wanted=is_wanted,
         )
         self.attempts[attempt.key] = running
         if attempt.phase is Phase.ACCEPTING:
@@ -566,6 +577,8 @@ class Driver:
     def _on_promise(self, origin: str, message: Promise) -> None:
         attempt = self._current(message.key, message.ballot)
         if attempt is not None:
+            if attempt.phase is Phase.PREPARING and not self.attempts[attempt.key].is_wanted():
+                attempt.preempt()
             self._send_all(attempt.on_promise(origin, message))
             self._after_step(attempt)
 

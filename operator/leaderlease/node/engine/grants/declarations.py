@@ -56,6 +56,8 @@ AUTOMATIC: Final = Spec(DURATION_DEFAULT_MS)
 OnSpec = Callable[[Spec | None, str], None]
 """Called with (spec, ""), with (None, "") if the lease is undeclared, or with (None, text) if the read failed."""
 OnEnd = Callable[[int, str, str], None]
+IsWanted = Callable[[], bool]
+"""Returns whether the caller still waits. One that has left may have written something newer through another node."""
 
 logger = logging.getLogger("leaderlease.declarations")
 _encoder = msgspec.msgpack.Encoder()
@@ -175,15 +177,20 @@ class Declarations:
         """Return the latest locally known generation of a lease's declaration, or 0 if there is none."""
         return self._known.get(name, (ZERO, 0))[1]
 
-    def declare(self, name: str, spec: Spec | None, on_end: OnEnd, after: int | None = None) -> None:
+    def declare(
+        self, name: str, spec: Spec | None, on_end: OnEnd, after: int | None = None, is_wanted: IsWanted = lambda: True
+    ) -> None:
         """Write a declaration, or withdraw it if ``spec`` is None. ``on_end`` is called with the new generation."""
-        self.write(SPEC + name, _encode_spec(spec) if spec is not None else b"", on_end, after)
+        self.write(SPEC + name, _encode_spec(spec) if spec is not None else b"", on_end, after, is_wanted)
 
-    def write(self, key: str, body: bytes, on_end: OnEnd, after: int | None = None) -> None:
+    def write(
+        self, key: str, body: bytes, on_end: OnEnd, after: int | None = None, is_wanted: IsWanted = lambda: True
+    ) -> None:
         """Write ``body`` to a non-lease register, and call ``on_end`` with the new generation or an error.
 
         Args:
             after: The generation to replace. If None, the current generation is read from a majority (rule 5).
+            is_wanted: If it returns False after that read, nothing is written and ``on_end`` is not called.
         """
         driver = self._driver
         if not driver.is_quorum_connected():
@@ -197,7 +204,7 @@ class Declarations:
         def on_read(reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", driver.quorum.missing(reading.answered))
-            else:
+            elif is_wanted():
                 term = reading.value.term if reading.value is not None else 0
                 request = _WriteRequest(key, body, after=term, is_named=False, until_ms=until_ms, on_end=on_end)
                 self._begin_write(request)

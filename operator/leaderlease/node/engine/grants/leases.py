@@ -368,6 +368,10 @@ class Leases:
         seq = 0
         since_ms = driver.ports.now_ms()
 
+        def is_wanted() -> bool:
+            # S5: the client of a closed session may have acquired and released the lease through another node.
+            return session is None or not session.is_closed
+
         def on_accept() -> None:
             nonlocal seq, since_ms
             seq = session.last_seq if session is not None else 0
@@ -399,7 +403,7 @@ class Leases:
         if next_ballot is not None and next_ballot is effect.standby:
             driver.stats.ballots_started += 1
         prepared = self.prepared.take(key) if effect.is_prepared else None
-        prepared = effect.standby or prepared
+        prepared = (effect.standby or prepared) if is_wanted() else None
         # K7: promises of an earlier epoch are void.
         if prepared is not None and effect.intent is not None and prepared.ballot.epoch == driver.epoch:
             attempt = Attempt.go_on(
@@ -414,6 +418,7 @@ class Leases:
                 on_end=on_end,
                 on_accept=on_accept,
                 if_undeclared=effect.if_undeclared,
+                is_wanted=is_wanted,
             )
 
     def _start_standby(self, key: str, effect: effects.StartStandby) -> None:

@@ -286,7 +286,7 @@ class Sessions:
         if spec is not None and spec.replaces:
             self.openings.declare(message.name, spec, on_end, message.after)
         else:
-            self.declarations.declare(message.name, spec, on_end, message.after)
+            self.declarations.declare(message.name, spec, on_end, message.after, session.is_open)
 
     def _on_confirm_locks(self, session: Session, message: ConfirmLocksRequest) -> None:
         self.locks.confirm(message.era, _reply_callback(session, message.request))
@@ -299,7 +299,12 @@ class Sessions:
                 session.push(Failed(message.request, "quorum", self.driver.quorum.missing(reading.answered)))
                 return
             merged = with_previous_issuers(body, reading.value, self.driver.ports.wall_ms() / 1000)
-            self.declarations.write(KEYS_KEY, merged, _reply_callback(session, message.request))
+            if reading.state is ReadState.CHOSEN and reading.value is not None and reading.value.body == merged:
+                session.push(Done(message.request, reading.value.term))
+            else:
+                self.declarations.write(
+                    KEYS_KEY, merged, _reply_callback(session, message.request), is_wanted=session.is_open
+                )
 
         self.reads.read(KEYS_KEY, on_read)
 
