@@ -36,6 +36,7 @@ class _Request(NamedTuple):
     term: int
     until_ms: int
     on_end: OnEnd
+    is_wanted: Callable[[], bool]
 
 
 class Transfers:
@@ -50,10 +51,13 @@ class Transfers:
         self._presence = presence
         self._spec_of = spec_of
 
-    def ask(self, name: str, successor: str, on_end: OnEnd, term: int = 0) -> None:
+    def ask(
+        self, name: str, successor: str, on_end: OnEnd, term: int = 0, is_wanted: Callable[[], bool] = lambda: True
+    ) -> None:
         """Ask a lease's holder to step down, optionally in favor of ``successor``.
 
         If ``term`` is 0, the current holder is asked. Otherwise the request applies only to the holder of that term.
+        Once ``is_wanted`` returns False, the request is dropped: its caller may have repeated it at another node.
         """
         spec = self._spec_of(name)
         if spec is not None and spec.mode != "Active":
@@ -65,6 +69,7 @@ class Transfers:
             term=term,
             until_ms=self._driver.ports.now_ms() + DELIVERY_MAX_MS,
             on_end=on_end,
+            is_wanted=is_wanted,
         )
         if successor:
             self._check_successor(request)
@@ -103,7 +108,9 @@ class Transfers:
         self._reads.read(key, on_read, is_complete=True, identity=successor)
 
     def _deliver(self, request: _Request) -> None:
-        name, successor, term, until_ms, on_end = request
+        name, successor, term, until_ms, on_end, is_wanted = request
+        if not is_wanted():
+            return
         driver = self._driver
         key = LEASE + name
         if told := self._tell(key, successor, term):
@@ -112,6 +119,8 @@ class Transfers:
 
         def on_read(reading: Reading) -> None:
             value = reading.value
+            if not is_wanted():
+                return
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", driver.quorum.missing(reading.answered))
             elif reading.is_vacant or value is None:

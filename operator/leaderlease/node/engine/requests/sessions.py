@@ -273,7 +273,7 @@ class Sessions:
     def _on_step_down(self, session: Session, message: StepDownRequest) -> None:
         parse_name(message.name)
         on_end = _reply_callback(session, message.request)
-        self.transfers.ask(message.name, plain_name(message.successor), on_end, message.term)
+        self.transfers.ask(message.name, plain_name(message.successor), on_end, message.term, session.is_open)
 
     # --- administration --------------------------------------------------------------------------------------
 
