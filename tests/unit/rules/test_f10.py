@@ -238,7 +238,7 @@ def test_new_epoch_opens_before_all_expiry_times_are_checked(monkeypatch: pytest
     checked: set[str] = set()
     checked_at_opening = []
     leases = set(cluster[1].driver.acceptor.guarded)
-    monkeypatch.setattr(cluster[1].expiries, "_watch", checked.add)
+    monkeypatch.setattr(cluster[1].expiries, "watch", checked.add)
     cluster[1].membership.on_opened.append(lambda _: checked_at_opening.append(len(checked & leases)))
     _compact(cluster)
     assert (checked_at_opening, len(checked & leases)) == ([STEP_ITEMS], 2 * STEP_ITEMS)

@@ -24,6 +24,8 @@ REPLACES_LEVEL = 6
 """The first protocol level that keeps ``Spec.replaces``, and reports only chosen declarations in an exact read."""
 UNDECLARED_LEVEL = 7
 """The first protocol level at which a member checks ``Prepare.if_undeclared``."""
+MAJORITY_LEVEL = 8
+"""The first protocol level at which a client asks whether its node reaches a majority, and leaves it otherwise."""
 
 
 class Hello(SessionMessage, frozen=True, tag="hello"):

@@ -60,6 +60,13 @@ class ChosenValues:
         self.views: dict[str, View] = {}
         self.floor = 0
         """The lower bound for new terms. A jump to ``floor + 1`` does not mean that this node missed a holder."""
+        self.corrections: dict[str, Register] = {}
+        """What a majority has reported about the leases whose local register says something else.
+
+        An entry stands in for the local register up to its ``accepted`` ballot, until a later ballot is announced.
+        """
+        self.on_recorded: Callable[[str], None] = lambda name: None
+        """Called with each lease for which a later ballot is known to be chosen."""
         self._watches = Watches()
         self.names = SortedNames(self.views)
         self._stats = stats
@@ -88,6 +95,11 @@ class ChosenValues:
         view = self._view(name)
         if ballot <= view.ballot:
             return
+        correction = self.corrections.pop(name, None)
+        if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
+            # The next term has begun before a majority could confirm the expiry.
+            self.ended(name, view.term, "expired", last_renewal_ms(correction))
+        self.on_recorded(name)
         before = view.term
         was_held = view.holder is not None and not view.ended
         view.ballot = ballot
@@ -119,7 +131,13 @@ class ChosenValues:
             self._end(name, view, term=term, kind=kind)
             if renewed_ms is not None:
                 # The lease counts as leaderless from the last renewal, not from its expiry.
-                view.ended_at_ms = renewed_ms
+                view.ended_at_ms = min(renewed_ms, view.ended_at_ms)
+
+    def resumed(self, name: str) -> None:
+        """Record that a majority guards the holder of a term that was reported as expired."""
+        view = self.views[name]
+        view.ended = ""
+        self._emit(name, view, kind="resync", holder=view.holder)
 
     def forget(self, name: str) -> None:
         """Stop tracking a lease that was deleted from storage. If it appears held, notify watchers that it expired."""
@@ -132,6 +150,7 @@ class ChosenValues:
 
     def unload(self, name: str) -> None:
         """Stop tracking a vacant lease that is now only on disk."""
+        self.corrections.pop(name, None)
         if name in self.views:
             self._remove(name)
 
@@ -141,6 +160,7 @@ class ChosenValues:
         This discards any local value that Paxos never chose.
         """
         view = self._view(name)
+        self.corrections.pop(name, None)
         term, holder = (value.term, value.holder) if value is not None else (0, None)
         view.ballot = ballot
         view.value = None
@@ -160,12 +180,28 @@ class ChosenValues:
         The other members can choose a value before it is on this member's disk, even if this node has proposed it.
         """
         view = self.views.get(name)
+        if (correction := self._correction(name, stored)) is not None:
+            is_held = view is not None and not view.ended
+            # Only the next read ends the term, because the holder may have renewed since the last one.
+            expires_ms = max(correction.expires_ms, self._now_ms() + 1) if is_held else RELEASED
+            return Register(accepted=correction.accepted, value=correction.value, expires_ms=expires_ms)
         if view is None or view.value is None:
             return stored
         if stored is not None and (view.ballot <= stored.accepted or view.value == stored.value):
             return stored
         expires_ms = RELEASED if view.ended else expiry(view.value, view.learned_at_ms)
         return Register(accepted=view.ballot, value=view.value, expires_ms=expires_ms)
+
+    def is_known_vacant(self, name: str, stored: Register | None) -> bool:
+        """Return whether a majority has reported the lease as vacant, whatever the timer of ``stored`` says."""
+        if self._correction(name, stored) is None:
+            return False
+        view = self.views.get(name)
+        return view is None or bool(view.ended)
+
+    def _correction(self, name: str, stored: Register | None) -> Register | None:
+        correction = self.corrections.get(name)
+        return correction if correction and (stored is None or stored.accepted <= correction.accepted) else None
 
     def history(self, name: str) -> tuple[Transition, ...]:
         """Return the recent transitions of a lease, oldest first."""
@@ -247,6 +283,7 @@ class ChosenValues:
 
     def _remove(self, name: str) -> None:
         del self.views[name]
+        self.corrections.pop(name, None)
         self.names.removed(name)
 
     def _end(self, name: str, view: View, term: int, kind: str, *, is_missed: bool = False) -> None:
@@ -289,6 +326,13 @@ class ChosenValues:
             watch.push(_addressed(transition, watch.request))
         if logger.isEnabledFor(logging.DEBUG):
             _log_transition(transition, view)
+
+
+def last_renewal_ms(register: Register) -> int | None:
+    """Return when the timer of a register was last started, or None if it has been stopped."""
+    if register.value is None or register.expires_ms <= 0:
+        return None
+    return register.expires_ms - expiry(register.value, 0)
 
 
 def _log_transition(transition: Transition, view: View) -> None:

@@ -51,6 +51,7 @@ from leaderlease.paxos.messages import (
     Promise,
     Release,
     Renew,
+    Renewed,
     SyncRequest,
     WrongEpoch,
 )
@@ -381,7 +382,10 @@ class Driver:
             return
         if type(message) is Prepare and origin != self.member:
             self.hooks.on_awaited_elsewhere(message.key)
+        last_change = self.acceptor.changes.last
         effects = self.acceptor.handle(origin, message, self.ports.now_ms())
+        if type(message) is Accept:
+            self._report_restarted(last_change)
         if type(message) is Peek:
             effects = self._with_waiting(message, effects)
         else:
@@ -412,7 +416,20 @@ class Driver:
     def _on_renew(self, origin: str, message: Renew) -> None:
         if message.epoch < self.acceptor.latest_epoch:
             self.hooks.on_behind(origin)
-        self.reply(origin, self.acceptor.renew(message, self.ports.now_ms()))
+        self.reply(origin, self.renew(message))
+
+    def renew(self, message: Renew) -> Renewed:
+        """Restart the local acceptor's timers, and return its reply."""
+        last_change = self.acceptor.changes.last
+        reply = self.acceptor.renew(message, self.ports.now_ms())
+        self._report_restarted(last_change)
+        return reply
+
+    def _report_restarted(self, last_change: int) -> None:
+        if self.acceptor.changes.last != last_change:
+            for key, _ in list(self.acceptor.changes.after(last_change)):
+                for call in self.hooks.on_restarted:
+                    call(key)
 
     def _on_sync_request(self, origin: str, message: SyncRequest) -> None:
         self._carry_out(self.acceptor.sync(origin, message))
@@ -424,6 +441,7 @@ class Driver:
             request=message.request, sent_us=message.sent_us, clock_us=self.ports.now_us(), epoch=epoch, reaches=reaches
         )
         self.reply(origin, pong)
+        self.hooks.on_pinged(origin)
         if message.unready is not None:
             self.hooks.on_unready(message.unready)
 
@@ -433,6 +451,7 @@ class Driver:
         self.reaches[origin] = message.reaches
         self.round_trip_ms[origin] = max(0, now_us - message.sent_us) / 1000
         self.stats.peer(origin).answered(message.sent_us, now_us, message.clock_us)
+        self.hooks.on_ping_answered(origin)
 
     # --- proposer --------------------------------------------------------------------------------------------
 

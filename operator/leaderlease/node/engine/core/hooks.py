@@ -32,7 +32,13 @@ class Hooks:
         self.on_accept_rejected: list[Callable[[Accept], None]] = []
         """Called with each Accept that was rejected because of a higher promise."""
         self.on_learned: list[Callable[[str, Ballot, Value], None]] = []
-        """Called with (key, ballot, value) from a quorum read, when the local acceptor had to reject the Accept."""
+        """Called with (key, ballot, value) that other members have accepted, but the local acceptor has not."""
+        self.on_restarted: list[Callable[[str], None]] = []
+        """Called with each lease whose timer has started again without a write."""
+        self.on_pinged: Callable[[str], None] = lambda member: None
+        """Called with each node whose ping has arrived."""
+        self.on_ping_answered: Callable[[str], None] = lambda member: None
+        """Called with each node that has answered a ping."""
         self.needs: Callable[[str], bool] = lambda key: False
         """Returns whether a vacant lease is in use, so that its register must stay in memory."""
         self.on_loaded: Callable[[str], None] = lambda key: None

@@ -13,6 +13,7 @@ from leaderlease.paxos.evidence import lifts_guard
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import CandidateInfo, Evidence, Peek, Peeked, Release
 from leaderlease.paxos.quorum import Quorum
+from leaderlease.paxos.register import LEASE
 
 READ_TIMEOUT_MS: Final = 300
 """Time after which a read completes with replies from just a majority, or retries if a majority has not replied."""
@@ -21,6 +22,8 @@ READ_MAX_MS: Final = 600
 
 A read fails earlier if this node is not connected to a majority.
 """
+DISPUTED_MS: Final = 200
+"""Timers that differ by more than this show that a member has restarted, or has missed renewals."""
 
 
 class ReadState(Enum):
@@ -42,7 +45,7 @@ class Reading(msgspec.Struct, frozen=True):
         candidates: The candidates waiting at each member, if the lease has a preference.
         served_by: The members that serve the lease holder.
         is_unsaid: Whether any member did not report whether it serves the holder.
-        is_disputed: Whether some responding member would accept a new holder although the lease is not vacant.
+        is_disputed: Whether the lease is not vacant, but some member's timer has ended or ends much sooner.
         is_written: Whether any member has a value, even if a majority has none.
         is_released: Whether any member reports that the chosen holder has released the lease.
     """
@@ -100,6 +103,8 @@ class Reads:
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
         self._reads: dict[int, Read] = {}
+        self._silent: set[str] = set()
+        """The members that let a read time out and have answered none since. No read of a lease waits for them."""
         # Number reads per incarnation, so that a reply to a read from before a restart cannot match a new one.
         self._next = driver.proposer.incarnation << PER_BOOT_BITS
 
@@ -117,6 +122,9 @@ class Reads:
     ) -> None:
         """Read a register from a majority, or from all reachable members if ``is_complete`` is true.
 
+        A restarted member starts its timers again, even those that had ended (R5). So a read also waits for the other
+        members if the first majority disagrees about the timer.
+
         A read never writes a value or starts a lease timer. See ``Peek`` for ``identity`` and ``heard_within_ms``.
         """
         self._next += 1
@@ -132,21 +140,6 @@ class Reads:
             heard_within_ms=heard_within_ms,
         )
         self._ask(number)
-
-    def read_vacancy(self, key: str, on_read: OnRead) -> None:
-        """Check whether a lease is vacant by reading from a majority, and from all members if that is inconclusive.
-
-        A restarted member resets its expiry timers, even for leases that have already expired. The first majority to
-        respond can therefore report a vacant lease as held.
-        """
-
-        def on_first(reading: Reading) -> None:
-            if reading.is_disputed and not reading.answered >= self._driver.connected:
-                self.read(key, on_read, is_complete=True)
-            else:
-                on_read(reading)
-
-        self.read(key, on_first)
 
     def _ask(self, number: int) -> None:
         """Send the read request (``Peek``) to the members that have not replied yet.
@@ -190,6 +183,8 @@ class Reads:
             return
         is_decided = driver.quorum.is_met(read.answers.keys()) or not driver.is_quorum_connected()
         if is_decided or driver.is_stopped or driver.ports.now_ms() >= read.until_ms:
+            if driver.quorum.is_met(read.answers.keys()):
+                self._silent = driver.connected - read.answers.keys()
             self._finish(number)
         else:
             self._ask(number)
@@ -197,13 +192,26 @@ class Reads:
     def on_peeked(self, origin: str, message: Peeked) -> None:
         """Record a member's Peek response, and finish the read if enough members have responded."""
         self._driver.proposer.observe(message.promised)
+        self._silent.discard(origin)
         read = self._reads.get(message.request)
         if read is None or read.key != message.key or origin not in self._driver.quorum.members:
             return
         read.answers[origin] = message
-        is_all = read.answers.keys() >= self._driver.connected
-        if is_all or (not read.is_complete and self._evaluate(read).state is ReadState.CHOSEN):
+        if self._is_decided(read):
             self._finish(message.request)
+
+    def _is_decided(self, read: Read) -> bool:
+        missing = self._driver.connected - read.answers.keys()
+        if not missing:
+            return True
+        if not self._driver.quorum.is_met(read.answers.keys()):
+            return False
+        if missing <= self._silent and read.key.startswith(LEASE):
+            return True
+        if read.is_complete:
+            return False
+        reading = self._evaluate(read)
+        return reading.state is ReadState.CHOSEN and not reading.is_disputed
 
     def _evaluate(self, read: Read) -> Reading:
         return evaluate(read.answers, self._driver.quorum, self._driver.epoch)
@@ -269,7 +277,9 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
         if quorum.is_met(members):
             value = answers[members[0]].value
             if all(answers[member].value == value for member in members):
-                disputed = not is_vacant and 0 in guards.values()
+                soonest_ms = min((guard for guard in guards.values() if guard is not None), default=None)
+                is_sooner = soonest_ms is not None and soonest_ms + DISPUTED_MS < (free_in_ms or 0)
+                disputed = not is_vacant and (soonest_ms == 0 or is_sooner)
                 return Reading(
                     state=ReadState.CHOSEN,
                     ballot=ballot,

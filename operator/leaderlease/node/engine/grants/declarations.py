@@ -99,6 +99,7 @@ class Declarations:
         carried: The leases whose declaration comes from an earlier era and has not been rewritten since (F9).
         longest_grant_ms: The longest duration plus lock delay of any declaration, including replaced declarations.
         on_change: Called with the name of a lease whose declaration has changed.
+        may_have_missed: Returns whether this node has a reason to think that it lacks changes which a majority has.
     """
 
     def __init__(self, driver: Driver, reads: Reads, auto_declare: bool) -> None:
@@ -110,6 +111,7 @@ class Declarations:
         self.carried: set[str] = set()
         self.longest_grant_ms = 0
         self.on_change: Callable[[str], None] = lambda name: None
+        self.may_have_missed: Callable[[], bool] = lambda: False
         self._known: dict[str, tuple[Ballot, int]] = {}
         """Ballot and generation of the latest declaration of each lease, even if it was withdrawn."""
         self._undeclared_until_ms: dict[str, int] = {}
@@ -121,11 +123,11 @@ class Declarations:
     def look_up(self, name: str, on_spec: OnSpec, *, is_sure: bool = False) -> None:
         """Look up a lease's declaration and pass it to ``on_spec``.
 
-        The declaration is read from a majority if it is not cached locally or if ``is_sure`` is true.
+        The declaration is read from a majority if it is not cached locally, is in doubt, or ``is_sure`` is true.
         """
         spec = self.declared.get(name)
         until_ms = self._undeclared_until_ms.get(name, 0)
-        if is_sure:
+        if is_sure or self.is_in_doubt(name):
             self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
         elif spec is not None:
             on_spec(spec, "")
@@ -133,6 +135,12 @@ class Declarations:
             on_spec(AUTOMATIC if self.is_automatic else None, "")
         else:
             self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
+
+    def is_in_doubt(self, name: str) -> bool:
+        """Return whether the local copy of a declaration may be outdated, while a majority can be asked."""
+        register = self._driver.acceptor.registers.get(SPEC + name)
+        is_being_written = register is not None and register.pending is not None
+        return (is_being_written or self.may_have_missed()) and self._driver.is_quorum_connected()
 
     def is_declared(self, key: str) -> bool:
         """Return whether this node has a declaration of the lease with this register key."""

@@ -8,6 +8,7 @@ Rule 2: without a majority, this node cannot distinguish an expiry from its own 
 """
 
 import heapq
+from collections.abc import Callable
 from typing import Final
 
 from leaderlease.node.engine.core.background import in_steps
@@ -16,7 +17,6 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.paxos.acceptor import NEVER, Record
-from leaderlease.paxos.register import expiry
 
 EXPIRIES_PER_TURN: Final = 128
 """Maximum number of lease timers checked per event loop iteration. A client crash can expire many leases at once."""
@@ -32,6 +32,8 @@ class ExpiryTimers:
     def __init__(self, driver: Driver, leases: Leases) -> None:
         self._driver = driver
         self._leases = leases
+        self.on_expired: Callable[[str], None] = lambda key: None
+        """Called with each lease whose timer has expired, before its candidates are woken."""
         self._heap: list[int] = []
         self._keys_at: dict[int, list[str]] = {}
         self._entries = 0
@@ -46,11 +48,11 @@ class ExpiryTimers:
         This is needed at startup, when all timers restart, and after an epoch change, which may shorten a timer.
         It runs in the background, because the renewals that have waited for the new epoch come first.
         """
-        self._driver.background.run(in_steps(list(self._driver.acceptor.guarded), self._watch))
+        self._driver.background.run(in_steps(list(self._driver.acceptor.guarded), self.watch))
 
     def on_accepted(self, record: Record) -> None:
         """Schedule an expiry check for a newly accepted lease value."""
-        self._watch(record.key)
+        self.watch(record.key)
 
     def on_unloaded(self, key: str) -> None:
         """Forget the deadline of a lease that has left memory. It was released, so the deadline may be an hour away."""
@@ -62,7 +64,8 @@ class ExpiryTimers:
             self._heap = sorted(self._keys_at)
             self._entries = len(self._queued)
 
-    def _watch(self, key: str) -> None:
+    def watch(self, key: str) -> None:
+        """Schedule an expiry check for a lease, if its timer is running."""
         register = self._driver.acceptor.registers.get(key)
         if register is not None and key.startswith(LEASE) and 0 < register.expires_ms < self._queued.get(key, NEVER):
             self._push(key, register.expires_ms)
@@ -123,8 +126,5 @@ class ExpiryTimers:
             self._push(key, now_ms + ISOLATED_RECHECK_MS)
         else:
             self._driver.acceptor.expire(key, now_ms)
-            renewed_ms = expires_ms - expiry(register.value, 0)
-            self._driver.chosen.ended(
-                key[len(LEASE) :], term=register.value.term, kind="expired", renewed_ms=renewed_ms
-            )
+            self.on_expired(key)
             self._leases.expired(key)

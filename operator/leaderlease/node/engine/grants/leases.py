@@ -211,6 +211,7 @@ class Leases:
             chosen=chosen,
             order=order,
             epoch=driver.epoch,
+            is_known_vacant=driver.chosen.is_known_vacant(key[len(LEASE) :], register),
             next_ballot=self.next_ballots.usable(key, register.promised if register is not None else ZERO),
         )
 
@@ -279,6 +280,13 @@ class Leases:
         is_local = self._driver.acceptor.registers[key].accepted.member == self._driver.member
         if is_local or key in self.states:
             self.take(key, events.LeaseExpired(is_local))
+
+    def on_found_vacant(self, key: str) -> None:
+        """Wake the candidates of a lease that a majority reports as vacant, if they still wait for its holder."""
+        lease = self.states.get(key)
+        is_waiting = lease is not None and lease.queue.size and lease.pause in (None, state.Pause.LEASE_HELD)
+        if is_waiting and self.states[key].attempt is None:
+            self.take(key, events.LeaseExpired(is_local=False))
 
     def on_accepted(self, record: Record) -> None:
         """Wake a lease's waiting candidates when the local acceptor stores a value already known to be chosen.
@@ -562,6 +570,10 @@ class Leases:
         driver = self._driver
         value = driver.released.take(message)
         if value is None:
+            name = message.key[len(LEASE) :]
+            view = driver.chosen.views.get(name)
+            if view is not None and view.ballot == message.ballot and view.value and not view.value.is_permanent:
+                driver.chosen.ended(name, view.term, "released")
             self._wake_if_value_was_missed(message)
             return
         self.next_ballots.record_release(message.key, message.ballot)

@@ -387,7 +387,7 @@ class Renewals:
             epoch=driver.epoch, attempt=attempt, member=member, incarnation=incarnation, items=tuple(round_.items)
         )
         driver.broadcast(renew)
-        self.on_renewed(driver.member, driver.acceptor.renew(renew, driver.ports.now_ms()))
+        self.on_renewed(driver.member, driver.renew(renew))
 
     def again(self) -> None:
         """Restart all pending renewal rounds after an epoch change, discarding replies from the old epoch (K7).

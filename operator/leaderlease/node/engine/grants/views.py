@@ -1,38 +1,69 @@
-"""Updates ``ChosenValues`` from this member's registers when no ``Chosen`` message is received.
+"""Keeps ``ChosenValues`` in agreement with the majority, when messages are lost or this member's timers are wrong.
 
 Rule 1: ``Chosen`` messages are sent only once and can be lost. If none arrives soon after a value is accepted, the
-        value is read from a majority. Otherwise this node's watchers could see the previous holder for a whole term.
-Rule 2: watchers are notified of such a value only if a majority has accepted it.
+        lease is *in doubt*. Otherwise this node's watchers could see the previous holder for a whole term.
+Rule 2: a lease is also in doubt when its local timer ends, because renewals may have been lost. All leases with a timer
+        are in doubt after a restart or a time without a majority, because those timers may have started late.
+Rule 3: a lease in doubt is read from a majority: at once if a client cares about it, otherwise a few at a time (S10).
+        Watchers are notified only of values that a majority has accepted, and of expiries that a majority reports.
+Rule 4: a read corrects the view, never the acceptor's timer. While the two differ, the lease is read again whenever the
+        majority's timers are due.
 """
 
+from collections import OrderedDict, deque
+from collections.abc import Callable
 from functools import partial
+from itertools import chain, islice
 from typing import Final
 
+from leaderlease.node.engine.core.background import in_steps
+from leaderlease.node.engine.core.chosen import last_renewal_ms
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
-from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
-from leaderlease.paxos.ballot import ZERO
-from leaderlease.paxos.register import Record, Register
+from leaderlease.node.engine.core.reads import DISPUTED_MS, Reading, Reads, ReadState
+from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.paxos.ballot import ZERO, Ballot
+from leaderlease.paxos.lease import Value
+from leaderlease.paxos.register import NEVER, RELEASED, Record, Register
 
 CHECK_MS: Final = 500
 """Interval between checks for lost announcements. An accepted value must be announced by the second check."""
 KEYS_MAX: Final = 8_192
 READS_MAX: Final = 128
-"""Maximum number of registers compared, and of reads started, per check. The next check handles the rest."""
+"""Maximum number of registers compared, and of reads that no client waits for, per check."""
+READING_MAX: Final = 32
+"""Maximum number of concurrent reads of leases in doubt."""
+
+OnChecked = Callable[[bool], None]
+"""Called with whether a majority has answered."""
 
 
 class Views:
-    """Keeps ``ChosenValues`` up to date with values for which no ``Chosen`` message arrives.
+    """Keeps ``ChosenValues`` up to date with what no ``Chosen`` or ``Release`` message reports.
 
-    This covers values read from disk, values copied during an epoch change, and values whose message was lost.
+    Attributes:
+        corrected: How often a read has changed what watchers see.
     """
 
-    def __init__(self, driver: Driver, reads: Reads) -> None:
+    def __init__(self, driver: Driver, reads: Reads, leases: Leases) -> None:
         self._driver = driver
         self._reads = reads
+        self._leases = leases
+        self.corrected = 0
         self._recent: dict[str, None] = {}
         self._due: dict[str, None] = {}
+        self._undecided: dict[str, None] = {}
+        """The leases whose latest read found a value that may yet be chosen. The next check doubts them again."""
+        self._doubts: dict[str, None] = {}
+        """The leases in doubt that no client cares about."""
+        self._queued: OrderedDict[str, int] = OrderedDict()
+        """The leases that are read next, each with its number in the queue."""
+        self._last_number = 0
+        self._reading: set[int] = set()
+        self._waiting: deque[tuple[int, OnChecked]] = deque()
+        """The calls that wait for all reads up to a number."""
         self._is_planned = False
+        self._has_majority = driver.is_quorum_connected()
         driver.chosen.floor = driver.configuration.floor
         for key in driver.acceptor.registers:
             self.on_loaded(key)
@@ -47,6 +78,7 @@ class Views:
 
     def on_unloaded(self, key: str) -> None:
         """Discard the cached state of a lease that is now only on disk."""
+        self._doubts.pop(key, None)
         self._driver.chosen.unload(key[len(LEASE) :])
 
     def on_copied(self, record: Record) -> None:
@@ -72,6 +104,8 @@ class Views:
         chosen = self._driver.chosen
         name = key[len(LEASE) :]
         if key.startswith(LEASE):
+            self._doubts.pop(key, None)
+            chosen.corrections.pop(name, None)
             chosen.forget(name)
             if name in chosen.views:
                 chosen.replace(name, ZERO, None)
@@ -80,51 +114,247 @@ class Views:
         """Schedule a check that a ``Chosen`` message arrives for a value that the local acceptor has just accepted."""
         self._expect(record.key)
 
+    def on_recorded(self, name: str) -> None:
+        """End the doubt about a lease with a new ballot, and check later that this member has stored its value."""
+        key = LEASE + name
+        self._doubts.pop(key, None)
+        self._queued.pop(key, None)
+        self._expect(key)
+
+    def on_seen_elsewhere(self, key: str, ballot: Ballot) -> None:
+        """Doubt a lease if another member has accepted a ballot that this node does not know to be chosen."""
+        view = self._driver.chosen.views.get(key[len(LEASE) :])
+        if key.startswith(LEASE) and (view is None or view.ballot < ballot):
+            self._doubt(key)
+
+    def on_restarted(self, key: str) -> None:
+        """Doubt a lease that appears vacant although its local timer has started again."""
+        view = self._driver.chosen.views.get(key[len(LEASE) :])
+        if key.startswith(LEASE) and view is not None and view.ended == "expired":
+            self._doubt(key)
+
+    def on_expired(self, key: str) -> None:
+        """Doubt a lease whose local timer has ended (rule 2)."""
+        chosen = self._driver.chosen
+        name = key[len(LEASE) :]
+        register = self._driver.acceptor.registers[key]
+        view = chosen.views.get(name)
+        assert register.value is not None
+        if view is not None and not view.ended and view.term == register.value.term:
+            is_suspect = register.since is None or name in chosen.corrections or key in self._doubts
+            if is_suspect or chosen.is_watched(name):
+                overdue = Register(accepted=register.accepted, value=register.value, expires_ms=register.expires_ms)
+                chosen.corrections.setdefault(name, overdue)
+            else:
+                # No client sees this before the read, and the lease can leave memory without one.
+                chosen.ended(name, view.term, "expired", last_renewal_ms(register))
+        self._doubt(key)
+
+    def on_peer_change(self, member: str, is_up: bool) -> None:
+        """Doubt every lease with a timer when this node reaches a majority again (rule 2)."""
+        driver = self._driver
+        had_majority, self._has_majority = self._has_majority, driver.is_quorum_connected()
+        if self._has_majority and not had_majority:
+            self._doubts |= driver.acceptor.guarded
+            driver.background.run(in_steps(list(self._doubts), self._hurry_if_wanted))
+            self._plan()
+        self._read_next()
+
+    # --- for clients -------------------------------------------------------------------------------------------
+
+    def hurry(self, key: str) -> None:
+        """Read a lease as soon as possible, if it is in doubt."""
+        if key in self._doubts:
+            self._enqueue(key)
+            self._read_next()
+
+    def check_all(self, prefix: str, on_checked: OnChecked) -> None:
+        """Read the leases in doubt whose names start with ``prefix``, and then call ``on_checked``."""
+        first = LEASE + prefix
+        for key in [key for key in self._doubts if key.startswith(first)]:
+            self._enqueue(key)
+        self._waiting.append((self._last_number, on_checked))
+        self._read_next()
+
+    def check(self, key: str, on_checked: OnChecked) -> None:
+        """Read one lease from a majority now, correct its view, and then call ``on_checked``."""
+        register = self._driver.acceptor.registers.get(key)
+        accepted = register.accepted if register is not None else ZERO
+
+        def on_read(reading: Reading) -> None:
+            is_answered = reading.state is not ReadState.UNAVAILABLE
+            if is_answered:
+                history = self._driver.chosen.history(key[len(LEASE) :])
+                self._correct(key, accepted, reading)
+                self.corrected += history != self._driver.chosen.history(key[len(LEASE) :])
+            on_checked(is_answered)
+
+        self._reads.read(key, on_read)
+
+    # --- doubts ------------------------------------------------------------------------------------------------
+
     def _expect(self, key: str) -> None:
         self._recent[key] = None
-        if not self._is_planned:
+        self._plan()
+
+    def _look_again(self, key: str) -> None:
+        self._undecided[key] = None
+        self._plan()
+
+    def _doubt(self, key: str) -> None:
+        if key not in self._queued:
+            self._doubts[key] = None
+            self._hurry_if_wanted(key)
             self._plan()
+
+    def _hurry_if_wanted(self, key: str) -> None:
+        # A candidate needs no read when the local timer has ended: it starts a ballot.
+        lease = self._leases.states.get(key)
+        is_kept_waiting = lease is not None and lease.queue.size and key in self._driver.acceptor.guarded
+        if is_kept_waiting or self._driver.chosen.is_watched(key[len(LEASE) :]):
+            self.hurry(key)
+
+    def _enqueue(self, key: str) -> None:
+        del self._doubts[key]
+        self._last_number += 1
+        self._queued.setdefault(key, self._last_number)
 
     def _plan(self) -> None:
-        self._is_planned = True
-        self._driver.ports.call_later(CHECK_MS, self._check)
+        if not self._is_planned and not self._driver.is_stopped:
+            self._is_planned = True
+            self._driver.ports.call_later(CHECK_MS, self._check)
 
     def _check(self) -> None:
-        driver = self._driver
-        reads = 0
         for _ in range(min(len(self._due), KEYS_MAX)):
-            if reads == READS_MAX:
-                break
             key, _ = self._due.popitem()
-            register = driver.acceptor.registers.get(key)
-            if key in self._recent or not key.startswith(LEASE) or register is None or register.value is None:
-                continue
-            view = driver.chosen.views.get(key[len(LEASE) :])
-            if view is None or view.ballot < register.accepted:
-                reads += 1
-                self._reads.read(key, partial(self._found, key, register))
-            elif view.ballot == register.accepted:
-                # The announcement may have arrived after the release.
-                self._end_if_over(key, view.term)
+            if key not in self._recent and key.startswith(LEASE):
+                self._compare(key)
         self._due |= self._recent
         self._recent = {}
+        undecided, self._undecided = self._undecided, {}
+        for key in undecided:
+            self._doubt(key)
+        for key in list(islice(self._doubts, max(0, READS_MAX - len(self._queued)))):
+            self._enqueue(key)
+        self._read_next()
         self._is_planned = False
-        if self._due and not driver.is_stopped:
+        if self._due or self._doubts or self._queued or self._reading:
             self._plan()
 
-    def _found(self, key: str, register: Register, reading: Reading) -> None:
+    def _compare(self, key: str) -> None:
+        """Doubt a lease whose view and register still differ after the time that an announcement and a write take."""
         driver = self._driver
+        name = key[len(LEASE) :]
+        register = driver.acceptor.registers.get(key)
+        accepted = register.accepted if register is not None else ZERO
+        view = driver.chosen.views.get(name)
+        if accepted > (view.ballot if view is not None else ZERO):
+            self._doubt(key)
+        elif view is None or name in driver.chosen.corrections:
+            return
+        elif accepted < view.ballot:
+            if not view.ended:
+                self._doubt(key)
+        elif key in driver.acceptor.guarded:
+            self.on_restarted(key)
+        else:
+            # The announcement may have arrived after the release.
+            self._end_if_over(key, view.term)
+
+    def _read_next(self) -> None:
+        driver = self._driver
+        if driver.is_stopped or not driver.is_quorum_connected():
+            self._fail_waiting()
+            return
+        while self._queued and len(self._reading) < READING_MAX:
+            key, number = self._queued.popitem(last=False)
+            self._reading.add(number)
+            self.check(key, partial(self._on_checked, key, number))
+        unread = min(chain(self._reading, islice(self._queued.values(), 1)), default=self._last_number + 1)
+        while self._waiting and self._waiting[0][0] < unread:
+            self._waiting.popleft()[1](True)
+
+    def _on_checked(self, key: str, number: int, is_answered: bool) -> None:
+        self._reading.remove(number)
+        if not is_answered:
+            self._fail_waiting()
+            self._doubt(key)
+        self._read_next()
+
+    def _fail_waiting(self) -> None:
+        while self._waiting:
+            self._waiting.popleft()[1](False)
+
+    # --- corrections -------------------------------------------------------------------------------------------
+
+    def _correct(self, key: str, accepted: Ballot, reading: Reading) -> None:
+        """Apply a majority's answer. ``accepted`` is the local register's ballot when the read began."""
+        driver = self._driver
+        chosen = driver.chosen
+        name = key[len(LEASE) :]
         value = reading.value
-        if key not in driver.acceptor.registers:
-            return  # A compaction has dropped it meanwhile.
-        if reading.state is ReadState.CHOSEN and value is not None and reading.ballot == register.accepted:
-            # The value does not say whether a vacant lease was released or revoked.
-            driver.chosen.record(key[len(LEASE) :], reading.ballot, value, reason="" if value.holder else "resync")
-            self._end_if_over(key, value.term)
-        elif reading.state is ReadState.UNAVAILABLE or register.is_live(driver.ports.now_ms()):
-            self._expect(key)
+        view = chosen.views.get(name)
+        if view is None and reading.is_vacant and key not in driver.acceptor.registers:
+            return  # It has left memory, or a compaction has dropped it.
+        if view is not None and view.value is not None and view.ballot > reading.ballot:
+            return  # An announcement has overtaken the read.
+        if reading.state is ReadState.CHOSEN:
+            if view is not None and view.ballot > reading.ballot:
+                # The view was made from a value on this member's disk that was not chosen.
+                chosen.replace(name, reading.ballot, value)
+            elif value is not None:
+                # The value does not say whether a vacant lease was released or revoked.
+                chosen.record(name, reading.ballot, value, reason="" if value.holder else "resync")
+        register = driver.acceptor.registers.get(key)
+        may_be_chosen = register is not None and accepted > reading.ballot and register.is_live(driver.ports.now_ms())
+        is_decided = reading.state is ReadState.CHOSEN or reading.is_vacant
+        if may_be_chosen or not is_decided:
+            self._look_again(key)
+        if is_decided:
+            self._correct_timer(key, max(accepted, reading.ballot), reading)
+
+    def _correct_timer(self, key: str, up_to: Ballot, reading: Reading) -> None:
+        driver = self._driver
+        chosen = driver.chosen
+        name = key[len(LEASE) :]
+        now_ms = driver.ports.now_ms()
+        register = driver.acceptor.registers.get(key) or Register()
+        timer = chosen.corrections.pop(name, register)
+        view = chosen.views.get(name)
+        value = reading.value
+        is_stored = register.value == value
+        is_vacant = reading.is_vacant or (register.accepted == reading.ballot and register.is_released)
+        if view is not None and is_vacant:
+            if view.ballot == reading.ballot and (reading.is_released or not reading.is_vacant):
+                chosen.ended(name, view.term, "released")
+            else:
+                chosen.ended(name, view.term, "expired", last_renewal_ms(timer))
+        elif view is not None and view.ended == "expired":
+            chosen.resumed(name)
+        if is_vacant:
+            if register.is_live(now_ms) or not is_stored:
+                chosen.corrections[name] = Register(accepted=up_to, value=value, expires_ms=RELEASED)
+            self._leases.on_found_vacant(key)
+            return
+        assert value is not None
+        expires_ms = NEVER if reading.remaining_ms is None else now_ms + reading.remaining_ms
+        if not (is_stored and register.is_live(now_ms) and abs(register.expires_ms - expires_ms) <= DISPUTED_MS):
+            correction = chosen.corrections[name] = Register(accepted=up_to, value=value, expires_ms=expires_ms)
+            if reading.remaining_ms is not None:
+                driver.ports.call_later(_due_ms(value, reading.remaining_ms), partial(self._on_due, key, correction))
+
+    def _on_due(self, key: str, correction: Register) -> None:
+        if self._driver.chosen.corrections.get(key[len(LEASE) :]) is correction:
+            self._doubt(key)
+            if self._leases.is_awaited(key):
+                self.hurry(key)
 
     def _end_if_over(self, key: str, term: int) -> None:
         acceptor = self._driver.acceptor
         if key not in acceptor.guarded:
             self._driver.chosen.ended(key[len(LEASE) :], term, "expired" if key in acceptor.expired else "released")
+
+
+def _due_ms(value: Value, remaining_ms: int) -> int:
+    """Return the time until the lock delay of a lease begins, or else until it ends."""
+    return remaining_ms - value.lock_delay_ms if remaining_ms > value.lock_delay_ms else remaining_ms

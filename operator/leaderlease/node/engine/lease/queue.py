@@ -114,7 +114,7 @@ def serve(step: Step, candidate: Candidate) -> None:
     lease = step.lease
     context = step.context
     is_accepted = context.value is not None and context.value.nonce == candidate.nonce
-    is_guarded = context.remaining_ms != 0
+    is_guarded = context.remaining_ms != 0 and not context.is_known_vacant
     if candidate.held_term or is_accepted:
         if lease.pause is not Pause.BACKOFF:
             attempts.start_attempt(step, candidate)

@@ -18,6 +18,7 @@ from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.locks import Locks
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.grants.readiness import Readiness
+from leaderlease.node.engine.grants.views import Views
 from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesChanged
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
@@ -49,6 +50,7 @@ class Admission:
         locks: Locks,
         readiness: Readiness,
         preferences: Preferences,
+        views: Views,
         level_of: Callable[[str], int | None],
     ) -> None:
         self._driver = driver
@@ -58,6 +60,7 @@ class Admission:
         self._locks = locks
         self._readiness = readiness
         self._preferences = preferences
+        self._views = views
         self._level_of = level_of
         self.refusals = Refusals(driver.ports.now_ms)
 
@@ -182,6 +185,8 @@ class Admission:
         is_known = chosen.has_heard_of(message.name, message.holder)
         has_released = chosen.has_released(message.name, message.holder)
         self._leases.take(LEASE + message.name, AcquireRequested(self._readiness.marked(who), is_known, has_released))
+        if LEASE + message.name in self._driver.acceptor.guarded:
+            self._views.hurry(LEASE + message.name)
 
     def _admit_lock(self, session: Session, message: AcquireRequest, missing: str) -> None:
         """Continue processing a request for a permanent lock after reading from the quorum (F8).

@@ -20,6 +20,7 @@ from leaderlease.node.engine.grants.declarations import Declarations, Exact
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.lease.state import Candidate
+from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.node.engine.requests.replay import Replay
 from leaderlease.parsing.names import parse_name
@@ -27,6 +28,7 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Register
 from leaderlease.wire.session import (
     CANDIDATES_SHOWN,
+    MAJORITY_LEVEL,
     Applicant,
     DeclaredSpecs,
     Details,
@@ -74,6 +76,7 @@ class Queries:
         declarations: Declarations,
         preferences: Preferences,
         refusals: Refusals,
+        freshness: Freshness,
         open_sessions: Mapping[Session, Callable[[], bool]],
     ) -> None:
         self._driver = driver
@@ -82,6 +85,7 @@ class Queries:
         self._declarations = declarations
         self._preferences = preferences
         self._refusals = refusals
+        self._freshness = freshness
         self._open_sessions = open_sessions
 
     def on_get(self, session: Session, message: GetRequest) -> None:
@@ -96,7 +100,7 @@ class Queries:
             info = self.info_from(message.name, reading)
             session.push(LeasesAnswer(message.request, () if info is None else (_hide_nonce(session, info),)))
 
-        self._reads.read_vacancy(LEASE + message.name, on_read)
+        self.read_lease(message.name, on_read)
 
     def read_lease(self, name: str, on_read: Callable[[Reading], object]) -> None:
         """Read one lease from a majority."""
@@ -184,29 +188,49 @@ class Queries:
             yield 0
         on_found(found[:limit])
 
+    def before_page(self, prefix: str | None, after: str, then: Callable[[bool], None]) -> None:
+        """Call ``then`` with whether the view is current. Only the first page of a list waits for a majority."""
+        if after:
+            then(self._driver.is_quorum_connected())
+        else:
+            self._freshness.confirm(prefix, then)
+
     def on_list(self, session: Session, message: ListRequest) -> None:
         """Respond with one page of the leases known to this node."""
         limit = max(1, min(message.limit, PAGE_MAX))
 
-        def on_found(found: list[LeaseInfo]) -> None:
+        def on_found(is_current: bool, found: list[LeaseInfo]) -> None:
             after = found[limit - 1].name if len(found) > limit else ""
             page = tuple(_hide_nonce(session, info) for info in found[:limit])
-            session.push(LeasesAnswer(message.request, page, after))
+            session.push(LeasesAnswer(message.request, page, after, is_stale=not is_current))
 
-        if self._driver.acceptor.is_partial and not message.is_recent:
-            self.list_slowly(message.prefix, message.after, limit + 1, on_found)
-        else:
-            on_found(self.local_view(message.prefix, message.after, limit + 1))
+        def answer(is_current: bool) -> None:
+            if self._driver.acceptor.is_partial and not message.is_recent:
+                self.list_slowly(message.prefix, message.after, limit + 1, partial(on_found, is_current))
+            else:
+                on_found(is_current, self.local_view(message.prefix, message.after, limit + 1))
+
+        self.before_page(message.prefix, message.after, answer)
 
     def on_specs(self, session: Session, message: SpecsRequest) -> None:
         """Respond with a page of locally known declarations. For an exact name, read from a majority instead."""
         if message.is_exact:
             self._read_declaration(session, message.request, message.prefix)
             return
-        items, after = self._declarations.page(message.prefix, message.after)
-        generations = tuple(self._declarations.generation(name) for name, _ in items)
-        carried = tuple(name for name, _ in items if name in self._declarations.carried)
-        session.push(DeclaredSpecs(message.request, items, after=after, generations=generations, carried=carried))
+
+        def answer(is_current: bool) -> None:
+            items, after = self._declarations.page(message.prefix, message.after)
+            page = DeclaredSpecs(
+                request=message.request,
+                items=items,
+                after=after,
+                generations=tuple(self._declarations.generation(name) for name, _ in items),
+                carried=tuple(name for name, _ in items if name in self._declarations.carried),
+                is_stale=not is_current,
+            )
+            session.push(page)
+
+        self.before_page(None, message.after, answer)
 
     def _read_declaration(self, session: Session, request: int, name: str) -> None:
         parse_name(name)
@@ -229,7 +253,10 @@ class Queries:
         def on_spec(_: Spec | None, text: str) -> None:
             if text:
                 session.push(Failed(message.request, "quorum", text))
-                return
+            else:
+                self._freshness.views.check(LEASE + name, answer)
+
+        def answer(is_current: bool) -> None:
             queued = (Applicant(who.holder.name, who.holder.pod_uid, who.info.is_unready) for who in self._queue(name))
             details = Details(
                 request=message.request,
@@ -259,13 +286,23 @@ class Queries:
             chosen.unsubscribe(replaced)
         session.watches[message.request] = watch
 
+        def replay() -> None:
+            if not watch.is_exact:
+                Replay(self._driver, session, watch, message, self._open_sessions[session]).start()
+
         def subscribe() -> None:
-            if session.watches.get(message.request) is watch and not session.is_closed:
-                chosen.subscribe(watch, message.since)
+            if session.watches.get(message.request) is not watch or session.is_closed:
+                return
+            if session.level >= MAJORITY_LEVEL and not message.after:
+                self._freshness.hold_back(watch, message.since, replay)
+                return
+            chosen.subscribe(watch, message.since)
+            replay()
+            if not message.after:
+                # An older client would not leave a node that holds its watch back. It gets corrections as events.
+                self._freshness.check(watch, lambda is_current: None)
 
         self._driver.vacant.load([LEASE + watch.prefix] if watch.is_exact else [], subscribe)
-        if not watch.is_exact:
-            Replay(self._driver, session, watch, message, self._open_sessions[session]).start()
 
     def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
         """Cancel the session's watch that has the given request ID."""

@@ -30,6 +30,7 @@ from leaderlease.node.engine.lease.events import AcquireCancelled, LeaseAbandone
 from leaderlease.node.engine.requests import permissions, viewers
 from leaderlease.node.engine.requests.admission import Admission
 from leaderlease.node.engine.requests.auth import ADMIN, KEYS_KEY, Principal, encode_keys, with_previous_issuers
+from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.openings import Openings
 from leaderlease.node.engine.requests.queries import Queries
 from leaderlease.node.engine.requests.status import node_status
@@ -89,6 +90,7 @@ class Sessions:
         preferences: Preferences,
         releases: Releases,
         transfers: Transfers,
+        freshness: Freshness,
         on_members: Callable[[Session, MembersRequest], None],
         name: str,
         version: str,
@@ -117,6 +119,7 @@ class Sessions:
             locks=locks,
             readiness=readiness,
             preferences=preferences,
+            views=freshness.views,
             level_of=lambda member: self.openings.level_of(member),  # The node sets it later.
         )
         self.openings = Openings(driver, declarations)
@@ -127,6 +130,7 @@ class Sessions:
             declarations=declarations,
             preferences=preferences,
             refusals=self.admission.refusals,
+            freshness=freshness,
             open_sessions=self.open_sessions,
         )
         self.routes: dict[type, Route] = {
@@ -273,7 +277,14 @@ class Sessions:
     def _on_step_down(self, session: Session, message: StepDownRequest) -> None:
         parse_name(message.name)
         on_end = _reply_callback(session, message.request)
-        self.transfers.ask(message.name, plain_name(message.successor), on_end, message.term, session.is_open)
+
+        def ask(*_: object) -> None:
+            self.transfers.ask(message.name, plain_name(message.successor), on_end, message.term, session.is_open)
+
+        if self.declarations.is_in_doubt(message.name):
+            self.declarations.look_up(message.name, ask)
+        else:
+            ask()
 
     # --- administration --------------------------------------------------------------------------------------
 

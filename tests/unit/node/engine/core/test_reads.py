@@ -185,11 +185,11 @@ def test_k7_restarted_reads_get_unique_request_ids() -> None:
 
 
 @pytest.mark.parametrize(
-    ("guarding", "is_third_up", "reads", "is_vacant"),
-    [("", True, 1, True), ("12", True, 1, False), ("2", True, 2, True), ("23", True, 2, False), ("2", False, 1, False)],
+    ("guarding", "is_third_up", "answers", "is_vacant"),
+    [("", True, 2, True), ("12", True, 2, False), ("2", True, 3, True), ("23", True, 3, False), ("2", False, 2, False)],
 )
-def test_node_asks_all_members_whether_a_lease_is_vacant_only_if_the_first_replies_differ(
-    guarding: str, is_third_up: bool, reads: int, is_vacant: bool
+def test_read_waits_for_all_members_only_if_the_first_replies_differ_about_the_timer(
+    guarding: str, is_third_up: bool, answers: int, is_vacant: bool
 ) -> None:
     cluster, readings = Cluster(), []
     holding(cluster, duration_ms=1_000)
@@ -198,7 +198,6 @@ def test_node_asks_all_members_whether_a_lease_is_vacant_only_if_the_first_repli
     if not is_third_up:
         cluster.crash(3)
     cluster.run(1_500)
-    peeks = Traffic(cluster, of_kind(Peek, target="2")).messages
-    cluster[1].sessions.reads.read_vacancy(KEY, readings.append)
+    cluster[1].sessions.reads.read(KEY, readings.append)
     cluster.run()
-    assert (len(peeks), [reading.is_vacant for reading in readings]) == (reads, [is_vacant])
+    assert [(len(reading.answered), reading.is_vacant) for reading in readings] == [(answers, is_vacant)]

@@ -66,6 +66,7 @@ def test_recent_list_and_watch_omit_only_the_leases_on_disk() -> None:
     holding(cluster)
     client = cluster[1].client()
     client.tell(wire.ListRequest(1, is_recent=True))
+    cluster.run()
     client.tell(wire.WatchRequest(2, "", is_exact=False, is_recent=True))
     next_term(cluster, names(5)[0])
     listed, *transitions = client.inbox

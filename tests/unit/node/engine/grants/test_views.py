@@ -91,13 +91,13 @@ def test_node_fetches_the_grants_that_it_missed_in_batches(monkeypatch: pytest.M
     monkeypatch.setattr(views, bound, 2)
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
-    watcher, holder = watching(cluster), cluster[1].client()
+    holder = cluster[1].client()
     for number in range(3):
         holder.acquire(ALICE, duration_ms=60_000, name=f"{NAME}-{number}")
     cluster.run(LATE_MS)
-    assert len(seen(watcher)) == 2
+    assert len(cluster[3].driver.chosen.views) == 2
     cluster.run(views.CHECK_MS)
-    assert len(seen(watcher)) == 3
+    assert len(cluster[3].driver.chosen.views) == 3
 
 
 def test_frequently_changing_lease_does_not_delay_events_for_other_leases() -> None:

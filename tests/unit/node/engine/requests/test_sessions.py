@@ -405,6 +405,7 @@ def test_requests_are_subject_to_per_session_limits(monkeypatch: pytest.MonkeyPa
         other.acquire(Holder("o", "", f"{number:032x}"), name=f"shop/other-{number}")
         cluster.run(10)
     other.tell(ListRequest(60, "shop/", "", 1_000))
+    cluster.run()
     assert [(len(answer.items), answer.after) for answer in other.got(LeasesAnswer)] == [(2, "shop/other-0")]
 
 
