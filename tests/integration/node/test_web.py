@@ -133,6 +133,7 @@ async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -
         )
         listed = await until_async(lambda: (page := read(quorum, "/v1/leases?prefix=shop/"))["items"] and page)
         assert [item["name"] for item in listed["items"]] == ["shop/billing"]
+        await until_async(lambda: read(quorum, "/v1/leases")["is_stale"] is False)
         assert lease.nonce not in body + json.dumps(listed) + fetch(quorum, "/metrics")[1]
 
 

@@ -5,6 +5,7 @@ This includes values with ballots that the member rejects after a restart becaus
 
 import pytest
 
+from leaderlease.node.engine.grants import views
 from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS, READING_MAX
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import Ballot, first_counter
@@ -103,7 +104,8 @@ def test_restarted_member_does_not_copy_a_value_that_only_a_minority_accepted() 
     assert (cluster[1].holder(), cluster[3].holder()) == ("alice", "")
 
 
-def test_read_repair_limits_concurrency_and_prioritizes_permanent_locks() -> None:
+def test_read_repair_limits_concurrency_and_prioritizes_permanent_locks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(views, "READS_MAX", 0)
     cluster = _with_3_down()
     client = cluster[1].client()
     for number in range(3 * READING_MAX):

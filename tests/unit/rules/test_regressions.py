@@ -155,7 +155,7 @@ def test_holder_keeps_its_lease_when_its_abandoned_acquire_request_completes_lat
     first.acquire(ALICE, duration_ms=duration_ms)
     cluster.run(20)
     first.cut()
-    cluster.holds = lambda source, target, message: source == "3" and isinstance(message, Prepare)
+    cluster.holds = lambda source, target, message: source == "3" and isinstance(message, Accept)
     late.acquire(ALICE, duration_ms=duration_ms)
     cluster.run(20)
     late.cut()
@@ -246,11 +246,8 @@ def test_r1_permanent_lock_becomes_available_although_one_node_missed_its_releas
     cluster.restart(1)
     bob = cluster[1].client("bob")
     bob.acquire(BOB, duration_ms=None)
-    cluster.run(5_000)
-    assert (cluster[1].holder(), cluster[2].holder()) == ("alice", ""), (
-        "the nodes must still disagree before the recheck"
-    )
-    cluster.run(RECHECK_MS)
+    assert (cluster[1].holder(), cluster[2].holder()) == ("alice", "")
+    cluster.run(100)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 

@@ -1,4 +1,4 @@
-"""Tests that a node whose timers or values differ from the majority's answers as the majority does, or says so (S18)."""
+"""Tests that a node with outdated timers or values answers as the majority does, or says that it cannot (S18)."""
 
 from collections.abc import Callable
 from typing import Any
