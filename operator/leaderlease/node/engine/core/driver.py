@@ -66,6 +66,8 @@ ROUND_TRIPS_MAX: Final = 4
 """The phase timeout is at least this multiple of the slowest round trip. It doubles with each consecutive failure."""
 ATTEMPT_MAX_MS: Final = 8_000
 """Maximum timeout for a Paxos phase. The limit is high so that a slow disk is not mistaken for a rejection."""
+DIVIDED_MS: Final = 200
+"""How long a first attempt waits for the other members after a majority has answered and is divided (S12)."""
 SWEPT_PER_MS: Final = 1_000
 """Rate limit for timeout scans, in attempts per millisecond. Each scan visits every running attempt."""
 FAILURES_MAX: Final = 10_000
@@ -100,6 +102,7 @@ class Running(msgspec.Struct, eq=False):
     is_wanted: Callable[[], bool]
     accept_us: int = 0
     is_hurried: bool = False
+    is_divided: bool = False
 
 
 class Driver:
@@ -157,7 +160,7 @@ class Driver:
         self.round_trip_ms: dict[str, float] = {}
         self.attempts: dict[str, Running] = {}
         self._failures: dict[str, int] = {}
-        """The number of consecutive timed-out ballots, by register."""
+        """The number of consecutive timed-out ballots, by register. 0 after one that was cut short as divided."""
         self._sweep: Timer | None = None
         self.is_stopped = False
         self.handlers: dict[type, Callable[[str, Any], None]] = {
@@ -584,9 +587,7 @@ class Driver:
             return
         attempt.end_if_refused()
         if attempt.outcome is None:
-            if len(self._failures) >= FAILURES_MAX:
-                self._failures.clear()
-            self._failures[attempt.key] = self._failures.get(attempt.key, 0) + 1
+            self._count_failures(attempt.key, 1)
         self._end(running)
 
     def _current(self, key: str, ballot: Any) -> Attempt | None:
@@ -644,8 +645,27 @@ class Driver:
             attempt.preempt()
         elif running.is_hurried and attempt.is_divided():
             attempt.preempt()
+        elif (attempt.nacks or attempt.guarded) and not running.is_divided and attempt.is_divided():
+            running.is_divided = True
+            self.ports.call_later(DIVIDED_MS, partial(self._end_if_still_divided, running))
         if attempt.phase is Phase.DONE or (attempt.intent is None and attempt.phase is Phase.PREPARED):
             self._end(running)
+
+    def _end_if_still_divided(self, running: Running) -> None:
+        """Let a new ballot try without the silent members. That one gets its whole time, in case they are only slow."""
+        attempt = running.attempt
+        if self.attempts.get(attempt.key) is not running or attempt.key in self._failures:
+            return
+        # A new ballot would meet the same permanent lock.
+        if attempt.is_divided() and all(guard.remaining_ms is not None for guard in attempt.guarded.values()):
+            attempt.preempt()
+            self._end(running)
+            self._count_failures(attempt.key, 0)
+
+    def _count_failures(self, key: str, more: int) -> None:
+        if len(self._failures) >= FAILURES_MAX:
+            self._failures.clear()
+        self._failures[key] = self._failures.get(key, 0) + more
 
     def _end(self, running: Running) -> None:
         attempt = running.attempt

@@ -320,6 +320,27 @@ def test_hung_member_delays_only_the_first_read_that_asks_all_members() -> None:
     assert not ask(cluster, wire.ListRequest(1), member=1)[0].is_stale
 
 
+def test_s12_hung_member_barely_delays_a_candidate_whose_first_ballot_meets_a_late_timer() -> None:
+    cluster = Cluster()
+    holding(cluster, duration_ms=1_000)
+    cluster[2].register().expires_ms += 20
+    cut(cluster, is_noticed=False)
+    cluster.run(1_002)
+    (answer,) = ask(cluster, wire.AcquireRequest(1, 1, NAME, BOB, 1_000, False), 300, member=1)
+    assert isinstance(answer, wire.Granted)
+
+
+def test_s12_hung_member_barely_delays_the_denial_of_a_candidate_that_loses_a_race() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(MINUTE_MS))
+    cut(cluster, is_noticed=False)
+    clients = [cluster[1].client(), cluster[2].client()]
+    for client, who in zip(clients, (ALICE, BOB), strict=True):
+        client.acquire(who, is_waiting=False)
+    cluster.run(300)
+    assert {type(answer) for client in clients for answer in client.inbox} == {wire.Granted, wire.Denied}
+
+
 def test_s10_restarted_node_reads_few_leases_that_no_client_asks_for(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(views, "READS_MAX", 2)
     cluster = Cluster()
