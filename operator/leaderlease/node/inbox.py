@@ -42,6 +42,7 @@ _URGENT: Final = frozenset({Renew, Renewed, Ping, Pong, wire.ResumeRequest})
 _ASK_MEMBERS: Final = frozenset(
     {
         wire.GetRequest,
+        wire.WatchRequest,
         wire.VerifyRequest,
         wire.DeclareRequest,
         wire.SpecsRequest,

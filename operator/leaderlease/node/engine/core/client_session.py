@@ -58,6 +58,7 @@ class Session:
         asked: The leases that are waiting for this session's next message.
         waits: The register key of each pending acquire request, by request ID.
         resumes: The count of pending ``ResumeRequest`` messages.
+        lists: The count of lists that wait for a majority.
         awaits_change: Whether the client is waiting for the result of a membership change that it requested.
     """
 
@@ -73,6 +74,7 @@ class Session:
         "items",
         "last_seq",
         "level",
+        "lists",
         "mark",
         "name",
         "never_ms",
@@ -119,6 +121,7 @@ class Session:
         self.waits: dict[int, str] = {}
         self.watches: dict[int, Any] = {}
         self.resumes = 0
+        self.lists = 0
         self.awaits_change = False
         self.is_closed = False
 

@@ -3,12 +3,14 @@
 Rule 1: the view is current when the node has fetched the changes of a majority, with requests that were sent after the
         client's, and has read the leases in doubt from a majority.
 Rule 2: all clients that wait share those requests, and none waits for longer than a bounded time.
+Rule 3: clients that become ready together are answered in separate turns of the event loop (S10).
 """
 
 from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from leaderlease.node.engine.core.background import Job
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
@@ -43,8 +45,8 @@ class Freshness:
         for then, number in list(self._fetching.items()):
             if not self._catchup.has_fetched(number):
                 break
-            if self._fetching.pop(then, None) is not None:
-                then()
+            del self._fetching[then]
+            self._driver.background.run(_in_turn(then))
 
     def confirm(self, prefix: str | None, on_end: OnEnd) -> None:
         """Bring the declarations up to date, and the leases that start with ``prefix`` unless that is None."""
@@ -60,7 +62,7 @@ class Freshness:
                 is_over = True
                 timer.cancel()
                 self._fetching.pop(on_fetched, None)
-                on_end(is_current)
+                driver.background.run(_in_turn(partial(on_end, is_current)))
 
         def on_fetched() -> None:
             if prefix is None:
@@ -136,3 +138,8 @@ class Freshness:
         watch.push = keep
         chosen.subscribe(watch, since)
         ask()
+
+
+def _in_turn(call: Callable[[], None]) -> Job:
+    yield 0
+    call()

@@ -50,6 +50,8 @@ from leaderlease.wire.spec import PREFERENCE
 
 WATCHES_MAX: Final = 64
 """Maximum number of watches per session."""
+LISTS_MAX: Final = 256
+"""Maximum number of a session's lists that wait for a majority. Further ones are answered at once, as stale."""
 PAGE_MAX: Final = 1_000
 """Maximum number of leases on one page of a list."""
 VERIFY_READS_MAX: Final = 3
@@ -195,6 +197,18 @@ class Queries:
         else:
             self._freshness.confirm(prefix, then)
 
+    def _before_page_of(self, session: Session, prefix: str | None, after: str, then: Callable[[bool], None]) -> None:
+        def on_end(is_current: bool) -> None:
+            session.lists -= 1
+            if session.is_open():
+                then(is_current)
+
+        session.lists += 1
+        if session.lists > LISTS_MAX:
+            on_end(False)
+        else:
+            self.before_page(prefix, after, on_end)
+
     def on_list(self, session: Session, message: ListRequest) -> None:
         """Respond with one page of the leases known to this node."""
         limit = max(1, min(message.limit, PAGE_MAX))
@@ -210,7 +224,7 @@ class Queries:
             else:
                 on_found(is_current, self.local_view(message.prefix, message.after, limit + 1))
 
-        self.before_page(message.prefix, message.after, answer)
+        self._before_page_of(session, message.prefix, message.after, answer)
 
     def on_specs(self, session: Session, message: SpecsRequest) -> None:
         """Respond with a page of locally known declarations. For an exact name, read from a majority instead."""
@@ -230,7 +244,7 @@ class Queries:
             )
             session.push(page)
 
-        self.before_page(None, message.after, answer)
+        self._before_page_of(session, None, message.after, answer)
 
     def _read_declaration(self, session: Session, request: int, name: str) -> None:
         parse_name(name)

@@ -8,6 +8,7 @@ import pytest
 from leaderlease.node.engine.core.reads import READ_MAX_MS, READ_TIMEOUT_MS
 from leaderlease.node.engine.grants import views
 from leaderlease.node.engine.requests.freshness import CATCH_UP_MAX_MS
+from leaderlease.node.engine.requests.queries import LISTS_MAX
 from leaderlease.paxos.messages import Accept, Peek, Ping, Renew, SyncPage, SyncRequest
 from leaderlease.paxos.messages import Request as PeerRequest
 from leaderlease.wire import session as wire
@@ -339,6 +340,17 @@ def test_s12_hung_member_barely_delays_the_denial_of_a_candidate_that_loses_a_ra
         client.acquire(who, is_waiting=False)
     cluster.run(300)
     assert {type(answer) for client in clients for answer in client.inbox} == {wire.Granted, wire.Denied}
+
+
+def test_s10_lists_of_one_session_share_their_requests_and_only_a_bounded_number_waits() -> None:
+    cluster = Cluster()
+    requests = Traffic(cluster, of_kind(SyncRequest, target="1")).messages
+    client = cluster[3].client()
+    for number in range(LISTS_MAX + 1):
+        client.tell(wire.ListRequest(number))
+    cluster.run()
+    assert [answer.is_stale for answer in client.inbox] == [True] + LISTS_MAX * [False]
+    assert len(requests) == 2
 
 
 def test_s10_restarted_node_reads_few_leases_that_no_client_asks_for(monkeypatch: pytest.MonkeyPatch) -> None:
