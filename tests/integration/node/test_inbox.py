@@ -173,6 +173,8 @@ async def test_requests_are_deferred_until_slow_client_reads_responses() -> None
     client.read(*FLOOD[:3], wire.KeepAlive(1))
     assert served.handled == [wire.KeepAlive(1)]
     client.connection.resume_writing()
+    await served.handles(4)
+    served.cluster.run()
     await until_async(lambda: sum(isinstance(answer, wire.Leases) for answer in client.written) == 3)
 
 

@@ -60,7 +60,6 @@ class Freshness:
             nonlocal is_over
             if not is_over:
                 is_over = True
-                timer.cancel()
                 self._fetching.pop(on_fetched, None)
                 driver.background.run(_in_turn(partial(on_end, is_current)))
 
@@ -71,13 +70,12 @@ class Freshness:
                 self.views.check_all(prefix, end)
 
         def on_late() -> None:
-            nonlocal timer
-            if self._catchup.has_answered(number) or driver.is_moving():
-                timer = driver.ports.call_later(CATCH_UP_MAX_MS - READ_MAX_MS, partial(end, False))
+            if not is_over and (self._catchup.has_answered(number) or driver.is_moving()):
+                driver.ports.call_later(CATCH_UP_MAX_MS - READ_MAX_MS, partial(end, False))
             else:
                 end(False)
 
-        timer = driver.ports.call_later(READ_MAX_MS, on_late)
+        driver.ports.call_later(READ_MAX_MS, on_late)
         number = self._fetching[on_fetched] = self._catchup.fetch()
         if self._catchup.has_fetched(number):
             # This node is the only member.

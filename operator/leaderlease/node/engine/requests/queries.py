@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from leaderlease.errors import ConfigError
-from leaderlease.node.engine.core.background import SlowJob
+from leaderlease.node.engine.core.background import Job, SlowJob
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
@@ -22,7 +22,7 @@ from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.refusals import Refusals
-from leaderlease.node.engine.requests.replay import Replay
+from leaderlease.node.engine.requests.replay import CONGESTED_MS, Replay
 from leaderlease.parsing.names import parse_name
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Register
@@ -198,16 +198,18 @@ class Queries:
             self._freshness.confirm(prefix, then)
 
     def _before_page_of(self, session: Session, prefix: str | None, after: str, then: Callable[[bool], None]) -> None:
-        def on_end(is_current: bool) -> None:
+        def answer(is_current: bool) -> Job:
+            while session.is_open() and self._open_sessions[session]():
+                yield CONGESTED_MS
             session.lists -= 1
             if session.is_open():
                 then(is_current)
 
+        if session.lists >= LISTS_MAX:
+            then(False)
+            return
         session.lists += 1
-        if session.lists > LISTS_MAX:
-            on_end(False)
-        else:
-            self.before_page(prefix, after, on_end)
+        self.before_page(prefix, after, lambda is_current: self._driver.background.run(answer(is_current)))
 
     def on_list(self, session: Session, message: ListRequest) -> None:
         """Respond with one page of the leases known to this node."""

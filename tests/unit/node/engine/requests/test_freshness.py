@@ -353,6 +353,18 @@ def test_s10_lists_of_one_session_share_their_requests_and_only_a_bounded_number
     assert len(requests) == 2
 
 
+def test_s10_confirmed_list_waits_while_its_client_reads_too_slowly() -> None:
+    cluster = Cluster()
+    client = cluster[3].client()
+    client.tell(wire.ListRequest(1))
+    cluster[3].sessions.open_sessions[client.session] = lambda: True
+    cluster.run(5_000)
+    assert not client.inbox
+    cluster[3].sessions.open_sessions[client.session] = lambda: False
+    cluster.run(100)
+    assert client.inbox == [wire.Leases(1, ())]
+
+
 def test_s10_restarted_node_reads_few_leases_that_no_client_asks_for(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(views, "READS_MAX", 2)
     cluster = Cluster()
