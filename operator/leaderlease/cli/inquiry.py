@@ -100,10 +100,15 @@ async def _ask_all(connection: Connection, name: str) -> list[_Answer]:
     ]
 
 
+def _connected(connection: Connection, endpoint: str) -> contextlib.AbstractAsyncContextManager[Client]:
+    """Connect to one node. A single endpoint may be a load balancer, so its client may move to another node."""
+    return connection.connected([endpoint] if len(connection.endpoints) > 1 else None)
+
+
 async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer:
     status = None
     try:
-        async with connection.connected([endpoint]) as client:
+        async with _connected(connection, endpoint) as client:
             status = await client.status()
             if not status.is_quorum_available:
                 return _Answer(endpoint, status, failure=NO_MAJORITY)
@@ -172,7 +177,7 @@ async def _other_names(connection: Connection, endpoint: str, name: str, *, may_
     """
     names: set[str] = set()
     with contextlib.suppress(LeaderLeaseError, TimeoutError):
-        async with asyncio.timeout(NAMES_TIMEOUT_S), connection.connected([endpoint]) as client:
+        async with asyncio.timeout(NAMES_TIMEOUT_S), _connected(connection, endpoint) as client:
             for prefix in (name.partition("/")[0] + "/", ""):
                 if may_be_automatic:
                     names.update(info.name for info in await client.list(prefix, recent=True))

@@ -194,7 +194,10 @@ class Exchange:
         for request in list(self._requests.values()):
             if request.is_sent and request.repeat is Repeat.NEVER:
                 self._fail(request, self._outcome_unknown())
-            request.may_have_acted = request.may_have_acted or request.is_sent
+            elif request.is_sent:
+                request.may_have_acted = True
+                if isinstance(request.message, wire.ReleaseRequest):
+                    request.message = msgspec.structs.replace(request.message, is_repeat=True)
             request.is_sent = request.is_answered = False
         self._behind_release = {request.message.name: [] for request in self._releases.values()}
         self._to_send.clear()

@@ -87,6 +87,7 @@ class ReleaseRequest(SessionMessage, frozen=True, tag="rel"):
     Attributes:
         is_holder: Whether the sender is the holder. If False, the holder is notified to stop and the lease is left to
             expire.
+        is_repeat: Whether another node may have carried out this request. It then succeeds if the term has ended.
     """
 
     request: int
@@ -94,6 +95,7 @@ class ReleaseRequest(SessionMessage, frozen=True, tag="rel"):
     nonce: str
     successor: str = ""
     is_holder: bool = True
+    is_repeat: bool = False
 
 
 class StepDownRequest(SessionMessage, frozen=True, tag="sd"):

@@ -213,6 +213,12 @@ class ChosenValues:
         view = self.views.get(name)
         return view is not None and view.holder is not None and view.holder.nonce == holder.nonce
 
+    def term_of(self, name: str, nonce: str) -> int:
+        """Return the recent term in which ``nonce`` held a lease, or 0 if this node knows none."""
+        view = self.views.get(name)
+        known = () if view is None else (*(view.history or ()), view)
+        return next((one.term for one in known if one.holder is not None and one.holder.nonce == nonce), 0)
+
     def has_released(self, name: str, holder: Holder) -> bool:
         """Return whether ``holder`` has already released the lease, in which case its messages are stale (H18)."""
         nonce = holder.nonce

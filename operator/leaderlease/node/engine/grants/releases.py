@@ -6,11 +6,13 @@ Rule 2: only the holder's own release stops the timers of an expiring lease. For
         stops renewing and notifies the holder, and the lease then expires. Otherwise a new holder could start while the
         old holder is still working (H23).
 Rule 3: releasing a permanent lock requires a durable write. Otherwise the lock would reappear after a restart.
+Rule 4: a repeated release succeeds if its term has ended, because its first copy may have ended it (S17).
 """
 
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.relayed import plain_name
 from leaderlease.node.engine.grants.leases import Leases, OnEnd, is_known_here
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.effects import StopTimers
@@ -18,6 +20,7 @@ from leaderlease.node.engine.lease.events import ReleaseQueued, ReleaseRequested
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.paxos.lease import NONCE_HEX
 from leaderlease.paxos.messages import StepDown
+from leaderlease.wire.session import ReleaseRequest
 
 
 class Releases:
@@ -29,20 +32,32 @@ class Releases:
         self._leases = leases
         self._presence = presence
 
-    def release(self, session: Session, name: str, nonce: str, successor: str, is_holder: bool, on_end: OnEnd) -> None:
-        """Release the lease held by ``nonce``, regardless of which node serves the holder.
+    def release(self, session: Session, message: ReleaseRequest, on_end: OnEnd) -> None:
+        """Release the lease held by a nonce, regardless of which node serves the holder.
 
         The holder is always identified by its nonce, never by its name (H19).
         """
+
+        def on_ended(term: int, code: str, text: str) -> None:
+            is_done = code == "not_holder" and message.is_repeat
+            held = self._driver.chosen.term_of(message.name, message.nonce) if is_done else 0
+            if held:
+                on_end(held, "", "")
+            else:
+                on_end(term, code, text)
+
         # Probe the successor now: if it waits at the holder's node, it gets the lease in the same ballot, without the
         # usual probe.
+        self._presence.check_successor(
+            LEASE + message.name,
+            plain_name(message.successor),
+            lambda present: self._release(session, message, present, on_ended),
+        )
 
-        def on_checked(present: str) -> None:
-            self._release(session, name=name, nonce=nonce, successor=present, is_holder=is_holder, on_end=on_end)
-
-        self._presence.check_successor(LEASE + name, successor, on_checked)
-
-    def _release(self, session: Session, name: str, nonce: str, successor: str, is_holder: bool, on_end: OnEnd) -> None:
+    def _release(self, session: Session, message: ReleaseRequest, successor: str, on_end: OnEnd) -> None:
+        name = message.name
+        nonce = message.nonce
+        is_holder = message.is_holder
         key = LEASE + name
         if is_known_here(self._leases.states.get(key), nonce):
             caller = self._leases.caller(on_end)
@@ -66,8 +81,9 @@ class Releases:
             elif value is not None and not value.is_permanent and reading.state is ReadState.CHOSEN:
                 self._leases.stop_timers(key, StopTimers(frozenset({reading.ballot}), value, successor))
                 on_end(value.term, "", "")
-            elif len(nonce) == NONCE_HEX and (is_holder or value is not None):
+            elif len(nonce) == NONCE_HEX and (is_holder or value is not None or message.is_repeat):
                 # If some node is still acquiring the lease for this nonce, a separate ballot releases that too.
+                # It also completes a tombstone that the first node of a repeated request has left half written.
                 self._leases.take(
                     key,
                     ReleaseQueued(

@@ -266,9 +266,7 @@ class Sessions:
 
     def _on_release(self, session: Session, message: ReleaseRequest) -> None:
         parse_name(message.name)
-        on_end = _reply_callback(session, message.request)
-        successor = plain_name(message.successor)
-        self.releases.release(session, message.name, message.nonce, successor, message.is_holder, on_end)
+        self.releases.release(session, message, _reply_callback(session, message.request))
 
     def _on_revoke(self, session: Session, message: RevokeRequest) -> None:
         parse_name(message.name)
