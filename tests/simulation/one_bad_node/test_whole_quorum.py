@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease import Client, Lease, QuorumUnavailable
+from leaderlease import Client, Lease, OutcomeUnknown, QuorumUnavailable
 from leaderlease.wire import session as wire
 from simulation.one_bad_node.cells import ALL_ENDPOINTS, CALLER, NOTICED_S, ROUTES, brief
 from simulation.one_bad_node.rows import NEVER, PREFIX, QUEUE_S, until_leader
@@ -79,7 +79,11 @@ def test_call_without_a_majority_fails_soon(call: str, since_s: float, outage: s
         await asyncio.sleep(QUEUE_S)
         OUTAGES[outage](cluster)
         await asyncio.sleep(since_s)
-        with pytest.raises(QuorumUnavailable):
+        # The node that serves a lock keeps trying to write its release.
+        refused = (
+            pytest.raises(OutcomeUnknown, match="majority") if "release" in call else pytest.raises(QuorumUnavailable)
+        )
+        with refused:
             async with asyncio.timeout(REFUSAL_MAX_S):
                 await NEED_MAJORITY[call](client, lock)
 
@@ -108,7 +112,7 @@ def test_lists_answer_without_a_majority_and_say_so_once(
             await asyncio.sleep(NOTICED_S)
 
     simulate(scenario)
-    assert len(warnings(caplog)) == 1, caplog.text
+    assert ["this list" in warning for warning in warnings(caplog)] == [True, False], "and once why the client waits"
 
 
 @each_route

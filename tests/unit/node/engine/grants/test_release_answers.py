@@ -10,6 +10,7 @@ from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind, Vac
 from leaderlease.paxos.messages import Peek, Peeked, Prepare, Release, StepDown
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire
+from leaderlease.wire.session import ReleaseRequest
 from support import messages as said
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, holding, lease_at, of_kind
@@ -22,7 +23,8 @@ NOT_HOLDER = (0, "not_holder", TEXT)
 def _release(cluster: Cluster, nonce: str = ALICE.nonce, successor: str = "", *, is_holder: bool) -> list[Any]:
     ends: list[Any] = []
     session = cluster[2].client().session
-    cluster[2].sessions.releases.release(session, NAME, nonce, successor, is_holder, lambda *end: ends.append(end))
+    message = ReleaseRequest(1, NAME, nonce, successor, is_holder)
+    cluster[2].sessions.releases.release(session, message, lambda *end: ends.append(end))
     cluster.run()
     return ends
 
