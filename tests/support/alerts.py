@@ -79,6 +79,11 @@ def leaderless(has_leader: str, waiting: str, available: str = "1x300", elsewher
     }
 
 
+def vacant(counts: str) -> Series:
+    """Return one node's number of vacant leases."""
+    return {named("leases", NODE, state="vacant"): counts}
+
+
 def clock(error: int, doubt: int) -> Series:
     """Return the series for a peer's clock rate error and its uncertainty, as measured by pings."""
     return {
@@ -104,6 +109,8 @@ def certificate(days: int, kind: str = "leaf") -> Series:
     """Return the series of a certificate that expires ``days`` after the Unix epoch, where promtool's clock starts."""
     return {named("certificate_expiry_timestamp_seconds", NODE, kind=kind): f"{days * 86400}x100"}
 
+
+STANDBY = {named("is_leader", LEASE, pod="a"): "0x40"}
 
 CASES = [
     Case("QuorumLost", "4m", QUORUM, "Quorum default has no majority.",
@@ -164,6 +171,10 @@ CASES = [
           "a stall long ago": nodes("disk_stall_seconds_total", "20x20")}),
     Case("DiskStalled", "4m", NODE, "The disk of node-0 does not answer.", nodes("disk_stalled", "1x20"),
          {"it answers between": nodes("disk_stalled", "0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1")}, ("critical",)),
+    Case("TooManyVacantLeases", "17m", QUORUM, "Quorum default stores 1.2M vacant leases.", vacant("1200000x80"),
+         {"they fit": vacant("900000x80"), "a compaction has dropped them": vacant("1200000x40 10x40")}),
+    Case("TooManyVacantLeases", "7m", QUORUM, "Quorum default stores 3.1M vacant leases.", vacant("3100000x40"),
+         {"there is time": vacant("1200000x40")}, ("critical",)),
     Case("NoLeader", "3m", {**QUORUM, **LEASE}, "Lease shop/billing has no leader, although candidates wait.",
          leaderless("0x300", "1x300"),
          {"nobody wants it": leaderless("0x300", "0x300"),
@@ -178,6 +189,16 @@ CASES = [
          ("critical",)),
     Case("EndpointRefusing", "17m", LEASE, REFUSING, responses("403", "NotOpen"),
          {"the migration has ended": responses("403", "NotOpen", "0+1x40 40x60")}),
+    Case("CandidatesBlocked", "5m", LEASE,
+         "Lease shop/billing has no leader, because none of its candidates can compete.", STANDBY,
+         {"the first pod takes two minutes to start": {named("is_leader", LEASE, pod="a"): "0x8 1x40"},
+          "the quorum is lost, which has its own alert": {**STANDBY, **nodes("quorum_available", "0x40")},
+          "so has a quorum that is unseen": {**STANDBY, **nodes("quorum_available", "1x2 stale")},
+          "so has a candidate that waits": {**STANDBY, **leaderless("0x40", "1x40")},
+          "so has an endpoint that refuses": responses("422", "DurationTooShort"),
+          "a migration has just begun": responses("403", "NotOpen"),
+          "one request was refused": nodes("candidates_refused", "1x4 0x40", labels={**QUORUM, **LEASE})},
+         ("critical",)),
     Case("TwoLeaders", "3m", LEASE, "2 pods report that they lead shop/billing.",
          {named("is_leader", LEASE, pod="a"): "1x20", named("is_leader", LEASE, pod="b"): "0x3 1x20"},
          {"a handover between two scrapes": {named("is_leader", LEASE, pod="a"): "1x10 0x20",

@@ -16,6 +16,8 @@ ReadCertificate = Callable[[], tuple[Mapping[str, float], bool]]
 It returns the expiry time of each certificate in use (Unix seconds, keyed by kind), and whether the files on disk are
 invalid.
 """
+ReadDemand = Callable[[], Mapping[tuple[str, str], int]]
+"""A function that returns the number of pods without a leader, by the namespace and the name of their lease."""
 
 
 class Metrics:
@@ -63,9 +65,25 @@ class Metrics:
         """Register gauges that are computed on each scrape. ``read`` returns (help text, value) pairs keyed by name."""
         self.registry.register(_Gauges(read))
 
+    def demand(self, read: ReadDemand) -> None:
+        """Register the gauge of the pods that have no leader."""
+        self.registry.register(_Demand(read))
+
     def certificates(self, found: Sequence[ReadCertificate]) -> None:
         """Register gauges for this process's TLS certificates. Certificates added to ``found`` later are included."""
         self.registry.register(_Certificates(found))
+
+
+class _Demand(Collector):
+    def __init__(self, read: ReadDemand) -> None:
+        self._read = read
+
+    def collect(self) -> Iterable[Metric]:
+        text = "Pods that ask for the lease while nobody leads; 0 if somebody leads."
+        pods = GaugeMetricFamily("leaderlease_pods_without_leader", text, labels=["namespace", "lease"])
+        for key, count in self._read().items():
+            pods.add_metric(key, count)
+        yield pods
 
 
 class _Certificates(Collector):

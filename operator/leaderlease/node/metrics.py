@@ -28,6 +28,7 @@ from leaderlease.wire.reload import Reloader
 
 LEASE_SERIES_MAX: Final = 500
 PREFIX: Final = "leaderlease_"
+QUORUM_AVAILABLE_HELP: Final = "1 if this node can reach a majority."
 
 
 def registry_of(node: Node) -> CollectorRegistry:
@@ -56,6 +57,8 @@ class NodeCollector(Collector):
             yield from _certificates(self._node.certificates)
         sessions = self._node.sessions
         if sessions is None:
+            # This node has lost its disk, or waits to begin an era.
+            yield _gauge("quorum_available", QUORUM_AVAILABLE_HELP, 0)
             return
         yield from _counters(sessions)
         yield from _quorum(self._node, sessions)
@@ -105,7 +108,7 @@ def _counters(sessions: Sessions) -> Iterator[Metric]:
 def _quorum(node: Node, sessions: Sessions) -> Iterator[Metric]:
     driver = sessions.driver
     healthy = driver.connected & driver.quorum.members
-    yield _gauge("quorum_available", "1 if this node can reach a majority.", int(driver.quorum.is_met(healthy)))
+    yield _gauge("quorum_available", QUORUM_AVAILABLE_HELP, int(driver.quorum.is_met(healthy)))
     yield _gauge("acceptors_total", "Voting members.", len(driver.quorum.members))
     yield _gauge("acceptors_healthy", "Reachable members, including this node.", len(healthy))
     yield _gauge("can_lose", "Further node failures that the quorum tolerates.", driver.quorum.can_lose(healthy))
@@ -183,32 +186,38 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     # The work must not grow with the vacant leases: there may be a million, and keepalives wait meanwhile.
     held = acceptor.count_held(now_ms)
     registers = acceptor.registers
-    wanted = {key: registers[key] for key in waiting if key in registers and not registers[key].is_live(now_ms)}
+    refused = {LEASE + name: count for name, count in sessions.admission.refusals.counts().items()}
+    # A lease that was never granted has no register.
+    asked_for = {key: registers.get(key) or Register() for key in chain(waiting, refused)}
+    wanted = {key: register for key, register in asked_for.items() if not _has_leader(register, now_ms)}
     vacant = acceptor.vacant + len(acceptor.guarded) - held
     states = [(held, {"state": "held"}), (vacant, {"state": "vacant"})]
     yield _gauge("leases", "Leases known to this node.", states)
-    yield _gauge("leases_wanted", "Leases without a holder that have waiting candidates at this node.", len(wanted))
+    yield _gauge("leases_wanted", "Leases without a leader that have candidates at this node.", len(wanted))
     leaders = []
     terms = []
     candidates = []
+    refusals = []
     taken = []
-    # Alerts need the leases that are held or wanted, but not withdrawn ones.
-    active = dict(islice(acceptor.live(now_ms), LEASE_SERIES_MAX)) | wanted
+    # Alerts need the leases that are wanted or held, in that order, but not withdrawn ones.
+    active = wanted | dict(islice(acceptor.live(now_ms), LEASE_SERIES_MAX))
     keys = acceptor.registers if declarations.is_automatic else (LEASE + name for name in declarations.declared)
     idle = _previously_held(acceptor.registers, (key for key in keys if key not in wanted), now_ms)
     for key, register in islice(chain(active.items(), idle), LEASE_SERIES_MAX):
         namespace, _, name = key[len(LEASE) :].partition("/")
         labels = {"namespace": namespace, "lease": name}
-        leaders.append((int(register.is_live(now_ms)), labels))
+        leaders.append((int(_has_leader(register, now_ms)), labels))
         terms.append((register.value.term if register.value is not None else 0, labels))
         candidates.append((waiting.get(key, 0), labels))
+        refusals.append((refused.get(key, 0), labels))
         view = driver.chosen.views.get(key[len(LEASE) :])
         if view is not None and (latest := _last_lost_term(view)) is not None:
             taken.append((latest, labels))
-    yield _gauge("has_leader", "1 if the lease has a holder, as seen by this node.", leaders)
+    yield _gauge("has_leader", "1 if the lease has a holder whose time has not run out, as seen by this node.", leaders)
     yield _gauge("term", "Term (fencing token) of the latest holder.", terms)
     yield _gauge("term_taken", "Latest term that its holder did not end by itself.", taken)
     yield _gauge("candidates_waiting", "Candidates that wait for the lease at this node.", candidates)
+    yield _gauge("candidates_refused", "Candidates that this node has refused in the last minute.", refusals)
     dropped = max(0, held + vacant - LEASE_SERIES_MAX)
     if not declarations.is_automatic:
         dropped = max(0, held + len(wanted) - LEASE_SERIES_MAX) + sum(1 for _ in idle)
@@ -217,6 +226,12 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
         f"Leases without series of their own, because only {LEASE_SERIES_MAX} have them.",
         dropped,
     )
+
+
+def _has_leader(register: Register, now_ms: int) -> bool:
+    """Return whether a lease has a holder that may still work. During a lock delay it has none."""
+    remaining_ms = register.remaining_ms(now_ms)
+    return register.value is not None and (remaining_ms is None or remaining_ms > register.value.lock_delay_ms)
 
 
 def _previously_held(

@@ -6,8 +6,7 @@ import subprocess
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 import pytest
 import trustme
@@ -17,8 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from leaderlease.controller.metrics import Metrics
 from leaderlease.node.engine.core.chosen import HISTORY_MAX
 from leaderlease.node.engine.core.peerstats import SPAN_MIN_US
-from leaderlease.node.metrics import LEASE_SERIES_MAX, registry_of
-from leaderlease.node.node import Node
+from leaderlease.node.metrics import LEASE_SERIES_MAX
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import Member
 from leaderlease.wire import session as wire
@@ -28,6 +26,7 @@ from leaderlease.wire.session.members import MembersRequest
 from support.certificates import issue_files
 from support.nodes import NAME, Client, Cluster
 from support.prerequisites import require
+from support.scrapes import scrape_node
 
 ROOT = Path(__file__).parents[3]
 ROW = re.compile(r"^\| `(\w+)` \| (\w+) \| (.*?) \| (.+) \|$", re.MULTILINE)
@@ -73,13 +72,6 @@ def _disagreements(told: Mapping[str, Told], real: Mapping[str, Told], absent: s
     return lines
 
 
-def _served(node: Any, files: Reloader | None = None) -> str:
-    """Scrape a node of the simulated cluster as the HTTP port would."""
-    parts = SimpleNamespace(sessions=node.sessions, catchup=node.catchup, changes=node.changes, certificates=files)
-    parts.storage, parts.is_disk_stalled = None, node.driver.is_disk_stalled
-    return generate_latest(registry_of(cast(Node, parts))).decode()
-
-
 def _holder(number: int) -> Holder:
     return Holder(f"app-{number}", "", f"{number:032x}")
 
@@ -101,6 +93,7 @@ def test_documented_metrics_match_those_exported_by_the_operator() -> None:
     source = "".join(path.read_text() for path in folder.rglob("*.py"))
     gauges = re.findall(r'"(leaderlease_\w+)": \(', source)
     metrics.gauges(lambda: dict.fromkeys(gauges, ("", 0.0)))
+    metrics.demand(lambda: {("shop", "billing"): 1})
     metrics.certificates([lambda: ({"leaf": 1.0, "webhook": 2.0}, False)])
     for one in vars(metrics).values():
         if isinstance(one, Counter | Histogram) and one._labelnames:
@@ -127,7 +120,7 @@ def test_metrics_report_a_lost_member_and_the_learner_that_replaces_it() -> None
     cluster = Cluster()
 
     def read() -> list[float]:
-        values = dict(line.rsplit(" ", 1) for line in _served(cluster[1]).splitlines())
+        values = dict(line.rsplit(" ", 1) for line in scrape_node(cluster[1]).splitlines())
         return [float(values[f"leaderlease_{name}"]) for name in ('peer_lost{peer="3"}', "learners", "learners_behind")]
 
     cluster.crash(3)
@@ -161,7 +154,7 @@ def test_withdrawn_leases_do_not_count_toward_the_time_series_limit(monkeypatch:
     cluster.run()
     client.acquire(_holder(0), name=held)
     cluster.run()
-    text = _served(node)
+    text = scrape_node(node)
     assert '\nleaderlease_has_leader{lease="zzz",namespace="shop"} 1.0\n' in text
     assert '\nleaderlease_has_leader{lease="a-0",namespace="shop"} 0.0\n' in text
     assert 'lease="a-1"' not in text
@@ -169,7 +162,7 @@ def test_withdrawn_leases_do_not_count_toward_the_time_series_limit(monkeypatch:
     assert "\nleaderlease_lease_series_dropped 0.0\n" in text
 
     monkeypatch.setattr("leaderlease.node.metrics.LEASE_SERIES_MAX", 1)
-    assert re.findall(r'\nleaderlease_has_leader\{lease="(.*?)"', _served(node)) == ["zzz"]
+    assert re.findall(r'\nleaderlease_has_leader\{lease="(.*?)"', scrape_node(node)) == ["zzz"]
 
 
 @pytest.mark.slow
@@ -181,12 +174,23 @@ def test_per_lease_series_are_capped_and_dropped_series_are_counted() -> None:
         client.acquire(_holder(number), duration_ms=3_600_000, name=f"shop/lease-{number}")
         if number % 500 == 499:
             cluster.run()
-    text = _served(node)
+    text = scrape_node(node)
     assert text.count("\nleaderlease_has_leader{") == LEASE_SERIES_MAX
     assert text.count("\nleaderlease_term{") == LEASE_SERIES_MAX
     assert text.count("\nleaderlease_candidates_waiting{") == LEASE_SERIES_MAX
     assert f"\nleaderlease_lease_series_dropped {LEASES - LEASE_SERIES_MAX}.0\n" in text
     assert f'\nleaderlease_leases{{state="held"}} {LEASES}.0\n' in text
+
+
+def test_wanted_lease_gets_its_series_before_held_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("leaderlease.node.metrics.LEASE_SERIES_MAX", 1)
+    cluster = Cluster(1)
+    cluster[1].client().acquire(_holder(1), duration_ms=60_000, name="shop/held")
+    cluster.run()
+    cluster[1].sessions.declarations.is_automatic = False
+    cluster[1].client().acquire(_holder(2), name="shop/undeclared")
+    cluster.run(100)
+    assert 'leaderlease_candidates_refused{lease="undeclared",namespace="shop"} 1.0' in scrape_node(cluster[1])
 
 
 def test_scrape_does_not_iterate_over_all_vacant_leases(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -198,7 +202,7 @@ def test_scrape_does_not_iterate_over_all_vacant_leases(monkeypatch: pytest.Monk
     cluster.run(2_000)
     # Reading this register would raise an exception.
     monkeypatch.setitem(cluster[1].driver.acceptor.registers, "l/shop/lease-9", object())
-    text = _served(cluster[1])
+    text = scrape_node(cluster[1])
     assert '\nleaderlease_leases{state="vacant"} 10.0\n' in text
     assert "\nleaderlease_lease_series_dropped 8.0\n" in text
 
@@ -214,7 +218,7 @@ def test_metrics_report_leaderless_lease_with_waiting_candidate() -> None:
     cluster.run()
     labels = '{lease="lock",namespace="shop"}'
     assert NAME == "shop/lock"
-    text = _served(cluster[1])
+    text = scrape_node(cluster[1])
     assert f"leaderlease_has_leader{labels} 1.0" in text
     assert f"leaderlease_candidates_waiting{labels} 1.0" in text
     assert "leaderlease_leases_wanted 0.0" in text
@@ -222,7 +226,7 @@ def test_metrics_report_leaderless_lease_with_waiting_candidate() -> None:
     cluster.crash(3)
     held.cut()
     cluster.run(5_000)
-    text = _served(cluster[1])
+    text = scrape_node(cluster[1])
     assert f"leaderlease_has_leader{labels} 0.0" in text
     assert f"leaderlease_candidates_waiting{labels} 1.0" in text
     assert "leaderlease_leases_wanted 1.0" in text
@@ -238,16 +242,16 @@ def test_metrics_count_a_lease_as_lost_when_it_expires_but_not_when_it_is_releas
         client = cluster[1].client()
         client.acquire(_holder(number))
         cluster.run()
-        assert f"{taken} 0.0" in _served(cluster[1]) or number >= HISTORY_MAX // 2
+        assert f"{taken} 0.0" in scrape_node(cluster[1]) or number >= HISTORY_MAX // 2
         client.release(_holder(number))
         cluster.run()
-    assert taken not in _served(cluster[1]), "the series is omitted once the history is truncated"
+    assert taken not in scrape_node(cluster[1]), "the series is omitted once the history is truncated"
     client = cluster[1].client()
     client.acquire(_holder(99))
     cluster.run()
     client.cut()
     cluster.run(5_000)
-    assert f"{taken} {HISTORY_MAX + 1}.0" in _served(cluster[1])
+    assert f"{taken} {HISTORY_MAX + 1}.0" in scrape_node(cluster[1])
 
 
 def test_metrics_report_the_last_lost_term_correctly_when_term_numbers_are_skipped() -> None:
@@ -261,17 +265,17 @@ def test_metrics_report_the_last_lost_term_correctly_when_term_numbers_are_skipp
     cluster.run()
     client.release(_holder(1), successor=_holder(2).name)
     cluster.run(1_000)
-    assert 'leaderlease_term{lease="lock",namespace="shop"} 4712.0' in _served(cluster[1])
-    assert 'leaderlease_term_taken{lease="lock",namespace="shop"} 1.0' in _served(cluster[1])
+    assert 'leaderlease_term{lease="lock",namespace="shop"} 4712.0' in scrape_node(cluster[1])
+    assert 'leaderlease_term_taken{lease="lock",namespace="shop"} 1.0' in scrape_node(cluster[1])
 
 
 def test_peer_clock_rate_metrics_are_exported_after_enough_pings() -> None:
     cluster = Cluster()
     driver = cluster[1].driver
-    assert "\nleaderlease_clock_rate_error_ppm{" not in _served(cluster[1])
+    assert "\nleaderlease_clock_rate_error_ppm{" not in scrape_node(cluster[1])
     for sent_us in range(0, 2 * SPAN_MIN_US, 500_000):
         driver.stats.peer("2").answered(sent_us, sent_us + 200, int((sent_us + 100) * 1.0003))
-    served = _served(cluster[1])
+    served = scrape_node(cluster[1])
     rate = re.search(r'\nleaderlease_clock_rate_error_ppm{peer="2"} (\S+)\n', served)
     doubt = re.search(r'\nleaderlease_clock_rate_doubt_ppm{peer="2"} (\S+)\n', served)
     assert rate is not None
@@ -286,17 +290,17 @@ def test_certificate_metrics_reflect_certificates_in_use(tmp_path: Path) -> None
     context = tls.server_context(*files, require_client=True)
     reloader = Reloader(files, (context,))
     node = Cluster()[1]
-    found = _scraped(_served(node, reloader))
+    found = _scraped(scrape_node(node, reloader))
     told = {name: one for name, one in _page()["Node"].items() if "_certificate_" in name}
     assert {name: found[name] for name in told} == told
     before = dict(reloader.ends_s())
     assert all(end_s > time.time() for end_s in before.values())
     files[1].write_text("no key")
     assert not reloader.poll()
-    assert "\nleaderlease_certificate_refused 1.0\n" in _served(node, reloader)
+    assert "\nleaderlease_certificate_refused 1.0\n" in scrape_node(node, reloader)
     assert reloader.ends_s() == before
     issue_files(authority, tmp_path)
     assert reloader.poll()
-    text = _served(node, reloader)
+    text = scrape_node(node, reloader)
     assert "\nleaderlease_certificate_refused 0.0\n" in text
     assert "\nleaderlease_certificate_reloads_total 1.0\n" in text

@@ -66,6 +66,10 @@ class Refusals:
         """Return this node's recent refusals for a lease, oldest first."""
         return tuple(one for one in self._recent(name) if isinstance(one, Applicant))
 
+    def counts(self) -> dict[str, int]:
+        """Return the number of recently refused candidates of each lease that has any."""
+        return {name: count for name in self._leases if (count := len(self.of(name)))}
+
     def of_endpoints(self, name: str) -> tuple[EndpointRefusal, ...]:
         """Return the recent refusals of a lease's endpoints, oldest first."""
         return tuple(one for one in self._recent(name) if isinstance(one, EndpointRefusal))

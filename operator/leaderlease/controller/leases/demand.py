@@ -1,0 +1,43 @@
+"""Counts the pods that ask for a lease that nobody leads, for an alert. Performs no I/O.
+
+The nodes know only the candidates that reach them, and a sidecar has metrics only while it runs. The operator also sees
+a pod whose sidecar is missing or cannot start, and one that asks for a LeaderLease that does not exist.
+"""
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.conditions import SEALED, find
+from leaderlease.controller.kube.endpoint_names import SealReason
+from leaderlease.controller.kube.resource import LEADER_QUORUM
+from leaderlease.controller.leases.status import ELECTS_ELSEWHERE
+from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.quorums.own_quorum import is_of_another
+
+LEADS_ELSEWHERE: Final = (*ELECTS_ELSEWHERE, SealReason.DURATION_TOO_SHORT)
+"""The reasons of the condition ``Sealed`` with which a program may still lead at the API server."""
+
+
+def pods_without_leader(cache: Cache, links: Mapping[str, QuorumLink], own_namespace: str) -> dict[Key, int]:
+    """Return the number of pods that ask for each lease, or 0 for a lease that somebody leads.
+
+    Leases that no pod asks for are omitted, and so are those of another installation.
+    """
+    pods = (pod for pod in cache.all_pods() if not (pod.is_over or pod.is_terminating))
+    found = {}
+    for key, count in Counter((pod.namespace, name) for pod in pods for name in pod.injected).items():
+        entry = cache.lease(key)
+        if entry is None or entry.spec is None:
+            found[key] = count
+        elif not is_of_another(cache.get(LEADER_QUORUM, "", entry.spec.quorum), own_namespace):
+            leads_elsewhere = find(entry.body.get("status") or {}, SEALED).get("reason") in LEADS_ELSEWHERE
+            found[key] = 0 if leads_elsewhere or _has_leader(links.get(entry.spec.quorum), "/".join(key)) else count
+    return found
+
+
+def _has_leader(link: QuorumLink | None, name: str) -> bool:
+    if link is None or not link.settled_view.is_available:
+        return False
+    return link.history(name).holder is not None and not link.is_in_lock_delay(name)
