@@ -8,6 +8,8 @@ Rule 3: a valid lease proves that a majority is available. If the holder's view 
 Rule 4: every standby checks that the operator's lease is still declared, because no other component declares it. If the
         declaration is lost during recovery into a new era, existing candidates keep waiting instead of receiving an
         error.
+Rule 5: before it competes, a replica lengthens the shorter lease that an earlier release has declared. It leaves an
+        administrator's declaration alone.
 """
 
 import asyncio
@@ -24,8 +26,11 @@ from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
 
-LEASE_DURATION_MS: Final = 2_000
-"""The duration of the operator's own lease. Another replica takes over this long after the active replica crashes."""
+LEASE_DURATION_MS: Final = 10_000
+"""The duration of the operator's own lease. Another replica takes over at most this long after a crash.
+
+The event loop that renews it also reads the lists of all objects, which takes seconds if it gets little CPU time.
+"""
 SOURCE: Final = "operator"
 RETRY_S: Final = 0.5
 """The delay between attempts to acquire the operator's lease."""
@@ -129,10 +134,11 @@ class Leadership:
                         await link.connected.wait()
                 if link.client is None:
                     continue
+                await self._check_declaration(link)
                 try:
                     await self._hold_lease(link)
                 except LeaseRefused:
-                    # The quorum is new, or the declaration was withdrawn.
+                    # The declaration was withdrawn, or could not be read.
                     await self._declare_lease(link)
                 except LeaderLeaseError as error:
                     logger.info("%s: %s", self.name, error, extra=about(self.name))
@@ -155,15 +161,20 @@ class Leadership:
         while True:
             await asyncio.sleep(DECLARED_EVERY_S)
             link = self._link()
-            if self.is_held or link is None or link.client is None or not (link.view.is_available and link.view.era):
-                continue
-            try:
-                found = await link.client.declaration(self.name)
-            except LeaderLeaseError as error:
-                logger.debug("%s: could not read the declaration: %s", self.name, error, extra=about(self.name))
-                continue
-            if found.spec is None:
-                await self._declare_lease(link)
+            if not self.is_held and link is not None and link.view.is_available and link.view.era:
+                await self._check_declaration(link)
+
+    async def _check_declaration(self, link: QuorumLink) -> None:
+        """Declare the operator's lease if it is missing or too short (rules 4 and 5)."""
+        if link.client is None:
+            return
+        try:
+            spec = (await link.client.declaration(self.name)).spec
+        except LeaderLeaseError as error:
+            logger.debug("%s: could not read the declaration: %s", self.name, error, extra=about(self.name))
+            return
+        if spec is None or (spec.source == SOURCE and (spec.duration_ms or 0) < LEASE_DURATION_MS):
+            await self._declare_lease(link)
 
     async def _declare_lease(self, link: QuorumLink) -> None:
         try:

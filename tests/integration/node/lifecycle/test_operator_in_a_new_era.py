@@ -1,12 +1,13 @@
-"""Tests that a running operator becomes active again after all nodes have lost their disks."""
+"""Tests that the operator declares its own lease: after all nodes have lost their disks, and after an upgrade."""
 
 import asyncio
 import shutil
 
 import pytest
 
-from leaderlease.controller.link.leadership import Leadership
+from leaderlease.controller.link.leadership import LEASE_DURATION_MS, SOURCE, Leadership
 from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.wire.session import Spec
 from support.three import Three, running
 from support.waiting import until_async
 
@@ -39,6 +40,27 @@ async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three:
         await three.start(0, 1, 2, era=1)
         await until_async(lambda: leadership.is_held)
         assert leadership.term == (1 << 40) + 1
+    finally:
+        leading.cancel()
+        await asyncio.gather(leading, return_exceptions=True)
+        await link.stop()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("source", "duration_ms"), [(SOURCE, LEASE_DURATION_MS), ("cli", 2_000)])
+@running
+async def test_operator_lengthens_the_lease_of_an_earlier_release_but_not_that_of_an_administrator(
+    three: Three, source: str, duration_ms: int
+) -> None:
+    link = QuorumLink("default", three.endpoints, {}, lambda name: None, lambda name: None)
+    leadership = Leadership(lambda: link, LEASE, "operator-0", lambda: None, NoReporter())
+    link.start()
+    await link.connected.wait()
+    await link.declare(LEASE, Spec(2_000, source=source))
+    leading = asyncio.create_task(leadership.run())
+    try:
+        await until_async(lambda: leadership.is_held)
+        assert (await link.client.get(LEASE)).duration_ms == duration_ms
     finally:
         leading.cancel()
         await asyncio.gather(leading, return_exceptions=True)
