@@ -318,7 +318,8 @@ class Reconciler:
     async def _request_step_down(self, quorum: str, name: str, decision: Decision) -> None:
         link = self._links.get(quorum)
         if link is not None:
-            await link.step_down(name, decision.successor, decision.term)
+            identity = decision.successor if decision.is_named else ""
+            await link.step_down(name, identity, decision.term, needs_successor=bool(decision.successor))
             successor = decision.successor or "any candidate"
             logger.info(
                 "%s: its holder %s and was asked to step down for %s",

@@ -34,6 +34,23 @@ def test_unhealthy_leader_steps_down_and_unhealthy_candidate_is_not_elected(depl
     assert app.journal.next_reign(after.term).pod == sick
 
 
+def test_unready_leader_keeps_its_term_until_the_ready_standby_competes(deploy: Deploy) -> None:
+    app = deploy(replicas=2, annotations=HEALTH, has_probe=True)
+    leader, began = app.leader(), boottime_ms()
+    (standby,) = {line.pod for line in app.journal.latest.values()} - {leader.pod}
+    app.mark(standby, True)
+    app.journal.wait("the standby is out", lambda line: line.pod == standby and line.state == "unhealthy")
+
+    (app.journal.folder / f"{leader.pod}.unready").touch()
+    logs = ("logs", "-n", kube.NAMESPACE, "-l", kube.OPERATOR_LABELS, "--tail=-1")
+    kube.until("the nodes refuse the handover", lambda: f"{app.lease}: {standby} is not waiting" in kube.kubectl(*logs))
+    app.assert_uninterrupted(leader, began)
+
+    app.mark(standby, False)
+    after = app.journal.next_reign(leader.term)
+    assert (after.pod, after.term) == (standby, leader.term + 1)
+
+
 def test_pod_with_higher_priority_takes_over_the_lease(deploy: Deploy) -> None:
     app = deploy(annotations={PRIORITY: "1"}, spec={"preference": {"policy": "Priority"}})
     leader, began = app.leader(), boottime_ms()

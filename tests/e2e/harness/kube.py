@@ -458,12 +458,17 @@ def deploy(
     replicas: int = 3,
     annotations: Mapping[str, str] | None = None,
     spec: Mapping[str, Any] | None = None,
+    has_probe: bool = False,
 ) -> App:
     """Deploy a LeaderLease and its candidate pods, and wait until all pods agree on a leader."""
     folder.mkdir(exist_ok=True)
     folder.chmod(0o777)
     app = App(space, "app", folder)
-    apply(*objects(app, replicas, annotations or {}, spec or {}))
+    *others, deployment = objects(app, replicas, annotations or {}, spec or {})
+    if has_probe:
+        probe = {"httpGet": {"path": "/ready", "port": 8080}, "periodSeconds": 1, "timeoutSeconds": 5}
+        deployment["spec"]["template"]["spec"]["containers"][0]["readinessProbe"] = probe
+    apply(*others, deployment)
     app.wait_ready(replicas)
     # Until the operator has seen that the holder's pod is ready, it may ask for a handover.
     until("a ready pod leads", lambda: says_ready(found := app.status()) and found["term"] == app.leader().term)

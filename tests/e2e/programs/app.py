@@ -23,6 +23,8 @@ ME = {"pod": os.environ["POD_NAME"], "uid": os.environ["POD_UID"], "node": os.en
 FOLDER = Path(os.environ["JOURNAL"])
 SICK = (FOLDER / f"{ME['pod']}.sick", FOLDER / "all.sick")
 """While one of these files exists, the application is unhealthy."""
+UNREADY = (FOLDER / f"{ME['pod']}.unready",)
+"""While one of these files exists, ``/ready`` fails."""
 
 running = True
 
@@ -39,11 +41,12 @@ def stop(_number: int, _frame: FrameType | None) -> None:
 
 
 class Health(http.server.BaseHTTPRequestHandler):
-    """Responds with 200, or with 503 while one of the ``SICK`` files exists."""
+    """Responds with 200, or with 503 while one of the ``SICK`` or ``UNREADY`` files exists."""
 
     def do_GET(self) -> None:
-        """Respond to the sidecar's health check."""
-        self.send_response(503 if any(file.exists() for file in SICK) else 200)
+        """Respond to the sidecar's health check, or to the readiness probe."""
+        files = UNREADY if self.path == "/ready" else SICK
+        self.send_response(503 if any(file.exists() for file in files) else 200)
         self.send_header("Content-Length", "0")
         self.end_headers()
 

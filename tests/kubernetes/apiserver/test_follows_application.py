@@ -1,5 +1,6 @@
 """Step-down requests, role labels and Service endpoints in response to pod changes."""
 
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -32,17 +33,24 @@ def test_unready_holder_is_asked_to_hand_over_to_ready_pod(
     world.apply()
     until("declared", lambda: declared(world))
     name = f"{world.namespace}/billing"
-    with connect(quorum.endpoints, pod_uid=uids[0]) as first, connect(quorum.endpoints, pod_uid=uids[1]) as second:
+    with (
+        ThreadPoolExecutor(1) as pool,
+        connect(quorum.endpoints, pod_uid=uids[0]) as first,
+        connect(quorum.endpoints, pod_uid=uids[1]) as second,
+    ):
         lease = first.acquire(name, "billing-0")
+        waiting = pool.submit(second.acquire, name, "billing-1")
         until("billing-0 in the status", lambda: holder(world) == "billing-0")
         assert not lease.step_down_requested.is_set()
         patch(world, "billing-0/status", status=UNREADY)
         until("it is asked", lambda: lease.step_down_requested.is_set())
         assert lease.successor == "billing-1"
         lease.release(lease.successor)
-        after = second.acquire(name, "billing-1")
+        after = waiting.result()
         until("billing-1 in the status", lambda: holder(world) == "billing-1")
         after.release()
+    series = f'leaderlease_pods_without_leader{{lease="billing",namespace="{world.namespace}"}} 2.0'
+    until("both pods lack a leader", lambda: series in operator.http("/metrics"))
 
 
 @pytest.mark.slow

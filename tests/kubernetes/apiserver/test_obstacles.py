@@ -5,6 +5,7 @@ afterwards.
 """
 
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Any
 
@@ -284,12 +285,15 @@ def test_field_manager_that_repeatedly_reverts_operator_writes_is_reported(led: 
 
 def test_unready_leader_is_asked_to_step_down_while_all_writes_are_denied(led: Tenant, admission: Admission) -> None:
     """A handover does not need any write to the API server."""
-    with admission.applying(refuse, writes_of(led, *TENANT)):
+    with ThreadPoolExecutor(1) as pool, admission.applying(refuse, writes_of(led, *TENANT)):
+        waiting = pool.submit(led.clients["billing-1"].acquire, led.held.name, "billing-1", timeout=PATIENCE_S)
         led.delete_copy("service")
         exited = {"name": "app", "image": "app", "imageID": "", "restartCount": 1, "ready": False}
         status = {"conditions": [{"type": "Ready", "status": "False"}], "containerStatuses": [exited]}
         led.api.request("PATCH", f"{led.path('roles')}/status", {"status": status}, content=MERGE)
         until("it is asked to step down", led.held.step_down_requested.is_set)
+        led.release()
+        waiting.result().release()
 
 
 def test_hanging_webhook_does_not_block_status_updates_or_other_tenants(

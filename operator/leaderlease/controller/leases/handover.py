@@ -17,8 +17,8 @@ Rule 6: pods that start together may become ready up to one probe period apart. 
 Rule 7: a holder that is no longer eligible is asked to step down immediately, even without a successor. If the same pod
         is reelected, it keeps the lease. Nodes exempt administrators from the eligibility rules, so the requests would
         otherwise repeat forever.
-Rule 8: each request includes the term, so that it cannot affect a later holder. If the nodes reject the request because
-        the successor is unresponsive, that pod is excluded as a successor for ``SILENT_S``.
+Rule 8: each request includes the term, so that it cannot affect a later holder. The nodes reject it unless the
+        successor is queued, ready and responsive. That pod is then excluded as a successor for ``SILENT_S``.
 Rule 9: the holder of a lease with ``replaces`` is never asked, because its program cannot be asked (L7).
 """
 
@@ -51,7 +51,7 @@ FORMER_S: Final = 30.0
 """How long a pod counts as a recent leader (rule 2)."""
 ASK_AGAIN_S: Final = 30.0
 SILENT_S: Final = 10.0
-"""How long a pod is excluded as a successor after its sidecar fails to respond (rule 8)."""
+"""How long a pod is excluded as a successor after the nodes have rejected it (rule 8)."""
 LABEL_TEMPLATE: Final = "pod-template-hash"
 """The label that identifies the ReplicaSet of a Deployment's pod."""
 HOLDERS_MAX: Final = 4_096
@@ -73,7 +73,8 @@ class Known(msgspec.Struct, frozen=True):
         since_s: When the unready holder's grace period started, or None if no grace period is running.
         asked_s: When the holder was asked to step down, or None if it has not been asked.
         dismissed: The pod UID and nonce of each holder that was asked to step down for being ineligible (rule 7).
-        silent: The names of unresponsive successors, each with the time until which it is excluded.
+        silent: The names of rejected successors, each with the time until which it is excluded.
+        has_warned: Whether a rejected successor has been logged as a warning during this term.
     """
 
     nonce: str = ""
@@ -84,6 +85,7 @@ class Known(msgspec.Struct, frozen=True):
     asked_s: float | None = None
     dismissed: tuple[tuple[str, str], ...] = ()
     silent: tuple[tuple[str, float], ...] = ()
+    has_warned: bool = False
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -96,6 +98,7 @@ class Decision(msgspec.Struct, frozen=True):
         successor: The successor pod's name. If empty, any candidate may take over.
         term: The term that the step-down request applies to.
         holder: The name of that term's holder, for the log.
+        is_named: Whether the nodes know the pods by their names. If not, any candidate that can take over will do.
     """
 
     known: Known
@@ -104,6 +107,7 @@ class Decision(msgspec.Struct, frozen=True):
     successor: str = ""
     term: int = 0
     holder: str = ""
+    is_named: bool = True
 
 
 def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Json], now_s: float) -> Pod | None:
@@ -145,8 +149,9 @@ def decide(seen: Observed, pods: Iterable[Pod], known: Known, *, now_s: float, u
     pods = (pod for pod in pods if pod.name not in silent)
     decision = _decide(seen, pods, replace(known, silent=tuple(silent.items())), now_s=now_s, unix_s=unix_s)
     if decision.reason:
-        holder = seen.history.holder
-        return replace(decision, term=seen.history.term, holder=holder.name if holder else "")
+        holder = seen.history.holder.name if seen.history.holder else ""
+        is_named = seen.holder_pod is not None and seen.holder_pod.name == holder
+        return replace(decision, term=seen.history.term, holder=holder, is_named=is_named)
     if silent and decision.pause_s is not None:
         return replace(decision, pause_s=min(decision.pause_s, min(silent.values()) - now_s))
     return decision
@@ -253,9 +258,10 @@ class Handover:
             except LeaseRefused as error:
                 if not decision.successor:
                     raise
-                logger.warning("%s", error, extra=about(seen.name, term=decision.term, holder=decision.holder))
+                level = logging.DEBUG if decision.known.has_warned else logging.WARNING
+                logger.log(level, "%s", error, extra=about(seen.name, term=decision.term, holder=decision.holder))
                 silent = (*decision.known.silent, (decision.successor, time.monotonic() + SILENT_S))
-                decision = Decision(replace(decision.known, asked_s=None, silent=silent), pause_s=0.0)
+                decision = Decision(replace(decision.known, asked_s=None, silent=silent, has_warned=True), pause_s=0.0)
         if seen.name not in self._known and len(self._known) >= HOLDERS_MAX:
             del self._known[next(iter(self._known))]
         self._known[seen.name] = decision.known

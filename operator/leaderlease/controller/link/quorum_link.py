@@ -29,7 +29,7 @@ from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView, le
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.reasons import DISKS_LOST
-from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
+from leaderlease.wire.session import STEP_DOWN_TERM_LEVEL, UNREADY_MAX, Done, NodeStatus, Spec, StepDownRequest
 from leaderlease.wire.standing import Permit, Standing
 
 POLL_S: Final = 1.0
@@ -242,9 +242,18 @@ class QuorumLink:
         await won.release()
         return True
 
-    async def step_down(self, name: str, successor: str, term: int) -> None:
-        """Ask the holder of ``term`` to hand the lease to ``successor``. Raises the same errors as :meth:`declare`."""
-        await self._require_client().step_down(name, successor, term=term or None)
+    async def step_down(self, name: str, successor: str, term: int, *, needs_successor: bool) -> None:
+        """Ask the holder of ``term`` to hand the lease to ``successor``. Raises the same errors as :meth:`declare`.
+
+        With ``needs_successor``, the nodes refuse unless the successor can take over.
+        """
+        client = self._require_client()
+        hello = client._core.hello
+        if hello is not None and hello.level < STEP_DOWN_TERM_LEVEL:
+            await client.step_down(name, successor, term=term or None)  # which checks the term for such a node
+            return
+        request = StepDownRequest(0, name=name, successor=successor, term=term, needs_successor=needs_successor)
+        await client._send_request(request, Done, is_repeatable=False)
 
     async def withdraw(self, name: str) -> None:
         """Remove a lease declaration from the quorum. Raises the same errors as :meth:`declare`."""

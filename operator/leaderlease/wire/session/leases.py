@@ -103,12 +103,15 @@ class StepDownRequest(SessionMessage, frozen=True, tag="sd"):
 
     Attributes:
         term: If nonzero, the request applies only to the holder of this term. Ignored by nodes below protocol level 4.
+        needs_successor: Refuse unless the successor, or any candidate if none is named, is queued, ready and answers.
+            Ignored by nodes below protocol level 8.
     """
 
     request: int
     name: str
     successor: str = ""
     term: int = 0
+    needs_successor: bool = False
 
 
 class Granted(SessionMessage, frozen=True, tag="G"):

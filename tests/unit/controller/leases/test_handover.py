@@ -226,6 +226,26 @@ async def test_handover_tries_the_next_candidate_if_the_successor_does_not_respo
     assert seen.history.term > 0
 
 
+async def test_only_the_first_rejected_successor_of_a_term_is_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    async def ask(quorum: str, name: str, decision: Decision) -> None:
+        raise LeaseRefused(f"{decision.successor} is not waiting")
+
+    pods = (candidate(0, is_terminating=True), STANDBY, candidate(2))
+    handover, seen = Handover(lambda namespace: pods, ask), observed(held(), pods=pods)
+    with caplog.at_level("WARNING"):
+        assert [await handover.check(seen) for _ in range(2)] == [0, 0]
+    assert caplog.messages == ["billing-1 is not waiting"]
+
+
+@pytest.mark.parametrize(("identity", "is_named"), [("billing-0", True), ("worker-a", False)])
+def test_successor_is_named_only_if_identities_are_the_names_of_pods(identity: str, is_named: bool) -> None:
+    """The nodes would never find a pod's name in their queues, so the lease would stay with the unready holder."""
+    pods = (candidate(0, is_terminating=True), STANDBY)
+    seen = observed(LeaseHistory((Term(1, Holder(identity, "uid-billing-0", "1" * 32), AT_MS),)), pods=pods)
+    decision = decide(seen, pods, Known(), now_s=0, unix_s=NOW_S)
+    assert (decision.successor, decision.is_named) == ("billing-1", is_named)
+
+
 def test_unresponsive_successor_becomes_eligible_again_after_timeout() -> None:
     pods = (candidate(0, is_terminating=True), STANDBY)
     seen = observed(held(), pods=pods)

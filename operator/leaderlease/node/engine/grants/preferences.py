@@ -90,7 +90,10 @@ class Preferences:
         name = key[len(LEASE) :]
         now_ms = self._driver.ports.now_ms()
         spec = self.spec_of(name)
-        if spec is None or now_ms - tenure.since_ms < spec.no_failback_ms or tenure.nonce in self._asked_until_ms:
+        # A candidate can still be queued at a node that has missed the pause.
+        if spec is None or spec.mode != "Active":
+            return
+        if now_ms - tenure.since_ms < spec.no_failback_ms or tenure.nonce in self._asked_until_ms:
             return
 
         def better(reading: Reading) -> CandidateInfo | None:

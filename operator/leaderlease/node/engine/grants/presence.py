@@ -47,7 +47,7 @@ class Presence:
         if lease is None or not lease.queue:
             return ()
         first = islice(lease.queue.named(peek.identity) if peek.identity else lease.queue.eligible(), CHECKED_MAX)
-        found: Iterable[Candidate] = (who for who in first if who.is_waiting)
+        found: Iterable[Candidate] = (who for who in first if who.is_waiting and not who.is_barred)
         if (within_ms := peek.heard_within_ms) is not None:
             found = (who for who in found if self._has_spoken(peek.key, who, within_ms))
         return tuple(who.info for who in islice(found, WAITING_MAX))

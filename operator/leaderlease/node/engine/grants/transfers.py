@@ -9,6 +9,8 @@ Rule 4: a queued successor must first respond to a probe (S13). A successor that
         to request the lease, so its name is forwarded without a probe.
 Rule 5: a request applies to a single term. If the request specifies no term, the first term that this node observes is
         used.
+Rule 6: a request with ``needs_successor`` is delivered only while a candidate can take over: it is queued, ready, and
+        has just responded. Otherwise the holder would stop its work, only to be elected again.
 """
 
 from collections.abc import Callable
@@ -21,7 +23,7 @@ from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
 from leaderlease.node.engine.grants.leases import Leases, OnEnd
 from leaderlease.node.engine.grants.presence import Presence
-from leaderlease.paxos.messages import StepDown
+from leaderlease.paxos.messages import CandidateInfo, StepDown
 from leaderlease.wire.session import Spec, StepDownRequested
 
 LOOK_AGAIN_MS: Final = 250
@@ -34,6 +36,7 @@ class _Request(NamedTuple):
     name: str
     successor: str
     term: int
+    needs_successor: bool
     until_ms: int
     on_end: OnEnd
     is_wanted: Callable[[], bool]
@@ -52,7 +55,14 @@ class Transfers:
         self._spec_of = spec_of
 
     def ask(
-        self, name: str, successor: str, on_end: OnEnd, term: int = 0, is_wanted: Callable[[], bool] = lambda: True
+        self,
+        name: str,
+        successor: str,
+        on_end: OnEnd,
+        term: int = 0,
+        *,
+        needs_successor: bool = False,
+        is_wanted: Callable[[], bool] = lambda: True,
     ) -> None:
         """Ask a lease's holder to step down, optionally in favor of ``successor``.
 
@@ -67,48 +77,56 @@ class Transfers:
             name=name,
             successor=successor,
             term=term,
+            needs_successor=needs_successor,
             until_ms=self._driver.ports.now_ms() + DELIVERY_MAX_MS,
             on_end=on_end,
             is_wanted=is_wanted,
         )
-        if successor:
+        if successor or needs_successor:
             self._check_successor(request)
         else:
             self._deliver(request)
 
     def _check_successor(self, request: _Request) -> None:
-        """Deliver a step-down request, unless the named successor is queued but unresponsive (rule 4)."""
+        """Deliver a step-down request, unless the successor is unable to take over (rules 4 and 6)."""
         key = LEASE + request.name
         successor = request.successor
 
-        def is_there(reading: Reading) -> bool:
-            return any(plain_name(info.name) == successor for info in reading.waiting)
+        def queued(reading: Reading) -> list[CandidateInfo]:
+            return [info for info in reading.waiting if successor in ("", plain_name(info.name))]
+
+        def is_able(reading: Reading) -> bool:
+            return any(not (request.needs_successor and info.is_unready) for info in queued(reading))
+
+        def refuse(trouble: str) -> None:
+            who = successor or "every other candidate"
+            text = f"{who} {trouble}, so the holder was not asked to step down; choose another successor"
+            request.on_end(0, "refused", f"{request.name}: {text}")
 
         def on_read(reading: Reading) -> None:
-            if is_there(reading) and reading.value is not None and request.term in (0, reading.value.term):
-                self._presence.search(
-                    key, is_enough=is_there, on_end=partial(on_searched, reading.value.term), identity=successor
-                )
-            elif reading.state is ReadState.UNAVAILABLE and not self.serves(key):
+            term = reading.value.term if reading.value is not None else 0
+            is_current = term > 0 and request.term in (0, term)
+            if queued(reading) and is_current:
+                self._presence.search(key, is_enough=is_able, on_end=partial(on_searched, term), identity=successor)
+            elif reading.state is ReadState.UNAVAILABLE and (request.needs_successor or not self.serves(key)):
                 request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+            elif request.needs_successor and is_current and not reading.is_vacant:
+                refuse("is not waiting for the lease")
             else:
                 self._deliver(request)
 
         def on_searched(term: int, reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
                 request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
-            elif is_there(reading) or (reading.value is not None and reading.value.term != term):
+            elif is_able(reading) or (reading.value is not None and reading.value.term != term):
                 self._deliver(request._replace(term=term))
             else:
-                text = (
-                    f"{successor} is not responding, so the holder was not asked to step down; choose another successor"
-                )
-                request.on_end(0, "refused", f"{request.name}: {text}")
+                refuse("is not ready" if queued(reading) else "is not responding")
 
         self._reads.read(key, on_read, is_complete=True, identity=successor)
 
     def _deliver(self, request: _Request) -> None:
-        name, successor, term, until_ms, on_end, is_wanted = request
+        name, successor, term, needs_successor, until_ms, on_end, is_wanted = request
         if not is_wanted():
             return
         driver = self._driver
@@ -135,7 +153,8 @@ class Transfers:
                     driver.send(member, step_down)
                 on_end(value.term, "", "")
             elif driver.ports.now_ms() < until_ms:
-                driver.ports.call_later(LOOK_AGAIN_MS, lambda: self._deliver(request._replace(term=value.term)))
+                again = self._check_successor if needs_successor else self._deliver
+                driver.ports.call_later(LOOK_AGAIN_MS, lambda: again(request._replace(term=value.term)))
             else:
                 on_end(
                     0,

@@ -277,7 +277,14 @@ class Sessions:
         on_end = _reply_callback(session, message.request)
 
         def ask(*_: object) -> None:
-            self.transfers.ask(message.name, plain_name(message.successor), on_end, message.term, session.is_open)
+            self.transfers.ask(
+                message.name,
+                plain_name(message.successor),
+                on_end,
+                message.term,
+                needs_successor=message.needs_successor,
+                is_wanted=session.is_open,
+            )
 
         if self.declarations.is_in_doubt(message.name):
             self.declarations.look_up(message.name, ask)

@@ -9,9 +9,10 @@ from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.grants.presence import SEARCH_MAX_MS
 from leaderlease.node.engine.lease.attempts import PROBE_TIMEOUT_MS
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.messages import Peek
+from leaderlease.paxos.messages import Peek, Peeked
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
+from support.eras import recover
 from support.nodes import NAME, Client, Cluster, Node, declare, holding, of_kind
 from support.steps import TEXT
 
@@ -22,11 +23,13 @@ HOUR_MS = 3_600_000
 class Waiter(Client):
     """A candidate that answers liveness probes after ``delay_ms``. If that is None, the candidate acts as if frozen."""
 
-    def __init__(self, node: Node, who: Holder, priority: int = 0, delay_ms: int | None = 1) -> None:
+    def __init__(
+        self, node: Node, who: Holder, priority: int = 0, delay_ms: int | None = 1, *, is_unready: bool = False
+    ) -> None:
         super().__init__(node, who.name)
         self.session.level = wire.LEVEL
         self.delay_ms = delay_ms
-        self.tell(wire.AcquireRequest(1, 1, NAME, who, HOUR_MS, True, 0, priority))
+        self.tell(wire.AcquireRequest(1, 1, NAME, who, HOUR_MS, True, 0, priority, is_unready=is_unready))
         self.keepalive()
         node.cluster.run()
 
@@ -98,6 +101,80 @@ def test_s13_transfer_requires_response_from_named_successor(member: int, delay_
         assert ([answer.code for answer in operator.inbox], successors(alice)) == (["refused"], [])
     else:
         assert (operator.inbox, successors(alice)) == ([wire.Done(1, 1)], [BOB.name])
+
+
+def hand_over(cluster: Cluster, member: int, successor: str) -> list[str]:
+    """Ask for a handover as the operator does, and return the codes of the failures."""
+    operator = cluster[member].client("operator")
+    operator.tell(wire.StepDownRequest(1, NAME, successor, 1, needs_successor=True))
+    cluster.run(SEARCH_MAX_MS + 10)
+    assert len(operator.inbox) == 1
+    return [answer.code for answer in operator.got(wire.Failed)]
+
+
+@pytest.mark.parametrize("member", [1, 2])
+@pytest.mark.parametrize("successor", [BOB.name, ""])
+@pytest.mark.parametrize("trouble", ["", "not queued", "frozen", "not ready", "not admitted"])
+def test_s13_handover_needs_a_successor_that_can_take_over(member: int, successor: str, trouble: str) -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(HOUR_MS, identities=("alice",) if trouble == "not admitted" else ()))
+    alice = holding(cluster)
+    if trouble != "not queued":
+        Waiter(cluster[3], BOB, delay_ms=None if trouble == "frozen" else 1, is_unready=trouble == "not ready")
+    cluster.run(10)
+    failures = hand_over(cluster, member, successor)
+    assert (failures, successors(alice)) == ((["refused"], []) if trouble else ([], [successor]))
+
+
+def test_lease_is_not_handed_to_a_candidate_whose_permanent_lock_waits_for_confirmation() -> None:
+    cluster = Cluster()
+    recover(cluster)
+    alice, operator = holding(cluster), cluster[1].client("operator")
+    cluster[3].client().acquire(BOB, duration_ms=None)
+    cluster.run(10)
+    operator.tell(wire.StepDownRequest(1, NAME, BOB.name, needs_successor=True))
+    cluster.run(SEARCH_MAX_MS + 10)
+    assert ([answer.code for answer in operator.inbox], successors(alice)) == (["refused"], [])
+
+
+def test_handover_is_refused_although_another_candidate_than_the_successor_waits() -> None:
+    cluster = Cluster()
+    alice = holding(cluster)
+    Waiter(cluster[3], CAROL)
+    assert (hand_over(cluster, 1, BOB.name), successors(alice)) == (["refused"], [])
+
+
+def test_holders_node_does_not_hand_over_while_it_cannot_check_the_successor() -> None:
+    cluster = Cluster()
+    alice = holding(cluster)
+    cluster.loses = of_kind(Peek)
+    assert (hand_over(cluster, 1, BOB.name), successors(alice)) == (["quorum"], [])
+
+
+def test_handover_is_refused_if_the_successor_leaves_while_the_holder_switches_nodes() -> None:
+    cluster = Cluster()
+    alice, bob, operator = holding(cluster), Waiter(cluster[3], BOB), cluster[2].client("operator")
+    alice.cut()
+    cluster.crash(1)
+    operator.tell(wire.StepDownRequest(1, NAME, BOB.name, 1, needs_successor=True))
+    cluster.run(600)
+    assert not operator.inbox
+    bob.cut()
+    again = cluster[3].client("alice, again")
+    again.acquire(ALICE, held_term=1)
+    cluster.run(2_000)
+    assert ([answer.code for answer in operator.inbox], successors(again)) == (["refused"], [])
+
+
+def test_holder_of_a_paused_lease_is_not_asked_to_step_down_for_a_preferred_candidate() -> None:
+    """The candidate is still queued, because its node has missed the pause."""
+    cluster, alice = preferring()
+    Waiter(cluster[3], BOB, 9)
+    cluster.loses = lambda source, target, message: target == "3" and not isinstance(message, Peek)
+    declare(cluster, wire.Spec(HOUR_MS, preference="Priority", mode="Paused"))
+    cluster.loses = lambda source, target, message: "3" in (source, target) and not isinstance(message, Peek | Peeked)
+    cluster.run(3_000)
+    assert successors(alice) == []
 
 
 @pytest.mark.parametrize("delay_ms", [None, 50])
