@@ -84,7 +84,7 @@ class Asker:
 def main() -> int:
     """Poll the sidecar and log its responses until SIGTERM."""
     signal.signal(signal.SIGTERM, stop)
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", HEALTH_PORT), Health)
+    server = http.server.ThreadingHTTPServer(("", HEALTH_PORT), Health)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     asker, began = Asker(), boottime_ms()
     path = FOLDER / f"{ME['pod']}.{ME['uid']}.jsonl"
