@@ -277,7 +277,7 @@ async def test_h23_sidecar_releases_a_lease_that_it_cannot_renew(quorum: FakeQuo
         connection.grant(message, renew_deadline_ms=100)
 
     node.answers[wire.AcquireRequest] = grant
-    node.silent.add(wire.KeepAlive)
+    node.silent |= {wire.KeepAlive, wire.ResumeRequest}
     async with living(quorum, tmp_path, max_remaining_s=1) as life:
         await life.has_said("elected")
         assert life.view.lease is not None

@@ -19,7 +19,7 @@ import msgspec
 
 import leaderlease
 from leaderlease.client.lease import Lease
-from leaderlease.client.queries import declare_at_origin, declare_spec, origin_of
+from leaderlease.client.queries import ask_to_step_down, declare_at_origin, declare_spec, origin_of
 from leaderlease.client.quorum import Quorum
 from leaderlease.client.sdk import Client
 from leaderlease.client.transport.standing import ask_standing
@@ -29,7 +29,7 @@ from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView, le
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.reasons import DISKS_LOST
-from leaderlease.wire.session import STEP_DOWN_TERM_LEVEL, UNREADY_MAX, Done, NodeStatus, Spec, StepDownRequest
+from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
 from leaderlease.wire.standing import Permit, Standing
 
 POLL_S: Final = 1.0
@@ -247,13 +247,7 @@ class QuorumLink:
 
         With ``needs_successor``, the nodes refuse unless the successor can take over.
         """
-        client = self._require_client()
-        hello = client._core.hello
-        if hello is not None and hello.level < STEP_DOWN_TERM_LEVEL:
-            await client.step_down(name, successor, term=term or None)  # which checks the term for such a node
-            return
-        request = StepDownRequest(0, name=name, successor=successor, term=term, needs_successor=needs_successor)
-        await client._send_request(request, Done, is_repeatable=False)
+        await ask_to_step_down(self._require_client(), name, successor, term, needs_successor=needs_successor)
 
     async def withdraw(self, name: str) -> None:
         """Remove a lease declaration from the quorum. Raises the same errors as :meth:`declare`."""
