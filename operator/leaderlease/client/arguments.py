@@ -8,8 +8,10 @@ Rule 3: error messages never include tokens or keys.
 
 import contextlib
 import math
+from collections.abc import Callable
 from enum import Enum
-from typing import Final, SupportsFloat
+from functools import lru_cache, wraps
+from typing import Final, SupportsFloat, TypeVar
 
 import msgspec
 
@@ -36,9 +38,24 @@ LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + 1
 ARGUMENT_CHARS_MAX: Final = 128 << 10
 """The length limit for strings with no server-side limit. It ensures that even multibyte text fits in one frame."""
 KEYS_BYTES_MAX: Final = 256 << 10
+REMEMBERED_MAX: Final = 1_024
+"""How many valid values of each kind of argument are remembered."""
 
+T = TypeVar("T")
 texts = parse_texts
 nonce = parse_nonce
+
+
+def _remembered(validate: Callable[[object], T]) -> Callable[[object], T]:
+    """Validate each plain value once, because most programs pass the same few with every call."""
+    cached = lru_cache(maxsize=REMEMBERED_MAX, typed=True)(validate)
+
+    @wraps(validate)
+    def remembering(value: object) -> T:
+        is_plain = len(value) <= TEXT_CHARS_MAX if type(value) is str else type(value) in (int, float)
+        return cached(value) if is_plain else validate(value)
+
+    return remembering
 
 
 def text(value: object, field: str) -> str:
@@ -61,16 +78,18 @@ def client_name(value: object) -> str:
     return line(value or "", "name")[:TEXT_CHARS_MAX]
 
 
-def identity(value: object, field: str = "identity") -> str:
+@_remembered
+def identity(value: object) -> str:
     """Validate and normalize a lease holder's name."""
-    return plain_identity(_as_text(value), field)
+    return plain_identity(_as_text(value), "identity")
 
 
 def identities(values: object) -> tuple[str, ...]:
     """Validate and normalize a list of permitted holder names. An empty name is rejected (rule 2)."""
-    return tuple(identity(value, "identities") for value in parse_items(values, "identities"))
+    return tuple(plain_identity(_as_text(value), "identities") for value in parse_items(values, "identities"))
 
 
+@_remembered
 def successor(value: object) -> str:
     """Validate a successor's name and normalize it as in :func:`identity`. None becomes an empty string."""
     return "" if value is None else line(value, "successor")
@@ -92,6 +111,7 @@ def choice(value: object, field: ChoiceField) -> str:
     return parse_choice(_as_text(value), field.name, field.allowed)
 
 
+@_remembered
 def lease_name(value: object) -> str:
     """Validate and return a lease name of the form ``namespace/name``."""
     name = parse_text(value, "lease name", LEASE_CHARS_MAX)
@@ -116,6 +136,7 @@ def term(value: object, field: str = "term") -> int:
     return integer(value, field, most=WIRE_INTEGER_MAX, least=WIRE_INTEGER_MIN)
 
 
+@_remembered
 def duration(value: object) -> int | None:
     """Parse a lease duration into milliseconds. Return None for a permanent lock."""
     return parse_duration(_as_number(value))

@@ -218,23 +218,25 @@ class SessionCore(Exchange):
                 self.close(NO_HELLO, now)
             case wire.KeptAlive():
                 self._on_kept_alive(message, now)
+            case wire.Granted():
+                self._on_granted(message, now)
+            case wire.Lost():
+                self._tenures.lost(message.nonce, message.ordinal)
+                if (campaign := self._campaigns.get(message.nonce)) is not None:
+                    self._carry_out(campaign, campaign.taken(message.reason), now)
+            case wire.Done():
+                self._replied(message, now)
             case wire.Resumed():
                 self._on_resumed(message, now)
             case wire.Failed() if message.request in self._resumes:
                 self._on_resumed(self._resumes.refusal(message.request), now)
             case wire.LeaseConfirmed():
                 self._on_kept(message, now)
-            case wire.Granted():
-                self._on_granted(message, now)
             case wire.Denied() | wire.Failed() if message.request in self._asks:
                 self._on_refused(message, now)
             case wire.Waits():
                 if (campaign := self._asks.get(message.request)) is not None:
                     self._block(campaign, message.text)
-            case wire.Lost():
-                self._tenures.lost(message.nonce, message.ordinal)
-                if (campaign := self._campaigns.get(message.nonce)) is not None:
-                    self._carry_out(campaign, campaign.taken(message.reason), now)
             case wire.StepDownRequested():
                 self._on_step_down(message, now)
             case wire.Transition() | wire.WatchPaused():
