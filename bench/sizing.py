@@ -2,7 +2,7 @@
 
 One process sends what sidecars send for default LeaderLeases with three candidates each, over TLS. Every sidecar
 watches its lease. A holder renews it and keeps a connection in reserve at another node. A standby waits for the lease,
-reads it from a majority, and keeps its session alive. One of the three nodes is down, unless ``--all-nodes`` is given.
+reads it from a majority, and checks its node. One of the three nodes is down, unless ``--all-nodes`` is given.
 """
 
 import argparse
@@ -17,7 +17,8 @@ from typing import Any
 
 import uvloop
 
-from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
+from leaderlease.client.core.calls import CHECK_PERIOD_MS
+from leaderlease.client.core.keepalive import IDLE_PERIOD_MS, early_ms
 from leaderlease.load.raw_load import holder_named
 from leaderlease.load.scenarios import Load
 from leaderlease.load.session_load import SPARE_FILES, Keeper, TlsSession, keep, open_all
@@ -25,7 +26,7 @@ from leaderlease.load.sessions import CA_FILE, measure_nodes, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.open_files import raise_limit
 from leaderlease.wire import tls
-from leaderlease.wire.session import GetRequest, ResumeRequest, WatchRequest
+from leaderlease.wire.session import GetRequest, KeepAlive, KeptAlive, ResumeRequest, WatchRequest
 
 CANDIDATES = 3
 DURATION_MS = 3_000
@@ -47,6 +48,23 @@ def _repeat(period_ms: float, call: Callable[[], None]) -> None:
     loop.call_later(random.uniform(0, period_ms / 1000), again)
 
 
+def _check_node(session: TlsSession) -> None:
+    """Ask for a majority in every period, as early as the node likes."""
+    gather_ms = 0
+
+    def on_message(message: object) -> None:
+        nonlocal gather_ms
+        if isinstance(message, KeptAlive):
+            gather_ms = message.gather_ms
+
+    def check() -> None:
+        session.seq += 1
+        session.send(KeepAlive(session.seq, early_ms=early_ms(gather_ms, CHECK_PERIOD_MS), wants_majority=True))
+
+    session.on_message = on_message
+    _repeat(CHECK_PERIOD_MS, check)
+
+
 async def _sidecars(endpoints: list[str], ca: str, count: int) -> dict[str, Any]:
     leases = count // CANDIDATES
     raise_limit(count + leases + SPARE_FILES)
@@ -60,7 +78,7 @@ async def _sidecars(endpoints: list[str], ca: str, count: int) -> dict[str, Any]
         session = await connect(node)
         session.send(WatchRequest(WATCH, name))
         session.acquire(name, holder_named("standby"), DURATION_MS, is_waiting=True)
-        _repeat(IDLE_PERIOD_MS, session.keep_alive)
+        _check_node(session)
         _repeat(READ_PERIOD_MS, lambda: session.send(GetRequest(READ, name)))
 
     async def open_lease(number: int) -> None:

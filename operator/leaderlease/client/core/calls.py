@@ -1,7 +1,7 @@
 """Pure logic that decides when the calls of a session need another node (S17).
 
-A call is a request, a candidate or a watch. No call is ever sent on two connections at once: the session moves, and
-then repeats it. So there is no duplicate to cancel (S5).
+A call is a request, a candidate, a watch, or a holder that waits for a request to step down. No call is ever sent on
+two connections at once: the session moves, and then repeats it. So there is no duplicate to cancel (S5).
 
 Rule 1: a slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
         answers when a majority has answered it. One check serves all calls, and one is pending at a time.

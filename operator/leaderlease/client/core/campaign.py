@@ -108,6 +108,7 @@ class Campaign:
         early_step_down: The term and successor from a step-down request received before the grant was confirmed.
         may_be_granted: Whether a node may have granted the lease, or may yet grant it, without the client knowing.
         is_inherited: Whether another process previously held the lease under this nonce.
+        is_listening: Whether the holder waits for a request to step down, as a call waits for its answer.
         is_released: Whether the holder has released the lease.
         is_unready: Whether this candidate should be ranked behind all ready candidates.
         lock_delay_ms: The lock delay for the granted term, or None if the node did not report it.
@@ -125,6 +126,7 @@ class Campaign:
         "failures",
         "holder",
         "is_inherited",
+        "is_listening",
         "is_released",
         "is_unready",
         "is_waiting",
@@ -159,7 +161,7 @@ class Campaign:
         self.successor = ""
         self.early_step_down: tuple[int, str] | None = None
         self.failures = 0
-        self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = False
+        self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = self.is_listening = False
         self.lock_delay_ms: int | None = None
         self.renew_deadline_ms = self.retry_period_ms = 0
         self.retry: tuple[Instant, float] | None = None

@@ -564,6 +564,12 @@ class SessionCore(Exchange):
         message = wire.ReleaseRequest(request=0, name=campaign.name, nonce=campaign.holder.nonce, successor=successor)
         return self.ask(message, now)
 
+    def listen(self, campaign: Campaign) -> None:
+        """Check the node as for a call while a lease is held, so that a request to step down arrives soon (S17)."""
+        if campaign.phase is Phase.HELD:
+            campaign.is_listening = True
+            self.calls.waiting.setdefault(campaign)
+
     def confirm(self, campaign: Campaign) -> Confirmation:
         """Make a renewal due at once. ``Decided`` later reports whether a message from now on confirmed the lease.
 
@@ -761,7 +767,7 @@ class SessionCore(Exchange):
                     self.events.append(Lapsed(campaign, campaign.reason))
                 case Do.STEP_DOWN:
                     self.events.append(StepDown(campaign, campaign.successor))
-        if campaign.phase is not Phase.WANTED:
+        if not (campaign.phase is Phase.WANTED or (campaign.phase is Phase.HELD and campaign.is_listening)):
             self.calls.end(campaign)
         if campaign.phase is not Phase.HELD:
             self._held.pop(nonce, None)
