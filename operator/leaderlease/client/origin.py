@@ -1,7 +1,9 @@
 """Restricts a client to the process and event loop that opened it, because its leases are renewed only there."""
 
 import asyncio
+import contextlib
 import os
+from collections.abc import Callable
 from typing import Final
 
 from leaderlease.errors import ConnectionFailed
@@ -25,6 +27,11 @@ class Origin:
     def __init__(self) -> None:
         self.process = os.getpid()
         self._loop = asyncio.get_running_loop()
+
+    def call_soon(self, call: Callable[[], None]) -> None:
+        """Run a function in the client's event loop, unless that is closed. Any thread may call this."""
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(call)
 
     def check(self) -> None:
         """Check that the caller runs in the process and event loop that opened the client.

@@ -91,6 +91,15 @@ def test_blocking_client_uses_the_majority(bad: BadNode, other: blocking.Client,
             assert reader.verify(name, 2)
 
 
+@pytest.mark.parametrize("event", first_in_ci(["ending", "step_down_requested"]))
+def test_blocking_holder_is_asked_to_step_down(bad: BadNode, other: blocking.Client, name: str, event: str) -> None:
+    with blocking.connect(bad.quorum.endpoints) as holder:
+        asked = getattr(holder.acquire(name, "alice", duration=LONG_S), event)
+        with bad.failing(FROZEN):
+            assert other.step_down(name) == 1
+            assert asked.wait(PATIENCE_S)
+
+
 @cut_off_in_ci
 def test_waiting_sidecar_verifies_and_takes_over(
     bad: BadNode, other: blocking.Client, name: str, fault: str, tmp_path: Path

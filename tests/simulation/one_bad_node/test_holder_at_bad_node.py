@@ -2,34 +2,66 @@
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import Any
 
 import pytest
 
-from leaderlease import LeaseLost
-from simulation.one_bad_node.cells import CALLER, FAULTS, REQUEST, ROUTES, Scene, play
-from simulation.one_bad_node.rows import NEVER, next_holder
+from leaderlease import Client, LeaseLost
+from simulation.one_bad_node.cells import ALL_ENDPOINTS, FAULTS, REQUEST, ROUTES, Scene, play
+from simulation.one_bad_node.rows import NEVER, QUEUE_S
 from support.durations import LONG_LEASE
 from support.nodes import NAME
 
 HEALTHY_S = 0.2
 
 
+async def lead(scene: Scene, client: Client, duration: str) -> None:
+    with contextlib.suppress(LeaseLost):
+        async with client.lead(NAME, "alice", duration=duration) as lease:
+            scene.track(lease)
+            await asyncio.Event().wait()
+
+
+async def wait_for_ending(scene: Scene, client: Client, duration: str) -> None:
+    async with scene.track(await client.acquire(NAME, "alice", duration=duration)) as lease:
+        await lease.ending.wait()
+
+
+async def wait_for_request(scene: Scene, client: Client, duration: str) -> None:
+    async with scene.track(await client.try_acquire(NAME, "alice", duration=duration)) as lease:
+        await lease.step_down_requested.wait()
+
+
+async def transfer(hold: Any, duration: str, successor: str, is_shared: bool, scene: Scene) -> tuple[int, int]:
+    """With ``is_shared``, the candidate and the caller are at the bad node, too."""
+
+    async def connect(name: str) -> Client:
+        return await (scene.cluster.client(name, *ROUTES[ALL_ENDPOINTS]) if is_shared else scene.elsewhere())
+
+    scene.start(hold(scene, await scene.connect(), duration))
+    await asyncio.sleep(QUEUE_S)
+    bob = scene.start((await connect("bob")).acquire(NAME, "bob", duration=duration))
+    administrator = await connect("administrator")
+    await asyncio.sleep(QUEUE_S)
+    scene.begin()
+    return await administrator.step_down(NAME, successor), scene.track(await bob).term
+
+
 @pytest.mark.parametrize("route", ROUTES)
 @pytest.mark.parametrize("duration", [LONG_LEASE, NEVER])
 @pytest.mark.parametrize("fault", ["frozen", "cut-off"])
-def test_holder_in_a_lead_block_is_asked_to_step_down_soon(fault: str, duration: str, route: str) -> None:
-    async def lead_until_asked(scene: Scene) -> Any:
-        client = await scene.connect()
-        with contextlib.suppress(LeaseLost):
-            async with client.lead(NAME, CALLER, duration=duration) as lease:
-                scene.track(lease)
-                bob = await next_holder(scene, duration)
-                scene.begin()
-                asked = scene.start(scene.other.step_down(NAME))
-                await asyncio.Event().wait()
-        return await asked, await bob
+@pytest.mark.parametrize("hold", [lead, wait_for_ending, wait_for_request])
+def test_holder_is_asked_to_step_down_soon(hold: Any, fault: str, duration: str, route: str) -> None:
+    found = play(partial(transfer, hold, duration, "", False), FAULTS[fault], REQUEST, route)
+    assert found.result == (1, 2)
+    assert found.took_s <= HEALTHY_S + FAULTS[fault].delay_s
 
-    found = play(lead_until_asked, FAULTS[fault], REQUEST, route)
+
+@pytest.mark.parametrize("successor", ["", "bob"])
+@pytest.mark.parametrize("duration", ["3s", LONG_LEASE, NEVER])
+@pytest.mark.parametrize("fault", [name for name, fault in FAULTS.items() if REQUEST in fault.moments])
+def test_transfer_succeeds_if_all_parties_are_at_the_bad_node(fault: str, duration: str, successor: str) -> None:
+    found = play(partial(transfer, lead, duration, successor, True), FAULTS[fault], REQUEST)
     assert found.result == (1, 2)
     assert found.took_s <= HEALTHY_S + FAULTS[fault].delay_s

@@ -128,7 +128,7 @@ class Client:
         """
 
         def acquire(ticket: Ticket) -> Lease:
-            ask = partial(self._inner._acquire_to_lead, name, identity, duration=duration, timeout=timeout)
+            ask = partial(self._inner.acquire, name, identity, duration=duration, timeout=timeout)
             lease = self._request_lease(ticket, ask, on_lost)
             assert isinstance(lease, Lease)
             return lease

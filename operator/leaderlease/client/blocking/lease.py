@@ -50,7 +50,7 @@ class Lease:
         self._process = os.getpid()
         self._lost = threading.Event()
         self._ending = threading.Event()
-        self.step_down_requested = threading.Event()
+        self._step_down_requested = threading.Event()
 
     def __repr__(self) -> str:
         return repr(self._inner)
@@ -63,7 +63,18 @@ class Lease:
     @property
     def ending(self) -> threading.Event:
         """An event that is set when the application must stop work because it lost the lease or must step down."""
+        self._inner._listen()
         return self._fork_safe_event(self._ending)
+
+    @property
+    def step_down_requested(self) -> threading.Event:
+        """An event that is set when this holder is asked to step down. ``successor`` names the next holder."""
+        self._inner._listen()
+        return self._step_down_requested
+
+    @step_down_requested.setter
+    def step_down_requested(self, event: threading.Event) -> None:
+        self._step_down_requested = event
 
     @property
     def name(self) -> str:
