@@ -1,6 +1,7 @@
-"""Tests for the size limit of a connection's write buffer (``node/connection.py``), using real sockets."""
+"""Tests for the limits of a connection (``node/connection.py``)."""
 
 import asyncio
+import contextlib
 
 import pytest
 
@@ -8,7 +9,7 @@ from leaderlease.node import connection as node_connection
 from leaderlease.node.connection import Connection
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import Accept
+from leaderlease.paxos.messages import Accept, Ping
 from leaderlease.wire.codec import PEER
 from leaderlease.wire.session import Refused
 from support.caller import Caller, call
@@ -68,3 +69,20 @@ async def test_connection_discards_queued_messages_when_node_loses_ownership_of_
         listening.close()
         reader.connection.drop("the test has ended")
         await until_async(lambda: reader.connection._transport is speaker._transport is None)
+
+
+def test_data_after_a_damaged_length_is_no_lasting_sign_of_life(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The checksum can be compared only when a whole frame has arrived, and pings would need hours to fill it."""
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        now_s = 0
+        monkeypatch.setattr(loop, "time", lambda: now_s)
+        connection = Connection(loop, PEER, None)
+        frame = PEER.encode([Ping(0, 0)])
+        now_s = 100
+        connection.data_received((1 << 19).to_bytes(4) + frame[4:])
+        silences = []
+        for _ in range(13):
+            now_s += 1
+            connection.data_received(frame)
+            silences.append(connection.silent_s)
+        assert silences == [0] * 10 + [1, 2, 3]
