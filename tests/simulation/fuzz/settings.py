@@ -27,7 +27,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.node.config import check_config, parse_peers
 from leaderlease.node.engine.requests.auth import encode_keys
 from leaderlease.parsing.hosts import parse_address
-from leaderlease.parsing.manifests import read_documents, split_documents
+from leaderlease.parsing.manifests import split_documents
 from leaderlease.parsing.names import parse_identities, parse_leases, parse_name, parse_term
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
 from leaderlease.parsing.values import parse_switch
@@ -229,8 +229,7 @@ def _documents(text: str) -> None:
 
 def _injected(text: str) -> tuple[str, list[str]]:
     stream = injecting._Stream(INJECTION, lease="", namespace="default")
-    for document in read_documents(text, "the input"):
-        stream.add(document)
+    stream.add_file(text, "the input", is_joined=False)
     return "".join(stream.texts), stream.injected
 
 

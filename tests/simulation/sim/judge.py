@@ -134,7 +134,7 @@ class MemberJudge:
     def sent(self, node: "Node", target: str, message: Any) -> None:
         """Check a message that a member is about to send to a peer."""
         kind = type(message)
-        if kind in (Promise, Accepted) and self._are_rolled_back(node.member, target):
+        if kind in (Promise, Accepted, Renewed) and self._are_rolled_back(node.member, target):
             return
         counts = self.counts
         if kind is Renew:
@@ -553,8 +553,13 @@ class MemberJudge:
     def _has_rival(self, name: str, copied: Ballot) -> bool:
         """Return whether a disk stores a conflicting value under a higher ballot than ``copied``.
 
-        Such a value proves that the value of ``copied`` was never chosen.
+        Such a value proves that the value of ``copied`` was never chosen. A higher ballot of the same epoch that is
+        still running may yet write one, at a member that has not heard of the change.
         """
+        running = (node.driver.attempts.get(name) for node in self.world.nodes.values())
+        ballots = [one.attempt.ballot for one in running if one is not None]
+        if any(ballot > copied and ballot.epoch == copied.epoch for ballot in ballots):
+            return True
         key = self._key(name)
         value = key.accepts[copied]
         records = (disk.records.get(name) for disk in self.world.disks.values())
@@ -589,6 +594,10 @@ class MemberJudge:
     def is_chosen(self, lease: str, term: int, nonce: str) -> bool:
         """Return whether the client with this nonce was ever chosen as the holder for this term."""
         return (term, nonce) in self._key(LEASE + lease).chosen
+
+    def owns_term(self, lease: str, term: int, nonce: str) -> bool:
+        """Like ``is_chosen``, but False for a value that was only copied to a majority, and has a rival (K5)."""
+        return self._key(LEASE + lease).owners.get(term) == nonce
 
     # --- disks ---------------------------------------------------------------------------------------------------
 

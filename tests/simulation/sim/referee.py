@@ -260,9 +260,10 @@ class Referee(MemberJudge):
                     f"honesty: a read reports {nonce[:8]} as the holder of term {info.term} of {name}, which was not "
                     "chosen"
                 )
-            self._event(Kind.CHOSEN, name, nonce, info.term, node=actor.node)
-            op = Op("read", nonce, began, self.world.engine.now, info.term)
-            self.operations.setdefault(name, []).append(op)
+            if self.owns_term(name, info.term, nonce):
+                self._event(Kind.CHOSEN, name, nonce, info.term, node=actor.node)
+                op = Op("read", nonce, began, self.world.engine.now, info.term)
+                self.operations.setdefault(name, []).append(op)
             self.world.was_read(actor, info)
         else:
             self.counts[f"read as {info.state}"] += 1
