@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease import Client, LeaderLeaseError, Lease, blocking
+from leaderlease import Client, LeaderLeaseError, Lease, OutcomeUnknown, blocking
 from leaderlease.client.blocking.quorum import Quorum as BlockingQuorum
 from leaderlease.client.queries import declare_at_origin, origin_of
 from leaderlease.client.quorum import Quorum
@@ -83,6 +83,16 @@ def test_change_of_members_ends_and_happens_at_most_once(call: str) -> None:
             found = play(row, fault, moment)
             assert found.result == healthy.result or is_error(found.result), (name, moment)
             assert found.final_effect in ((1, 2) if is_error(found.result) else (2,)), (name, moment)
+
+
+def test_compaction_at_a_node_that_hangs_says_that_it_may_continue() -> None:
+    async def compact(scene: Scene) -> str:
+        await asyncio.sleep(1.1)  # the members learn each other's epochs from pings
+        with pytest.raises(OutcomeUnknown) as raised:
+            await (await scene.ready()).quorum.compact()
+        return str(raised.value)
+
+    assert f"the compaction may continue, but {endpoint('1')}" in play(compact, FAULTS["frozen"], PROPOSAL).result
 
 
 async def status_all(scene: Scene) -> dict[str, str]:

@@ -156,6 +156,25 @@ def test_waiting_call_logs_a_lost_majority_once_and_continues(
 
 
 @each_route
+@each_outage
+def test_leader_logs_each_outage_once(outage: str, route: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(cluster: ServedCluster) -> None:
+        client = await caller(cluster, route)
+        lease = await client.acquire(NAME, CALLER, duration=15)
+        for count in (1, 2):
+            await asyncio.sleep(OUTAGE_S)
+            OUTAGES[outage](cluster)
+            await lease.ending.wait()
+            waiting = asyncio.create_task(client.acquire(NAME, CALLER, duration=15))
+            await asyncio.sleep(OUTAGE_S)
+            cluster.heal()
+            lease = await waiting
+            assert caplog.text.count("the client keeps trying") == count
+
+    simulate(scenario)
+
+
+@each_route
 @pytest.mark.parametrize("slow", SLOW_MS)
 def test_client_of_a_slow_quorum_stays_and_sends_each_request_once(slow: str, route: str) -> None:
     counted = (wire.DeclareRequest, wire.AcquireRequest, wire.VerifyRequest, wire.ReleaseRequest, wire.GetRequest)

@@ -124,6 +124,7 @@ class Session:
         self.log_level = logging.INFO
         """The log level for connect and disconnect messages."""
         self._search_began: Instant | None = None
+        self._search_ended = clock()
         self._is_search_logged = False
         self._released: asyncio.Future[None] | None = None
         self._first: asyncio.Future[bool] | None = None
@@ -449,9 +450,13 @@ class Session:
         """
         if not self._links.is_searching:
             self._search_began = None
-            self._is_search_logged = False
+            self._search_ended = now
+            self._reasons.clear()
         elif self._search_began is None:
             self._search_began = now
+            # A new connection interrupts the search until its node turns out to be no better.
+            if elapsed_ms(self._search_ended, now) >= UNREACHABLE_S * 1000:
+                self._is_search_logged = False
         elif self._is_search_logged or elapsed_ms(self._search_began, now) < UNREACHABLE_S * 1000:
             return
         elif (self.core.is_ready or self._reasons) and (why := self.why_waiting()):
