@@ -1,4 +1,4 @@
-"""A request to step down reaches a holder whose own node is bad, whatever the duration of its lease."""
+"""Transfers and revocations reach a holder or a successor whose own node is bad, whatever the lease duration."""
 
 import asyncio
 import contextlib
@@ -64,4 +64,38 @@ def test_holder_is_asked_to_step_down_soon(hold: Any, fault: str, duration: str,
 def test_transfer_succeeds_if_all_parties_are_at_the_bad_node(fault: str, duration: str, successor: str) -> None:
     found = play(partial(transfer, lead, duration, successor, True), FAULTS[fault], REQUEST)
     assert found.result == (1, 2)
+    assert found.took_s <= HEALTHY_S + FAULTS[fault].delay_s
+
+
+@pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.parametrize("fault", ["killed", "frozen", "cut-off"])
+def test_named_successor_at_the_bad_node_gets_the_lease(fault: str, route: str) -> None:
+    async def transfer_to_second_candidate(scene: Scene) -> str:
+        scene.start(lead(scene, scene.other, LONG_LEASE))
+        await asyncio.sleep(QUEUE_S)
+        clients = {"bob": await scene.elsewhere(), "carol": await scene.connect()}
+        waiting = [scene.start(client.acquire(NAME, name, duration=LONG_LEASE)) for name, client in clients.items()]
+        await asyncio.sleep(HEALTHY_S)
+        scene.begin()
+        await scene.other.step_down(NAME, "carol")
+        done, _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+        return done.pop().result().identity
+
+    found = play(transfer_to_second_candidate, FAULTS[fault], REQUEST, route)
+    assert found.result == "carol"
+    assert found.took_s <= HEALTHY_S + FAULTS[fault].delay_s
+
+
+@pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.parametrize("fault", [name for name, fault in FAULTS.items() if REQUEST in fault.moments])
+def test_holder_of_a_permanent_lock_learns_of_a_revocation_soon(fault: str, route: str) -> None:
+    async def revoke(scene: Scene) -> bool:
+        lock = await (await scene.connect()).acquire(NAME, "alice", duration=NEVER)
+        await asyncio.sleep(QUEUE_S)
+        scene.begin()
+        await scene.other.revoke(NAME, lock.term)
+        return await lock.lost.wait()
+
+    found = play(revoke, FAULTS[fault], REQUEST, route)
+    assert found.result is True
     assert found.took_s <= HEALTHY_S + FAULTS[fault].delay_s

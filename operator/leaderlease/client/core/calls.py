@@ -1,7 +1,7 @@
 """Pure logic that decides when the calls of a session need another node (S17).
 
-A call is a request, a candidate, a watch, or a holder that waits for a request to step down. No call is ever sent on
-two connections at once: the session moves, and then repeats it. So there is no duplicate to cancel (S5).
+A call is a request, a candidate, a watch, or a holder that waits for a request to step down or a revocation. No call
+is ever sent on two connections at once: the session moves, and then repeats it. So no duplicate is cancelled (S5).
 
 Rule 1: a slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
         answers when a majority has answered it. One check serves all calls, and one is pending at a time.
@@ -63,6 +63,11 @@ class Calls:
         self.held.pop(call, None)
         self._unchecked.pop(call, None)
         self._unchecked[call] = (self._keepalives.last, now)
+
+    def keep(self, call: Call) -> None:
+        """Record that a call needs only the periodic checks from now on, until ``end``."""
+        self.end(call)
+        self.waiting[call] = None
 
     def end(self, call: Call) -> None:
         """Forget a call. Do nothing if it does not wait."""

@@ -108,7 +108,7 @@ class Campaign:
         early_step_down: The term and successor from a step-down request received before the grant was confirmed.
         may_be_granted: Whether a node may have granted the lease, or may yet grant it, without the client knowing.
         is_inherited: Whether another process previously held the lease under this nonce.
-        is_listening: Whether the holder waits for a request to step down, as a call waits for its answer.
+        is_listening: Whether the holder waits for a request to step down or a revocation, and so counts as a call.
         is_released: Whether the holder has released the lease.
         is_unready: Whether this candidate should be ranked behind all ready candidates.
         lock_delay_ms: The lock delay for the granted term, or None if the node did not report it.

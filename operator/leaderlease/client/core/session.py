@@ -565,10 +565,10 @@ class SessionCore(Exchange):
         return self.ask(message, now)
 
     def listen(self, campaign: Campaign) -> None:
-        """Check the node as for a call while a lease is held, so that a request to step down arrives soon (S17)."""
+        """Check the node as for a call while a lease is held, so that news for the holder arrives soon (S17)."""
         if campaign.phase is Phase.HELD:
             campaign.is_listening = True
-            self.calls.waiting.setdefault(campaign)
+            self.calls.keep(campaign)
 
     def confirm(self, campaign: Campaign) -> Confirmation:
         """Make a renewal due at once. ``Decided`` later reports whether a message from now on confirmed the lease.
@@ -779,7 +779,10 @@ class SessionCore(Exchange):
             self._decide(campaign)
 
     def _record_grant(self, campaign: Campaign) -> None:
-        if campaign.duration_ms is not None and campaign.belief is not None:
+        if campaign.duration_ms is None:
+            # Without a deadline, only a node can tell the holder that its lock has been revoked.
+            self.listen(campaign)
+        elif campaign.belief is not None:
             self.trust.won(campaign.belief.basis, is_first=not self._held)
             self._held[campaign.holder.nonce] = campaign
 

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from leaderlease.client.core.calls import PATIENCE_MIN_MS
+from leaderlease.client.core.calls import CHECK_PERIOD_MS, PATIENCE_MIN_MS
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import READINGS_MAX, Instant, Readings
 from leaderlease.client.core.events import Failure, Lapsed, Ready, Rejected, Replied, StepDown
@@ -190,17 +190,17 @@ def test_loss_notification_invalidates_lease_only_if_nonce_matches(world: World)
 def test_keepalive_period_is_a_third_of_the_shortest_duration(world: World) -> None:
     """Pending requests also affect the period, because a grant's validity starts at the last message sent.
 
-    Permanent locks do not affect the period.
+    A permanent lock needs only the checks of its node.
     """
     assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
     forever = world.hold(None)
-    assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
+    assert world.core.due_ms(world.now) == CHECK_PERIOD_MS
     assert forever.remaining_ms(world.now) == float("inf")
     campaign, _ = world.ask(600, holder=BOB)
     world.answer_keepalives(world.after(PATIENCE_MIN_MS))
     assert world.core.due_ms(world.now) == 200
     world.core.abandon(campaign, world.now)
-    assert world.core.due_ms(world.now) == IDLE_PERIOD_MS
+    assert world.core.due_ms(world.now) == CHECK_PERIOD_MS
 
 
 def test_candidate_leaves_an_older_node_if_keepalive_is_unanswered_for_one_period(world: World) -> None:

@@ -216,7 +216,7 @@ class ChosenValues:
     def term_of(self, name: str, nonce: str) -> int:
         """Return the recent term in which ``nonce`` held a lease, or 0 if this node knows none."""
         view = self.views.get(name)
-        known = () if view is None else (*(view.history or ()), view)
+        known: tuple[Transition | View, ...] = () if view is None else (*(view.history or ()), view)
         return next((one.term for one in known if one.holder is not None and one.holder.nonce == nonce), 0)
 
     def has_released(self, name: str, holder: Holder) -> bool:

@@ -6,7 +6,8 @@ Rule 2: a request is complete when it reaches a node that serves the holder. The
 Rule 3: members running older versions do not report which holders they serve. If such a member responds, the request is
         broadcast once to all members, as those versions expect.
 Rule 4: a queued successor must first respond to a probe (S13). A successor that is not queued on any node may be about
-        to request the lease, so its name is forwarded without a probe.
+        to request the lease, so its name is forwarded without a probe. If a member does not answer, the successor may
+        be queued there, and first gets the time to move.
 Rule 5: a request applies to a single term. If the request specifies no term, the first term that this node observes is
         used.
 Rule 6: a request with ``needs_successor`` is delivered only while a candidate can take over: it is queued, ready, and
@@ -28,6 +29,8 @@ from leaderlease.wire.session import Spec, StepDownRequested
 
 LOOK_AGAIN_MS: Final = 250
 """Delay between attempts to find the node that serves a holder."""
+MOVE_MAX_MS: Final = 1_600
+"""How long a candidate needs to leave a bad node: the period of its checks, and the time until one is late (S17)."""
 DELIVERY_MAX_MS: Final = 10_000
 """Timeout for delivering a step-down request, after which the outcome is reported as unknown."""
 
@@ -37,7 +40,7 @@ class _Request(NamedTuple):
     successor: str
     term: int
     needs_successor: bool
-    until_ms: int
+    began_ms: int
     on_end: OnEnd
     is_wanted: Callable[[], bool]
 
@@ -78,7 +81,7 @@ class Transfers:
             successor=successor,
             term=term,
             needs_successor=needs_successor,
-            until_ms=self._driver.ports.now_ms() + DELIVERY_MAX_MS,
+            began_ms=self._driver.ports.now_ms(),
             on_end=on_end,
             is_wanted=is_wanted,
         )
@@ -110,6 +113,9 @@ class Transfers:
                 self._presence.search(key, is_enough=is_able, on_end=partial(on_searched, term), identity=successor)
             elif reading.state is ReadState.UNAVAILABLE and (request.needs_successor or not self.serves(key)):
                 request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+            elif is_current and self._may_be_moving(request, reading):
+                again = partial(self._check_successor, request._replace(term=term))
+                self._driver.ports.call_later(LOOK_AGAIN_MS, again)
             elif request.needs_successor and is_current and not reading.is_vacant:
                 refuse("is not waiting for the lease")
             else:
@@ -125,8 +131,14 @@ class Transfers:
 
         self._reads.read(key, on_read, is_complete=True, identity=successor)
 
+    def _may_be_moving(self, request: _Request, reading: Reading) -> bool:
+        """Return whether the successor of a held lease may be on its way from a member that has not answered."""
+        is_early = self._driver.ports.now_ms() < request.began_ms + MOVE_MAX_MS
+        is_held = reading.state is not ReadState.UNAVAILABLE and not reading.is_vacant
+        return is_early and is_held and not self._driver.quorum.members <= reading.answered
+
     def _deliver(self, request: _Request) -> None:
-        name, successor, term, needs_successor, until_ms, on_end, is_wanted = request
+        name, successor, term, needs_successor, began_ms, on_end, is_wanted = request
         if not is_wanted():
             return
         driver = self._driver
@@ -152,7 +164,7 @@ class Transfers:
                 for member in reading.served_by or driver.quorum.members - {driver.member}:
                     driver.send(member, step_down)
                 on_end(value.term, "", "")
-            elif driver.ports.now_ms() < until_ms:
+            elif driver.ports.now_ms() < began_ms + DELIVERY_MAX_MS:
                 again = self._check_successor if needs_successor else self._deliver
                 driver.ports.call_later(LOOK_AGAIN_MS, lambda: again(request._replace(term=value.term)))
             else:

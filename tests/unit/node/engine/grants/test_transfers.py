@@ -1,5 +1,6 @@
 """Tests that step-down requests between nodes reach the intended holder and never a later one."""
 
+from leaderlease.node.engine.grants.transfers import MOVE_MAX_MS
 from leaderlease.paxos.messages import StepDown
 from leaderlease.wire.session import (
     Done,
@@ -102,7 +103,7 @@ def test_step_down_request_reaches_holder_that_is_switching_nodes() -> None:
     assert not operator.inbox
     again = cluster[3].client("alice, again")
     again.acquire(ALICE, held_term=1)
-    cluster.run(1_000)
+    cluster.run(MOVE_MAX_MS)  # bob is in no queue, and may have been at that node
     assert [asked.successor for asked in again.got(StepDownRequested)] == ["bob"]
     assert [done.term for done in operator.got(Done)] == [1]
 

@@ -316,7 +316,7 @@ def test_hung_member_delays_only_the_first_read_that_asks_all_members() -> None:
     cluster = Cluster()
     holding(cluster, member=2)
     cut(cluster, is_noticed=False)
-    assert ask(cluster, wire.StepDownRequest(1, NAME, "bob"), READ_TIMEOUT_MS, member=1) == [wire.Done(1, 1)]
+    assert ask(cluster, wire.StepDownRequest(1, NAME), READ_TIMEOUT_MS, member=1) == [wire.Done(1, 1)]
     assert ask(cluster, wire.StepDownRequest(1, NAME), member=1) == [wire.Done(1, 1)]
     assert not ask(cluster, wire.ListRequest(1), member=1)[0].is_stale
 
