@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from typing import Final
 
 import msgspec
 
@@ -10,6 +11,9 @@ from leaderlease.errors import LeaderLeaseError
 from leaderlease.wire.reasons import reason_at
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import Standing
+
+LATE_S: Final = 0.8
+"""How much longer a node may take to report its state if the others have a majority, unless ``--timeout`` is set."""
 
 
 class Seen(msgspec.Struct, frozen=True):
@@ -35,21 +39,32 @@ class Seen(msgspec.Struct, frozen=True):
 
 async def survey(connection: Connection) -> list[Seen]:
     """Query all endpoints concurrently, and return the results in endpoint order."""
-    asked = asyncio.gather(*(_ask_status(connection, endpoint) for endpoint in connection.endpoints))
-    answers, standings = await asyncio.gather(asked, ask_standings(connection, connection.timeout_s))
-    return [msgspec.structs.replace(one, standing=standing) for one, standing in zip(answers, standings, strict=True)]
+    endpoints = connection.endpoints
+    standings = [asyncio.create_task(_ask_standing(connection, one, connection.timeout_s)) for one in endpoints]
+    try:
+        answers = await asyncio.gather(*(_ask_status(connection, endpoint) for endpoint in endpoints))
+        has_majority = any(one.status is not None and one.status.is_quorum_available for one in answers)
+        await asyncio.wait(standings, timeout=LATE_S if has_majority and connection.is_timeout_default else None)
+        return [
+            msgspec.structs.replace(one, standing=standing.result() if standing.done() else None)
+            for one, standing in zip(answers, standings, strict=True)
+        ]
+    finally:
+        for standing in standings:
+            standing.cancel()
+        await asyncio.gather(*standings, return_exceptions=True)
 
 
 async def ask_standings(connection: Connection, timeout_s: float) -> list[Standing | None]:
     """Return each node's lifecycle state, such as voting or waiting, with None for nodes that do not respond."""
+    return await asyncio.gather(*(_ask_standing(connection, one, timeout_s) for one in connection.endpoints))
 
-    async def ask(endpoint: str) -> Standing | None:
-        try:
-            return await connection.standing(endpoint, timeout_s)
-        except LeaderLeaseError:
-            return None
 
-    return await asyncio.gather(*map(ask, connection.endpoints))
+async def _ask_standing(connection: Connection, endpoint: str, timeout_s: float) -> Standing | None:
+    try:
+        return await connection.standing(endpoint, timeout_s)
+    except LeaderLeaseError:
+        return None
 
 
 async def _ask_status(connection: Connection, endpoint: str) -> Seen:

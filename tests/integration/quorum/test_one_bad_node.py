@@ -1,5 +1,6 @@
 """Real programs whose first node is frozen or cut off. ``simulation/one_bad_node`` has every call and every fault."""
 
+import asyncio
 import itertools
 import subprocess
 from collections.abc import Iterator
@@ -9,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
+from leaderlease.cli.connection import Connection
+from leaderlease.cli.survey import survey
 from leaderlease.wire.spec import Spec
 from support.bad_node import CUT_OFF, FROZEN, BadNode, breakable
 from support.endpoints import LeaseEndpoints, code_of, declare
@@ -51,6 +54,30 @@ def test_commands_read_what_their_node_has_missed(bad: BadNode, other: blocking.
         succeed(f"leaderlease verify {name} {lease.term}", nodes)
         assert "alice" in succeed(f"leaderlease get {name}", nodes).out
         assert "alice" in succeed("leaderlease get", nodes).out
+
+
+@cut_off_in_ci
+def test_transfer_to_a_misspelt_name_keeps_the_leader(
+    bad: BadNode, other: blocking.Client, name: str, fault: str
+) -> None:
+    lease = other.acquire(name, "alice", duration=LONG_S)
+    with bad.failing(fault):
+        ran = type_in(f"leaderlease transfer {name} --to typo --wait 0 --endpoints {bad.quorum.endpoints_from(0)}")
+        assert (ran.code, "typo is not waiting" in ran.err) == (1, True), ran
+    assert not lease.step_down_requested.is_set()
+
+
+def test_status_names_the_node_that_is_cut_off(bad: BadNode) -> None:
+    with bad.failing(CUT_OFF):
+        line = f"{bad.quorum.endpoints[0]}: it cannot reach a majority"
+        until("status names the node", lambda: line in succeed("leaderlease status", bad.quorum.nodes).out)
+
+
+def test_status_does_not_wait_for_a_frozen_node_until_the_default_timeout(bad: BadNode) -> None:
+    connection = Connection(tuple(bad.quorum.endpoints), None, LONG_S, is_timeout_default=True)
+    with bad.failing(FROZEN):
+        seen = asyncio.run(asyncio.wait_for(survey(connection), PATIENCE_S))
+    assert [node.standing is not None for node in seen] == [False, True, True]
 
 
 @cut_off_in_ci
