@@ -17,10 +17,10 @@ from typing import Any
 from prometheus_client import generate_latest
 
 from leaderlease.client.core.clock import system_clock
+from leaderlease.controller.demand import pods_without_leader
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD
-from leaderlease.controller.leases.demand import pods_without_leader
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.metrics import Metrics
