@@ -262,7 +262,8 @@ class MemberJudge:
             return
         self.counts["elected where it asked before it held elsewhere"] += 1
         intent, what = running.attempt.intent, f"{value.nonce[:8]} for term {value.term} of {message.key}"
-        if isinstance(intent, Acquire) and intent.holder.nonce == value.nonce and intent.held_term:
+        is_own = isinstance(intent, Acquire) and intent.holder.nonce == value.nonce
+        if is_own and intent.held_term not in (0, value.term):
             self.violated(f"tokens: {node.name} proposes {what}, which continues term {intent.held_term} (H18)")
         term, heard_us = node.released.get((message.key, value.nonce), (0, 0))
         if term and heard_us < running.start_us and value.term <= term + REMEMBERED_TERMS:

@@ -75,6 +75,7 @@ FOUND = {
     "(rules/test_v.py::test_v3_member_gets_every_kind_of_register_that_it_has_missed)",
     699: "a late grant was confirmed under a ballot of an earlier epoch, although another member had a later holder "
     "(rules/test_k5.py::test_late_grant_of_an_earlier_epoch_is_not_used_beside_the_next_holder)",
+    389: "false alarm: a node renewed, under a new ballot, the term that it had won for a client that had left",
     30934270243: "false alarm: two members with restored disks used the number of an earlier renewal again",
     30934270441: "a frame with a damaged length swallowed a member's answers, which still counted as signs of life "
     "(node/test_connection.py::test_data_after_a_damaged_length_is_no_lasting_sign_of_life)",
