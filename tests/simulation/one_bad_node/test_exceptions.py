@@ -19,6 +19,8 @@ from simulation.one_bad_node.rows import ROWS
 from support.nodes import NAME
 from support.served import BALANCER, endpoint
 
+EPOCHS_KNOWN_S = 1.1
+"""The virtual time in which the members learn each other's epochs from pings."""
 CHANGE_S = 2.0
 CHANGES: dict[str, tuple[str, Callable[..., Awaitable[Any]], list[str]]] = {
     "Quorum.add": ("4", lambda quorum, **limit: quorum.add("4", **limit), ["1", "2", "3", "4"]),
@@ -63,7 +65,7 @@ async def change_members(call: str, scene: Scene) -> list[str]:
     learner, change, _ = CHANGES[call]
     if learner:
         scene.cluster.add_learner(4, learner)
-    await asyncio.sleep(1.1)  # the members learn each other's epochs from pings
+    await asyncio.sleep(EPOCHS_KNOWN_S)
 
     async def epoch() -> int:
         return max(node.membership.known.epoch for node in scene.cluster.nodes.values())
@@ -87,7 +89,7 @@ def test_change_of_members_ends_and_happens_at_most_once(call: str) -> None:
 
 def test_compaction_at_a_node_that_hangs_says_that_it_may_continue() -> None:
     async def compact(scene: Scene) -> str:
-        await asyncio.sleep(1.1)  # the members learn each other's epochs from pings
+        await asyncio.sleep(EPOCHS_KNOWN_S)
         with pytest.raises(OutcomeUnknown) as raised:
             await (await scene.ready()).quorum.compact()
         return str(raised.value)
