@@ -1539,6 +1539,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/part-of: leaderlease
     app.kubernetes.io/component: webhook
+  annotations:
+    admissions.enforcer/disabled: "true"
 webhooks:
   - name: inject.leaderlease.dev
     admissionReviewVersions: [v1]
@@ -1553,9 +1555,10 @@ webhooks:
     objectSelector:
       matchExpressions:
         - {key: leaderlease.dev/inject, operator: Exists}
+        - {key: leaderlease.dev/inject, operator: NotIn, values: ["false"]}
     namespaceSelector:
       matchExpressions:
-        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, leaderlease-system]}
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-public, kube-node-lease]}
     rules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}
       # Before the operator evicts a pod, it checks with a labelled dry run that the API server calls this webhook.

@@ -290,7 +290,7 @@ webhook:
   evictMissed: true
   # -- Seconds that the API server waits for an answer.
   timeoutSeconds: 5
-  # -- Namespaces whose pods are injected. Default: all except kube-system and the namespace of the release.
+  # -- Namespaces whose pods are injected. Default: all except kube-system, kube-public and kube-node-lease.
   namespaceSelector: {}
   # -- Additional annotations of the MutatingWebhookConfiguration.
   annotations: {}

@@ -21,13 +21,12 @@ metadata:
   name: {{ include "leaderlease.clusterName" . }}
   labels: {{- include "leaderlease.labels" . | nindent 4 }}
     app.kubernetes.io/component: webhook
-  {{- $annotations := deepCopy .Values.webhook.annotations }}
+  {{- /* Otherwise AKS edits each namespaceSelector, and the next upgrade with Helm 4 fails with a conflict. */}}
+  {{- $annotations := merge (deepCopy .Values.webhook.annotations) (dict "admissions.enforcer/disabled" "true") }}
   {{- if eq .Values.tls.mode "certManager" }}
   {{- $_ := set $annotations "cert-manager.io/inject-ca-from" (printf "%s/%s" .Release.Namespace $service) }}
   {{- end }}
-  {{- with $annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  annotations: {{- toYaml $annotations | nindent 4 }}
 webhooks:
   - name: inject.leaderlease.dev
     admissionReviewVersions: [v1]
@@ -42,12 +41,13 @@ webhooks:
     objectSelector:
       matchExpressions:
         - {key: leaderlease.dev/inject, operator: Exists}
+        - {key: leaderlease.dev/inject, operator: NotIn, values: ["false"]}
     namespaceSelector:
       {{- with .Values.webhook.namespaceSelector }}
       {{- toYaml . | nindent 6 }}
       {{- else }}
       matchExpressions:
-        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, {{ .Release.Namespace }}]}
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-public, kube-node-lease]}
       {{- end }}
     rules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced}

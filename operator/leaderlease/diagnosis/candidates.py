@@ -20,6 +20,8 @@ RESTART: Final = "and start again each candidate that has exited after a refusal
 """A sidecar repeats a refused request by itself, but ``leaderlease run`` and the SDK do not."""
 SIDECARS: Final = ("injected", "own")
 """The values of ``PodFacts.sidecar`` for a pod that has a sidecar."""
+EXCLUDED_BY_DEFAULT: Final = ("kube-system", "kube-public", "kube-node-lease")
+"""The namespaces that the chart's webhook skips, unless ``webhook.namespaceSelector`` is set."""
 
 
 def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
@@ -185,8 +187,15 @@ def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
             "Make sure that the pod template has the right label, then replace the pod",
             delete,
         )
+    if facts.is_excluded or (facts.is_excluded is None and facts.namespace in EXCLUDED_BY_DEFAULT):
+        excludes = "excludes" if facts.is_excluded else "by default excludes"
+        message = f"has the label but no sidecar, because the webhook {excludes} the namespace {facts.namespace}"
+        advice = "Admit the namespace in the chart's webhook.namespaceSelector, or use another namespace"
+        return Cause(causes.INJECTION_MISSED, message, advice)
     message = "has the label but no sidecar, because the webhook did not inject it when the pod was created"
-    advice = "Make sure that the pod template has the label and that the operator is running, then replace the pod"
+    admits = ", that webhook.namespaceSelector admits the namespace," if facts.is_excluded is None else ""
+    advice = f"Make sure that the pod template has the label{admits} and that the operator is running"
+    advice += ", then replace the pod"
     return Cause(causes.INJECTION_MISSED, message, advice, delete)
 
 

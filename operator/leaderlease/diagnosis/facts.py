@@ -182,6 +182,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         terms: The recent terms. Each source may know other parts of the same term.
         reported: The cause that the operator has written to the LeaderLease.
         has_resource: Whether the lease has a LeaderLease. None if that is unknown.
+        is_excluded: Whether the webhook's selector excludes the namespace. None if that is unknown.
         replacement: The seal, if the LeaderLease is known and has ``spec.replaces``.
         now_ms: The time on the wall clock, or 0 if it is unknown.
         is_kubectl: Whether the reader uses the kubectl plugin, rather than the ``leaderlease`` command.
@@ -203,6 +204,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     terms: tuple[Term, ...] = ()
     reported: Cause | None = None
     has_resource: bool | None = None
+    is_excluded: bool | None = None
     replacement: Replacement | None = None
     now_ms: int = 0
     is_kubectl: bool = False

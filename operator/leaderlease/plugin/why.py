@@ -12,13 +12,24 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.inquiry import ask_nodes
 from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, SEALED, TRUE, find
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.kube.resource import POD, SIDECAR, Json, LeaseSpec, Pod, declaration, lease_spec, pod_of
+from leaderlease.controller.kube.resource import (
+    POD,
+    SIDECAR,
+    Json,
+    LeaseSpec,
+    Pod,
+    Selector,
+    declaration,
+    lease_spec,
+    pod_of,
+)
 from leaderlease.controller.leases.facts import cause_in, pod_facts, replacement_of, terms_of, workload_facts
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import pods_to_ask
@@ -37,6 +48,7 @@ PROXY_TIMEOUT_S: Final = 3
 LOG_TIMEOUT_S: Final = 5
 LOG_LINES: Final = 200
 WORKLOADS: Final = "deployments.apps,statefulsets.apps,daemonsets.apps"
+WEBHOOK: Final = "inject.leaderlease.dev"
 FROM_STATUS: Final = "this answer relies on the LeaderLease's status, which is out of date while no operator runs"
 
 Connect = Callable[[str], AbstractAsyncContextManager[Connection]]
@@ -79,6 +91,7 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         terms=(*facts.terms, *_copied_terms(body, facts)),
         reported=_reported_cause(body),
         has_resource=None if isinstance(resources, Forbidden) else body is not None,
+        is_excluded=await _is_excluded(kubectl, namespace) if any(pod.sidecar == "wanted" for pod in pods) else None,
         replacement=replacement_of(body) if body is not None else None,
         now_ms=now_ms,
         is_kubectl=True,
@@ -107,6 +120,17 @@ async def _list(kubectl: Kubectl, namespace: str, resource: str) -> list[Json] |
     except Forbidden as error:
         return error
     return items
+
+
+async def _is_excluded(kubectl: Kubectl, namespace: str) -> bool | None:
+    """Return whether the webhooks of all installations skip the namespace, or None if the user may not read that."""
+    try:
+        configurations = (await kubectl.json("get", "mutatingwebhookconfigurations"))["items"]
+        labels = (await kubectl.json("get", "--", "namespace", namespace))["metadata"]["labels"]
+    except KubectlError:
+        return None
+    ours = [hook for one in configurations for hook in one.get("webhooks") or () if hook["name"] == WEBHOOK]
+    return bool(ours) and not any(msgspec.convert(hook["namespaceSelector"], Selector).matches(labels) for hook in ours)
 
 
 async def _from_nodes(connect: Connect, quorum: str, name: str) -> Facts:

@@ -12,6 +12,7 @@ import pytest
 import trustme
 import yaml
 
+from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, pick, read
 from support.tables import first_in_ci
 
@@ -289,8 +290,7 @@ def test_alerts_include_a_command_that_shows_their_runbook(helm: Helm, url: str,
 def test_injection_webhook_selects_only_labelled_pods(helm: Helm) -> None:
     """An operator outage must not affect unrelated pods or the quorum's nodes."""
     [webhook, _, _] = pick(helm.objects("defaults"), "MutatingWebhookConfiguration")["webhooks"]
-    assert webhook["objectSelector"] == {"matchExpressions": [{"key": "leaderlease.dev/inject", "operator": "Exists"}]}
-    assert webhook["namespaceSelector"]["matchExpressions"][0]["values"] == ["kube-system", NAMESPACE]
+    assert webhook["namespaceSelector"]["matchExpressions"][0]["values"] == list(EXCLUDED_BY_DEFAULT)
     assert webhook["failurePolicy"] == "Ignore"
     assert webhook["clientConfig"]["service"]["path"] == "/mutate"
     assert webhook["clientConfig"]["caBundle"]

@@ -301,7 +301,6 @@ SKIPPED = {
         with_template("labels: {leaderlease.dev/inject", "annotations: {leaderlease.dev/port"),
         "label",
     ),
-    "namespace": (workload(metadata="namespace: kube-system", spec=f"{{template: {TEMPLATE}}}"), "kube-system"),
     "label on the workload": (
         workload(metadata=f"labels: {{{LABEL}}}", spec=f"{{template: {BARE_TEMPLATE}}}"),
         "spec.template.metadata.labels",

@@ -22,7 +22,6 @@ from leaderlease.controller.injection.eviction_plan import (
     was_injected,
     workload_of,
 )
-from leaderlease.controller.injection.inject import NAMESPACES_NEVER
 from leaderlease.controller.injection.rehearsal import OF_ANOTHER, rehearse
 from leaderlease.controller.injection.warnings import pod_event
 from leaderlease.controller.kube.apiserver import Api
@@ -108,8 +107,8 @@ class Evictions:
             await asyncio.gather(*(self._advance(uid, workloads[uid]) for uid in {*workloads, *self._progress}))
 
     def _is_candidate(self, pod: Pod) -> bool:
-        """Return whether the pod is missing its sidecar, is eligible for injection, and requests an existing lease."""
-        if not is_missed(pod) or pod.namespace in (*NAMESPACES_NEVER, self._own_namespace):
+        """Return whether the pod is missing its sidecar, and requests an existing lease."""
+        if not is_missed(pod):
             return False
         return any(self._cache.lease((pod.namespace, name)) is not None for name in pod.injected)
 

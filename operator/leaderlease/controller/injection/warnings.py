@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final
 
 from leaderlease.controller.actions import Action, Post
-from leaderlease.controller.injection.inject import NAMESPACES_NEVER
 from leaderlease.controller.injection.parameters import PREFIX
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.resource import LABEL_INJECT, POD, Pod
+from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 
 GRACE_S: Final = 5.0
 TOLD_MAX: Final = 4_096
@@ -25,14 +25,13 @@ NAME_CHARS_MAX: Final = 200
 """Maximum length of the pod name within an Event name, which is limited to 253 characters."""
 
 
-def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_namespace: str, now: str) -> list[Post]:
+def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: str) -> list[Post]:
     """Return the warning Events to post for a pod, or an empty list if the pod has no injection problems.
 
     Args:
         pod: A pod that has not finished and is not terminating.
         existing: The names of the LeaderLeases in the pod's namespace.
         is_injecting: Whether this operator serves the webhook. If False, a missing sidecar is not reported.
-        own_namespace: The operator's namespace, which is excluded from injection.
         now: The current timestamp, with millisecond precision.
     """
     found = []
@@ -41,11 +40,11 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, own_nam
             why = f"it uses the host network; set the annotation {PREFIX}host-network: 'true' to inject it anyway"
         elif pod.sidecar == "windows":
             why = "the sidecar requires Linux"
-        elif pod.namespace in (*NAMESPACES_NEVER, own_namespace):
-            why = f"the webhook excludes namespace {pod.namespace}"
+        elif pod.namespace in EXCLUDED_BY_DEFAULT:
+            why = f"the webhook excludes namespace {pod.namespace}, unless webhook.namespaceSelector admits it"
         else:
             why = "the webhook was unavailable when the pod was created, or another webhook removed the sidecar"
-            why += "; delete the pod, so that its replacement gets one"
+            why += "; if webhook.namespaceSelector admits the namespace, delete the pod, so that it is replaced"
         note = f"the pod has the label {LABEL_INJECT} but no sidecar, so it can never lead: {why}"
         if pod.annotated_lease:
             note = (
@@ -84,7 +83,6 @@ class InjectionWarnings:
         cache: The cache of pods and LeaderLeases.
         apply: Executes actions.
         is_injecting: See :func:`plan_pod`.
-        own_namespace: See :func:`plan_pod`.
     """
 
     def __init__(
@@ -93,12 +91,10 @@ class InjectionWarnings:
         apply: Callable[[Sequence[Action]], Awaitable[None]],
         *,
         is_injecting: bool,
-        own_namespace: str,
     ) -> None:
         self._cache = cache
         self._apply = apply
         self._is_injecting = is_injecting
-        self._own_namespace = own_namespace
         self._told: set[str] = set()
 
     async def check(self, namespace: str, name: str, now: str) -> None:
@@ -111,9 +107,7 @@ class InjectionWarnings:
         if pod is None or pod.is_over or pod.is_terminating:
             return
         existing = [one for one in pod.injected if self._cache.lease((namespace, one)) is not None]
-        is_injecting = self._is_injecting
-        own = self._own_namespace
-        for post in plan_pod(pod, existing, is_injecting=is_injecting, own_namespace=own, now=now):
+        for post in plan_pod(pod, existing, is_injecting=self._is_injecting, now=now):
             told = post.body["metadata"]["name"]
             if told not in self._told:
                 await self._apply([post])

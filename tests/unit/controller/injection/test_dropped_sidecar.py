@@ -34,7 +34,7 @@ def told(body: Json) -> list[str]:
     """Return the notes of the InjectionMissed events planned for a running pod."""
     metadata = {"name": "billing-0", "namespace": "shop", "uid": "12345678-9", **body["metadata"]}
     pod = pod_of({**body, "metadata": metadata})
-    found = plan_pod(pod, ["billing"], is_injecting=True, own_namespace="system", now=NOW)
+    found = plan_pod(pod, ["billing"], is_injecting=True, now=NOW)
     return [post.body["note"] for post in found if post.body["reason"] == "InjectionMissed"]
 
 

@@ -241,6 +241,6 @@ def test_event_of_a_pod_without_its_endpoint_says_where_it_elects() -> None:
     body = controller()
     body["metadata"] |= {"name": "billing-0", "namespace": "kube-system", "uid": "0123456789"}
     now = "2030-01-01T00:00:00.000Z"
-    [post] = plan_pod(pod_of(body), ["billing"], is_injecting=True, own_namespace="leases", now=now)
+    [post] = plan_pod(pod_of(body), ["billing"], is_injecting=True, now=now)
     assert "elects at the API server" in post.body["note"]
     assert "excludes namespace kube-system" in post.body["note"]

@@ -16,7 +16,7 @@ def events(pod: Pod, *existing: str, namespace: str = "shop", is_injecting: bool
     """Return the reason and note of each Event planned for a pod."""
     pod = copy.deepcopy(pod)
     pod["metadata"] |= {"namespace": namespace, "name": "billing-0", "uid": "12345678-abc", "resourceVersion": "1"}
-    posts = plan_pod(pod_of(pod), existing, is_injecting=is_injecting, own_namespace="leaderlease-system", now=NOW)
+    posts = plan_pod(pod_of(pod), existing, is_injecting=is_injecting, now=NOW)
     for post in posts:
         regarding = post.body["regarding"]
         assert (regarding["apiVersion"], regarding["kind"], regarding["namespace"]) == ("v1", "Pod", namespace)
@@ -37,7 +37,7 @@ def test_labeled_pod_without_sidecar_gets_injection_missed_event() -> None:
     [
         (make("billing", {"hostNetwork": True}), "shop", "leaderlease.dev/host-network"),
         (make(), "kube-system", "kube-system"),
-        (make(), "leaderlease-system", "leaderlease-system"),
+        (make(), "shop", "webhook.namespaceSelector"),
     ],
 )
 def test_event_explains_why_pod_is_excluded_from_injection(pod: Pod, namespace: str, why: str) -> None:
