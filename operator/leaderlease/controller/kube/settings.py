@@ -1,10 +1,14 @@
 """The operator's configuration."""
 
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
 from leaderlease.controller.kube.resource import Json
+
+OWN_LEASE: Final = "operator"
+"""The lease in the operator's namespace that elects its active replica."""
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):

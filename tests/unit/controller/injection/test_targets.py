@@ -52,6 +52,17 @@ def test_webhook_skips_pods_of_another_installation(manager: Manager) -> None:
     assert find(manager, "not-there-yet").missing == ("not-there-yet",)
 
 
+def test_pod_in_the_operators_namespace_may_ask_for_any_lease_but_the_operators(manager: Manager) -> None:
+    """As its holder, the pod would stop the operator for all namespaces."""
+    assert find(manager, "operator").endpoints
+    manager.settings.namespace = "shop"
+    put(manager.cache, LEADER_QUORUM, "own", labels={"leaderlease.dev/operator": "shop"})
+    manager.links["own"] = manager.links["default"]
+    assert find(manager, "web", quorum="own").endpoints
+    with pytest.raises(ConfigError, match="shop/operator elects the operator"):
+        find(manager, "web.operator", quorum="own")
+
+
 def test_unknown_quorum_is_rejected_and_named_in_error(manager: Manager) -> None:
     with pytest.raises(ConfigError) as error:
         find(manager, "not-there-yet", quorum="nowhere")
