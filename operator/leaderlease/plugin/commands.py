@@ -1,4 +1,4 @@
-"""The commands of ``kubectl leaderlease``. Each finds the lease and its quorum, and calls the command of the CLI."""
+"""The commands of ``kubectl leaderlease``. Most find the lease and its quorum, and call the command of the CLI."""
 
 import asyncio
 import contextlib
@@ -17,9 +17,11 @@ from leaderlease.cli import ui as cli_ui
 from leaderlease.cli import why as cli_why
 from leaderlease.cli.confirm_locks import confirm_locks as cli_confirm_locks
 from leaderlease.cli.connection import Connection
+from leaderlease.cli.output import show
 from leaderlease.diagnosis.explanation import Explanation
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.plugin.access import connect
+from leaderlease.plugin.adopt import adopt_workload, manifest
 from leaderlease.plugin.advice import Adviser
 from leaderlease.plugin.kubectl import NAMESPACE_DEFAULT
 from leaderlease.plugin.quorums import DEFAULT, choose_quorum
@@ -216,6 +218,27 @@ def verify(settings: Settings, name: str, term: int) -> None:
     """
     name = asyncio.run(settings.lease(name))
     _call(leases.verify, name, name=name, term=term)
+
+
+@root.command(short_help="Print what moves a controller's election to the quorum.")
+@click.argument("workload")
+@shared_options
+@click.pass_obj
+def adopt(settings: Settings, workload: str) -> None:
+    """Find the Lease that WORKLOAD holds, and print the LeaderLease that replaces it. This changes nothing.
+
+    WORKLOAD is deploy/NAME, statefulset/NAME or daemonset/NAME. The output is valid for `kubectl apply -f -`, and its
+    comments have all steps in order. If the workload cannot move, the message says why, and the exit code is 1.
+
+    \b
+    kubectl leaderlease adopt deploy/my-controller -n shop
+    """
+    body, steps = asyncio.run(adopt_workload(settings, workload))
+    if settings.output in ("json", "name"):
+        click.echo(steps, err=True)
+        show(settings.output, body, "", ["{namespace}/{name}".format_map(body["metadata"])])
+    else:
+        click.echo(f"{steps}\n{manifest(body)}".encode())
 
 
 @root.group(short_help="Show the members, replace one, or compact the quorum.")

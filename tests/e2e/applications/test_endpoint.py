@@ -1,6 +1,7 @@
 """An unmodified kube-controller-manager moves its election to the quorum and back, in ordinary rolling updates."""
 
 from e2e.harness.stock import Start
+from support.documented import type_in
 
 STEADY_S = 6.0
 """Three renewals of the program."""
@@ -12,8 +13,8 @@ def test_stock_controller_rolls_in_writes_no_lease_and_rolls_back(manager: Start
     before = controller.writes(STEADY_S)
     assert before, "the audit log does not show the program's renewals"
 
-    controller.declare()
-    controller.roll_in()
+    type_in("\n".join(controller.adoption()))
+    controller.wait_rolled_out()
     inside = controller.leader(has_endpoint=True)
     controller.wait_reason("QuorumElects")
     assert controller.writes(STEADY_S) == []

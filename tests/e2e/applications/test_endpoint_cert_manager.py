@@ -1,7 +1,6 @@
 """cert-manager's unmodified controller, installed by its own chart, moves to the Lease endpoint and back."""
 
 import base64
-import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from cryptography import x509
 from e2e.harness import kube, stock
 from e2e.harness.pod_logs import following
 from e2e.harness.stock import Controller
+from support.documented import type_in
 from support.prerequisites import require
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
@@ -19,8 +19,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.alone]
 BUILT = kube.ROOT / "build" / "cert-manager-controller"
 NAME = "cert-manager"
 LEASE = "kube-system/cert-manager-controller"
-DURATION_S = 62
-"""The least that fits cert-manager's 60, 40 and 15 s."""
 STEADY_S = 65.0
 TEMPLATES = ("crd-*.yaml", "serviceaccount.yaml", "rbac.yaml", "deployment.yaml")
 """The controller needs neither cert-manager's webhook nor its CA injector."""
@@ -75,10 +73,10 @@ def test_cert_manager_issues_certificates(cert_manager: Controller) -> None:
     cert_manager.leader(has_endpoint=False)
     issue(cert_manager, "before")
 
-    cert_manager.declare(DURATION_S)
+    allow, apply, wait, *_ = cert_manager.adoption()
+    type_in(apply)
     cert_manager.wait_reason("NotAllowed")
-    allowed = [{"leaderLease": f"{cert_manager.namespace}/{NAME}", "lease": LEASE}]
-    kube.upgrade("--set-json", f"leaseEndpoint.allow={json.dumps(allowed)}")
+    type_in(f"{allow}\n{wait}")
     marks = cert_manager.marks()
     roll_out(cert_manager, podLabels=marks["labels"], podAnnotations=marks["annotations"])
     first = cert_manager.leader(has_endpoint=True)

@@ -11,11 +11,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from e2e.harness import audit, kube
+from e2e.harness import audit, kube, plugin
 from e2e.harness.pod_logs import Follower, process_in
 from e2e.harness.reigns import Reign
 from e2e.harness.turns import once
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, LABEL_SEALED
+from support.adoption import commands_in
 
 INJECT = "leaderlease.dev/inject"
 MANAGER = "kube-controller-manager"
@@ -94,6 +95,12 @@ class Controller:
         """Add the label and the annotation, and wait for the rolling update."""
         self.patch(template={"metadata": self.marks()})
         self.wait_rolled_out()
+
+    def adoption(self) -> list[str]:
+        """Return the commands that ``kubectl leaderlease adopt`` prints."""
+        ran = plugin.run("adopt", f"deploy/{self.name}", "-n", self.namespace)
+        assert ran.code == 0, ran.err
+        return commands_in(ran.out)
 
     def undo(self) -> None:
         """Return to the previous pod template, and wait for the rolling update."""
