@@ -29,6 +29,7 @@ spec:
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp, description: 'When this object was created.'}
         - {name: Reason, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Ready")].reason', description: 'Why it is ready or not.'}
         - {name: Quorum, type: string, priority: 1, jsonPath: .status.quorum.summary, description: 'Healthy nodes and all nodes of the quorum, for example 3/3.'}
+        - {name: Cause, type: string, jsonPath: .status.cause, description: 'Why nobody leads.'}
       schema:
         openAPIV3Schema:
           type: object
@@ -350,6 +351,7 @@ spec:
                     podName: {type: string, description: 'Name of the leader''s pod.'}
                     podUID: {type: string, description: 'UID of the leader''s pod.'}
                     nodeName: {type: string, description: 'Kubernetes node of the leader''s pod.'}
+                cause: {type: string, description: 'Why nobody leads, or why the leader is unknown, such as LabelTypo or NoMajority. The conditions have the details. Absent while there is a leader.'}
                 term: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Term of the latest grant, which is the fencing token. It never falls.'}
                 acquireTime: {type: string, format: date-time, description: 'Time of the grant. Absent while there is no holder.'}
                 transitions: {type: integer, format: int64, minimum: 0, description: 'Number of grants since this object was created.'}

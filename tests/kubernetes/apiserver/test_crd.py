@@ -309,7 +309,8 @@ def columns(api: ApiServer, path: str) -> list[tuple[str, int]]:
 def test_both_crds_have_the_expected_printer_columns(api: ApiServer, namespace: str) -> None:
     """Columns with priority 1 appear only with `kubectl get -o wide`."""
     assert columns(api, f"{GROUP}/namespaces/{namespace}/leaderleases") == [
-        *(("Name", 0), ("Holder", 0), ("Term", 0), ("Ready", 0), ("Since", 0), ("Age", 0), ("Reason", 1), ("Quorum", 1))
+        *(("Name", 0), ("Holder", 0), ("Term", 0), ("Ready", 0), ("Since", 0), ("Age", 0)),
+        *(("Reason", 1), ("Quorum", 1), ("Cause", 0)),
     ]
     assert columns(api, QUORUMS) == [
         *(("Name", 0), ("Healthy", 0), ("Can Lose", 0), ("Available", 0), ("Epoch", 0), ("Age", 0)),

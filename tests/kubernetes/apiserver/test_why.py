@@ -24,9 +24,9 @@ from leaderlease.controller.leases.facts import cause_in
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.plugin.kubectl import Kubectl
 from leaderlease.plugin.why import explain_in_cluster
-from support.apiserver import binary
+from support.apiserver import TABLE, binary
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, lease_path
-from support.mirror import World
+from support.mirror import GROUP, World
 from support.operators import Replica
 from support.prerequisites import require
 from support.program import free_ports
@@ -108,6 +108,8 @@ class Readers:
     def expect(self, reason: str, words: str) -> None:
         """Wait until the operator names a cause, and check that both users get it too."""
         until(f"the condition says {reason}", lambda: self.written()[0] == reason or print(self.written()))
+        table = self.app.api.request("GET", f"{GROUP}/namespaces/{self.app.world.namespace}/leaderleases", accept=TABLE)
+        assert table["rows"][0]["cells"][-1] == (None if reason == "Held" else reason), "the column CAUSE"
         assert words in self.written()[1]
         for answer in self.answers():
             assert (answer["reason"], words in answer["message"]) == (reason, True), answer

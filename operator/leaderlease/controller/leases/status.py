@@ -38,6 +38,7 @@ from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import vacant_condition
 from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.seals.pods import served_lease
+from leaderlease.diagnosis.causes import NOT_DECLARED
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
@@ -101,7 +102,20 @@ def _build_status(seen: Observed) -> Json:
         status["quorum"] = {**QuorumView(total=total).counts, "summary": f"0/{total}"}
     conditions = _build_conditions(seen, is_declared)
     status["conditions"] = merge(old.get("conditions") or [], conditions, generation, seen.now)
+    if cause := _cause(seen, status):
+        status["cause"] = cause
     return status
+
+
+def _cause(seen: Observed, status: Json) -> str:
+    """Return in one word why the status shows no leader, or an empty string if it shows one."""
+    elected = find(status, LEADER_ELECTED)
+    if elected["status"] == TRUE or ("holder" in status and not seen.is_quorum_available):
+        return ""
+    if seen.declared is None and find(status, READY)["reason"] == NOT_DECLARED:
+        return NOT_DECLARED
+    # The reason of this condition is coarse, but its message begins with the cause.
+    return str(elected["message"].partition(":")[0])
 
 
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
@@ -114,7 +128,7 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
     elif quorum.status != TRUE:
         ready = Condition(READY, quorum.status, quorum.reason, quorum.message)
     elif not is_declared:
-        ready = Condition(READY, FALSE, "NotDeclared", seen.declare_error or "the quorum has not stored this spec yet")
+        ready = Condition(READY, FALSE, NOT_DECLARED, seen.declare_error or "the quorum has not stored this spec yet")
     elif (traffic := failed_condition(filter(stops_traffic, seen.failures))) is not None:
         ready = Condition(READY, FALSE, WRITE_FAILED, traffic.message)
     elif elected.reason in ELECTS_ELSEWHERE:

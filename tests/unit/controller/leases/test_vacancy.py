@@ -12,6 +12,7 @@ from leaderlease.controller.kube.sidecar_container import SidecarContainer, read
 from leaderlease.controller.leases import survey
 from leaderlease.controller.leases.facts import cause_in, terms_of
 from leaderlease.controller.leases.observed import Observed
+from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, SidecarReport
@@ -27,6 +28,7 @@ def candidate(name: str = "billing-0", **changes: Any) -> Pod:
 
 def cause(seen: Observed) -> Cause:
     (message,) = (one["message"] for one in status(seen)["conditions"] if one["type"] == "LeaderElected")
+    assert status(seen)["cause"] == cause_in(message).reason
     return cause_in(message)
 
 
@@ -44,6 +46,21 @@ def cause(seen: Observed) -> Cause:
 def test_message_names_the_cause_and_the_reason_keeps_its_value(seen: Observed, reason: str, named: str) -> None:
     assert (condition(seen, "LeaderElected"), cause(seen).reason) == (("False", reason), named)
     assert plan(done(seen)) == []
+
+
+@pytest.mark.parametrize(
+    ("seen", "expected"),
+    [
+        (observed(held()), None),
+        (replace(done(observed(held())), is_history_known=False), None),
+        (replace(observed(held()), quorum=None), "QuorumNotFound"),
+        (replace(done(observed(held())), quorum=QuorumView(total=3)), "Unreachable"),
+        (replace(observed(), declared=None, declare_error="too many leases"), "NotDeclared"),
+        (observed(spec={"mode": "Paused"}), "Paused"),
+    ],
+)
+def test_status_has_a_cause_only_without_a_leader(seen: Observed, expected: str | None) -> None:
+    assert status(seen).get("cause") == expected
 
 
 def test_starting_sidecar_is_no_fault_before_it_was_asked() -> None:
