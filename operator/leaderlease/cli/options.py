@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from leaderlease.client.transport import pod_directory
 from leaderlease.client.transport.endpoints import ENDPOINTS_DEFAULT, ENDPOINTS_VARIABLE
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import read_token, shown_path
@@ -64,6 +65,19 @@ def _options() -> list[Callable[[Any], Any]]:
             help="File with a bearer token for nodes that require one; read for each connection.",
         ),
     ]
+
+
+def credentials_of(
+    *, cert: Path | None, key: Path | None, ca: Path | None, token_file: Path | None
+) -> tuple[Tls | None, str | Callable[[], str]]:
+    """Return the client's arguments ``tls`` and ``token``. The pod's directory supplies what the options omit.
+
+    Raises:
+        ConfigError: The options do not fit together, or the directory or the token cannot be read.
+    """
+    if token_file is None and cert is None:  # a certificate is an identity of its own
+        token_file = pod_directory.find(pod_directory.TOKEN)
+    return tls_paths(cert, key, ca or pod_directory.find(pod_directory.CA)), token_of(token_file)
 
 
 def tls_paths(cert: Path | None, key: Path | None, ca: Path | None) -> Tls | None:

@@ -16,11 +16,14 @@ import os
 import sys
 import threading
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from leaderlease.client import arguments
+from leaderlease.client.transport import pod_directory
 from leaderlease.errors import ConfigError
+from leaderlease.parsing.files import read_token
 from leaderlease.parsing.values import refuse_secret
 from leaderlease.wire.errand import STUCK_S, Errand
 
@@ -138,6 +141,20 @@ class Credentials:
         for errand in self._errands:
             errand.start()
         self.open()
+
+
+def pod_credentials() -> Credentials:
+    """Return the CA and the token in the pod's directory, as far as it has them.
+
+    Raises:
+        ConfigError: The directory or its CA is unusable.
+    """
+    ca = pod_directory.find(pod_directory.CA)
+    token = pod_directory.find(pod_directory.TOKEN)
+    return Credentials(
+        tls=(None, None, ca) if ca is not None else None,
+        token=partial(read_token, token, waits=False) if token is not None else None,
+    )
 
 
 def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":

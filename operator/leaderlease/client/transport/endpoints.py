@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from leaderlease.client.transport import pod_directory
 from leaderlease.errors import ConfigError
 from leaderlease.parsing import hosts
 from leaderlease.parsing.values import LIST_ITEMS_MAX, is_encodable, refuse, refuse_secret, split_list, split_phrases
@@ -42,13 +43,14 @@ def parse_endpoint(text: object, field: str = "endpoint") -> Endpoint:
 def parse_endpoints(endpoints: str | Sequence[str] | None) -> tuple[Endpoint, ...]:
     """Parse a list of endpoints from a sequence or a string.
 
-    If ``endpoints`` is None, ``LEADERLEASE_ENDPOINTS`` is used, falling back to 127.0.0.1:7400.
+    If ``endpoints`` is None, ``LEADERLEASE_ENDPOINTS`` is used, or else the pod's directory, or 127.0.0.1:7400.
 
     Raises:
         ConfigError: An endpoint is invalid, or the list is empty or has more than ``ENDPOINTS_MAX`` entries.
     """
     if endpoints is None:
-        endpoints = os.environ.get(ENDPOINTS_VARIABLE, "").strip() or ENDPOINTS_DEFAULT
+        own = os.environ.get(ENDPOINTS_VARIABLE, "").strip()
+        endpoints = own or pod_directory.read(pod_directory.ENDPOINTS) or ENDPOINTS_DEFAULT
     found = _split(endpoints) if isinstance(endpoints, str) else _items(endpoints)
     parsed = tuple(dict.fromkeys(map(parse_endpoint, found)))
     if not parsed:

@@ -1,0 +1,49 @@
+"""Reads the directory that injection mounts in a pod without a sidecar.
+
+Its files are only defaults. Injected variables could not be: they would override those of ``envFrom``.
+"""
+
+import os
+from pathlib import Path
+from typing import Final
+
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.files import read_text, shown_path
+
+VARIABLE: Final = "LEADERLEASE_POD_DIR"
+CA: Final = "ca.crt"
+TOKEN: Final = "token"
+ENDPOINTS: Final = "endpoints"
+POD_UID: Final = "pod-uid"
+NAMESPACE: Final = "namespace"
+LEASE: Final = "lease"
+FILE_BYTES_MAX: Final = 64 << 10
+
+
+def find(name: str) -> Path | None:
+    """Return the path of a file, or None if there is no such file or the variable is not set.
+
+    Raises:
+        ConfigError: The variable does not name a readable directory.
+    """
+    if not (text := os.environ.get(VARIABLE, "").strip()):
+        return None
+    directory = Path(text)
+    try:
+        return next((path.absolute() for path in directory.iterdir() if path.name == name), None)
+    except OSError as error:
+        reason = error.strerror
+    # Raise outside the except block: the original exception shows the value, which may be a token.
+    raise ConfigError(
+        f"{VARIABLE} {shown_path(directory, VARIABLE)}: {reason}; it must be a directory with {TOKEN} and {CA}"
+    )
+
+
+def read(name: str) -> str:
+    """Return the text of a file, or an empty string if :func:`find` finds none.
+
+    Raises:
+        ConfigError: The directory or the file cannot be read.
+    """
+    path = find(name)
+    return read_text(path, VARIABLE, FILE_BYTES_MAX).strip() if path is not None else ""
