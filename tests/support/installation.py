@@ -114,7 +114,9 @@ class Installation:
         self._mounts: dict[str, Volume] = {}
         home.mkdir(parents=True, exist_ok=True)
         self.hosts = home / "hosts"
-        self._wrap = [*in_mount_namespace(), "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts)]
+        script = 'mount --bind "$0" /etc/hosts && exec "$@"'
+        self.with_names = [*in_mount_namespace(), "sh", "-c", script, str(self.hosts)]
+        """The prefix that lets a command resolve the cluster's names."""
         nodes = pick(self._objects, "StatefulSet")
         self.nodes = [self._node(nodes, i) for i in range(nodes["spec"]["replicas"])]
         service = nodes["spec"]["serviceName"]
@@ -192,7 +194,7 @@ class Installation:
     # --- inside ----------------------------------------------------------------------------------------------
 
     def _command(self, arguments: list[str]) -> list[str]:
-        return [*self._wrap, sys.executable, "-m", "leaderlease", *arguments]
+        return [*self.with_names, sys.executable, "-m", "leaderlease", *arguments]
 
     def _container(self, workload: Mapping[str, Any], pod: str, address: str, paths: dict[str, str]) -> Process:
         spec = workload["spec"]["template"]["spec"]

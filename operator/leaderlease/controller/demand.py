@@ -11,7 +11,7 @@ from typing import Final
 from leaderlease.controller.kube.cache import Cache, Key
 from leaderlease.controller.kube.conditions import SEALED, find
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.kube.resource import LEADER_QUORUM
+from leaderlease.controller.kube.resource import DIRECT, LEADER_QUORUM, Pod
 from leaderlease.controller.leases.status import ELECTS_ELSEWHERE
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.quorums.own_quorum import is_of_another
@@ -27,7 +27,8 @@ def pods_without_leader(cache: Cache, links: Mapping[str, QuorumLink], own_names
     """
     pods = (pod for pod in cache.all_pods() if not (pod.is_over or pod.is_terminating))
     found = {}
-    for key, count in Counter((pod.namespace, name) for pod in pods for name in pod.injected).items():
+    asked = ((pod.namespace, name) for pod in pods for name in pod.injected if not _may_be_idle(cache, pod, name))
+    for key, count in Counter(asked).items():
         entry = cache.lease(key)
         if entry is None or entry.spec is None:
             found[key] = count
@@ -35,6 +36,12 @@ def pods_without_leader(cache: Cache, links: Mapping[str, QuorumLink], own_names
             leads_elsewhere = find(entry.body.get("status") or {}, SEALED).get("reason") in LEADS_ELSEWHERE
             found[key] = 0 if leads_elsewhere or _has_leader(links.get(entry.spec.quorum), "/".join(key)) else count
     return found
+
+
+def _may_be_idle(cache: Cache, pod: Pod, name: str) -> bool:
+    """Return whether a pod may take a lease only now and then. A sidecar always competes, but a program need not."""
+    entry = cache.lease((pod.namespace, name)) if pod.sidecar == DIRECT else None
+    return entry is not None and entry.spec is not None and entry.spec.ready_when == "Declared"
 
 
 def _has_leader(link: QuorumLink | None, name: str) -> bool:

@@ -20,6 +20,8 @@ RESTART: Final = "and start again each candidate that has exited after a refusal
 """A sidecar repeats a refused request by itself, but ``leaderlease run`` and the SDK do not."""
 SIDECARS: Final = ("injected", "own")
 """The values of ``PodFacts.sidecar`` for a pod that has a sidecar."""
+DIRECT: Final = "direct"
+"""Its value for an injected pod whose program connects to the nodes itself."""
 EXCLUDED_BY_DEFAULT: Final = ("kube-system", "kube-public", "kube-node-lease")
 """The namespaces that the chart's webhook skips, unless ``webhook.namespaceSelector`` is set."""
 
@@ -50,12 +52,12 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
 
 
 def pods_to_ask(facts: Facts) -> set[str]:
-    """Return the UIDs of the pods for which only their sidecar can say what they lack."""
+    """Return the UIDs of the pods for which only their sidecar, or else their program, can say what they lack."""
     return {pod.uid for pod in facts.pods or () if _needs_report(facts, pod)}
 
 
 def _needs_report(facts: Facts, pod: PodFacts) -> bool:
-    if not _has_sidecar(facts, pod):
+    if not _is_injected(facts, pod):
         return False
     lease = facts.lease
     if lease is not None and lease.holder is not None and lease.holder.pod_uid == pod.uid:
@@ -64,9 +66,9 @@ def _needs_report(facts: Facts, pod: PodFacts) -> bool:
     return not is_queued and _exclusion(facts, pod) is None
 
 
-def _has_sidecar(facts: Facts, pod: PodFacts) -> bool:
-    """Return whether a pod has a sidecar for this lease."""
-    return pod.sidecar in SIDECARS and facts.short_name in (pod.sidecar_leases or pod.leases)
+def _is_injected(facts: Facts, pod: PodFacts) -> bool:
+    """Return whether a pod has a sidecar for this lease, or the credentials to compete without one."""
+    return pod.sidecar in (*SIDECARS, DIRECT) and facts.short_name in (pod.sidecar_leases or pod.leases)
 
 
 def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
@@ -104,11 +106,13 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
         return (endpoints.left_behind(facts, pod) if is_plain else None) or mistake
     if (excluded := _exclusion(facts, pod)) is not None:
         return excluded
-    if not _has_sidecar(facts, pod):
+    if not _is_injected(facts, pod):
         missing = _missing_sidecar(facts, pod)
         return missing if pod.serves else replace(missing, message=missing.message + endpoints.at_the_api_server(facts))
     if (mismatch := endpoints.wrong_lease(facts, pod) or endpoints.without_endpoint(facts, pod)) is not None:
         return mismatch
+    if pod.sidecar == DIRECT:
+        return _direct_cause(facts, pod)
     if pod.not_running:
         describe = commands.kubectl(facts, "describe", "pod", pod.name)
         message = f"has a sidecar that is not running: {pod.not_running}"
@@ -125,6 +129,17 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
     if spec is not None and spec.mode != "Active":
         return Cause(spec.mode, "waits until the mode is Active")
     return endpoints.standby(facts, pod) or _without_obstacle(facts, pod)
+
+
+def _direct_cause(facts: Facts, pod: PodFacts) -> Cause:
+    """Return the state of a pod whose program connects to the nodes itself, and is not known to wait there."""
+    if pod.running_ms is None:
+        describe = commands.kubectl(facts, "describe", "pod", pod.name)
+        advice = "Read the state of the program's container"
+        return Cause(causes.PROGRAM_NOT_RUNNING, "has a program that is not running", advice, describe)
+    state = "only the nodes know whether it waits" if facts.applicants is None else "no node lists it as waiting"
+    log = commands.kubectl(facts, "logs", pod.name, "--all-containers", "--tail=20")
+    return Cause(causes.UNKNOWN, f"elects without a sidecar, and {state}", "Read the program's log", log)
 
 
 def _without_obstacle(facts: Facts, pod: PodFacts) -> Cause:
@@ -165,7 +180,8 @@ def _exclusion(facts: Facts, pod: PodFacts) -> Cause | None:
 
 def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
     if pod.sidecar == "windows":
-        advice = "Run this pod on Linux" if facts.replaces else "Use the SDK in this pod"
+        sdk = "Use the SDK in this pod, with the annotation leaderlease.dev/sidecar: 'false'"
+        advice = "Run this pod on Linux" if facts.replaces else sdk
         return Cause(causes.INJECTION_MISSED, "has no sidecar, because it runs on Windows", advice)
     if pod.sidecar == "host network":
         advice = "Set the annotation leaderlease.dev/host-network: 'true' in the pod template"
@@ -189,10 +205,10 @@ def _missing_sidecar(facts: Facts, pod: PodFacts) -> Cause:
         )
     if facts.is_excluded or (facts.is_excluded is None and facts.namespace in EXCLUDED_BY_DEFAULT):
         excludes = "excludes" if facts.is_excluded else "by default excludes"
-        message = f"has the label but no sidecar, because the webhook {excludes} the namespace {facts.namespace}"
+        message = f"has the label, but the webhook {excludes} the namespace {facts.namespace}"
         advice = "Admit the namespace in the chart's webhook.namespaceSelector, or use another namespace"
         return Cause(causes.INJECTION_MISSED, message, advice)
-    message = "has the label but no sidecar, because the webhook did not inject it when the pod was created"
+    message = "has the label, but the webhook did not inject it when the pod was created"
     admits = ", that webhook.namespaceSelector admits the namespace," if facts.is_excluded is None else ""
     advice = f"Make sure that the pod template has the label{admits} and that the operator is running"
     advice += ", then replace the pod"

@@ -136,7 +136,8 @@ def without_endpoint(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return the cause for a pod that is meant for a lease with ``replaces``, but has an ordinary sidecar."""
     if not facts.replaces or pod.serves:
         return None
-    message = f"has an ordinary sidecar instead of a Lease endpoint{at_the_api_server(facts)}"
+    has = "the annotation leaderlease.dev/sidecar" if pod.sidecar == "direct" else "an ordinary sidecar"
+    message = f"has {has} instead of a Lease endpoint{at_the_api_server(facts)}"
     advice = f"Set the annotation {ANNOTATION}: {facts.replaces} in the pod template"
     return Cause(causes.ENDPOINT_MISSING, message, advice, commands.edit_template(facts, pod))
 

@@ -115,7 +115,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
         workload: The object with its template, such as ``deployment/web``. May be empty.
         leases: The leases that its injection label and lease annotation name.
         annotated: The value of ``leaderlease.dev/inject`` among its annotations, where it has no effect.
-        sidecar: ``injected``, ``own``, ``off``, ``wanted``, ``host network`` or ``windows``.
+        sidecar: ``injected``, ``own``, ``direct``, ``off``, ``wanted``, ``host network`` or ``windows``.
         sidecar_leases: The leases in the arguments of its sidecar, which a later change of the label does not reach.
         is_selected: Whether ``candidates.podSelector`` matches it. None if the lease has no selector.
         not_running: Why its sidecar does not run, or an empty string.

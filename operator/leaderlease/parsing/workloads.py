@@ -213,16 +213,18 @@ def _coerce_types(spec: Any) -> None:
     """Coerce a pod spec's boolean and integer fields in place, for example ``n`` to false and ``8e1`` to 80."""
     fields = [(spec, "hostNetwork"), (spec, "terminationGracePeriodSeconds")]
     for key in ("containers", "initContainers"):
-        for container in _list(spec.get(key)):
-            fields += [(port, "containerPort") for port in _list(value_at(container, ("ports",)))]
+        for container in list_at(spec, (key,)):
+            fields += [(port, "containerPort") for port in list_at(container, ("ports",))]
     for owner, key in fields:
         if isinstance(owner, dict) and key in owner:
             value = owner[key].meaning if isinstance(owner[key], Verbatim) else owner[key]
             owner[key] = int(value) if isinstance(value, float) and value.is_integer() else value
 
 
-def _list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else []
+def list_at(value: Any, path: Path) -> list[Any]:
+    """Return the list at ``path``, or an empty list if there is anything else."""
+    found = value_at(value, path)
+    return found if isinstance(found, list) else []
 
 
 def _check_shape(value: Json, shape: type[_Object], path: Path) -> None:

@@ -20,6 +20,7 @@ from leaderlease.cli.inquiry import ask_nodes
 from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, SEALED, TRUE, find
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.resource import (
+    DIRECT,
     POD,
     SIDECAR,
     Json,
@@ -100,7 +101,7 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         notes=(*facts.notes, *unread, *_spec_notes(body)),
     )
     uids = pods_to_ask(facts)
-    if running := [pod for pod in pods if pod.uid in uids and not pod.container.not_running]:
+    if running := [pod for pod in pods if pod.uid in uids and pod.sidecar != DIRECT and not pod.container.not_running]:
         asking = _ask_sidecars(kubectl, short, running)
         (reports, notes), endpoints = await asyncio.gather(asking, _endpoints(kubectl, quorum))
         asked = pod_facts(pods, spec, reports, now_ms)

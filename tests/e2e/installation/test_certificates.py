@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
-from e2e.harness import kube
+from e2e.harness import kube, members
 from e2e.harness.journal import Line
 from e2e.harness.kube import App, Deploy
 from e2e.harness.reigns import boottime_ms
+from e2e.harness.work import example
 from support import aging
 
 CONDITION = "CertificateExpiresSoon"
@@ -19,6 +20,10 @@ LEFT_S = 150
 """The remaining certificate lifetime: long enough to observe the warning and renew."""
 HERE = ("-n", kube.NAMESPACE)
 CAS = ("secret/leaderlease-node-ca", "secret/leaderlease-webhook-ca")
+EXAMPLES = {"reports": "run.yaml", "invoices": "sdk.yaml"}
+"""The examples without a sidecar, by their lease."""
+KUBELET_S = 180.0
+"""The longest wait until the kubelet has updated a mounted file."""
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
@@ -153,3 +158,54 @@ def test_rotated_ca_certificates_survive_helm_rollback(deploy: Deploy) -> None:
     assert in_secrets() == replaced
     assert bundles() == {replaced["webhook-tls"]["ca.crt"]}
     assert_new_pod_joins(app, leader, began)
+
+
+def wait_until_mounted(space: str, *, cas: int) -> None:
+    """Wait until every pod of a namespace has the nodes' ``cas`` CAs in its directory."""
+    trusted = aging.entry(secret("node-tls"), "ca.crt").decode().strip()
+    assert trusted.count("BEGIN CERTIFICATE") == cas
+    show = ("python3", "-c", "import os; print(open(os.environ['LEADERLEASE_POD_DIR'] + '/ca.crt').read())")
+
+    def is_mounted() -> bool:
+        remount()
+        names = [pod["metadata"]["name"] for pod in kube.get("pods", "-n", space)]
+        return all(kube.kubectl("exec", name, "-n", space, "--", *show).strip() == trusted for name in names)
+
+    kube.until("the pods have the CAs of the nodes", is_mounted, KUBELET_S, poll_s=3)
+
+
+def reign(space: str, lease: str) -> tuple[str, int]:
+    """Return the pod that holds a lease, or an empty string, and the term."""
+    status = kube.get("ll", lease, "-n", space).get("status") or {}
+    return (status.get("holder") or {}).get("podName", ""), status.get("term", 0)
+
+
+@pytest.mark.usefixtures("restored")
+def test_examples_without_sidecar_keep_their_leases_through_a_replaced_ca(space: str) -> None:
+    """All nodes restart after the old CA is gone, so every running program needs a new connection."""
+    finish_replacement()  # a rotation started by another scenario would delay the new one
+    remount()
+    for lease, file in EXAMPLES.items():
+        kube.apply(*example(file, space))
+        kube.kubectl("rollout", "status", f"deployment/{lease}", "-n", space, "--timeout=120s")
+    kube.until("both have a leader", lambda: all(reign(space, lease)[0] for lease in EXAMPLES))
+    before = {lease: reign(space, lease) for lease in EXAMPLES}
+
+    old = secret("node-tls")["data"]["ca.crt"]
+    kube.kubectl("annotate", *CAS, *HERE, "--overwrite", f"leaderlease.dev/rotate={time.time()}")
+    run_job()
+    wait_until_mounted(space, cas=2)
+    finish_replacement()
+    assert secret("node-tls")["data"]["ca.crt"] != old
+    wait_until_mounted(space, cas=1)
+    nodes = set(members.pod_uids())
+    kube.kubectl("rollout", "restart", kube.QUORUM, *HERE)
+    kube.until("all nodes are new", lambda: nodes.isdisjoint(members.pod_uids()), kube.INSTALL_TIMEOUT_S, poll_s=1)
+    kube.settle()
+
+    for lease, (leader, term) in before.items():
+        [standby] = {pod["metadata"]["name"] for pod in kube.get("pods", "-n", space, "-l", f"app={lease}")} - {leader}
+        told = kube.kubectl("exec", standby, "-n", space, "--", "leaderlease", "why", f"{space}/{lease}", "-o", "json")
+        assert (json.loads(told)["holder"]["name"], json.loads(told)["term"]) == (leader, term)
+        kube.kubectl("delete", "pod", leader, "-n", space)
+        kube.until("the standby follows", lambda lease=lease, standby=standby: reign(space, lease)[0] == standby)

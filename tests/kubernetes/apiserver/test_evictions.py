@@ -254,3 +254,15 @@ def test_pod_without_its_lease_endpoint_is_evicted_only_if_its_replacement_can_l
     app.apply(leaseDuration="16s")
     until("the pod is evicted", lambda: "no Lease endpoint" in shop.notes("EvictedForInjection").get("right-a", ""))
     shop.wait_skipped("wrong-a", "could never lead")
+
+
+@pytest.mark.slow
+def test_pod_that_needs_no_sidecar_is_evicted_only_if_it_lacks_its_credentials(shop: Shop) -> None:
+    for name in ("web-1", "web-2"):
+        shop.create(name, sidecar="false")
+    shop.select()
+    shop.apply()
+    until("the first is evicted", lambda: shop.names() == {"web-2"})
+    shop.create("web-0", sidecar="false")
+    until("the second follows", lambda: "credentials" in shop.notes("EvictedForInjection").get("web-2", ""))
+    assert shop.names() == {"web-0"}

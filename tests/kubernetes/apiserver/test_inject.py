@@ -217,6 +217,18 @@ def test_injected_pod_passes_restricted_pod_security_level(api: ApiServer, shop:
     assert env["LEADERLEASE_URL"] == "http://127.0.0.1:4040"
 
 
+def test_pod_without_sidecar_gets_its_directory_once_and_a_role(api: ApiServer, shop: str) -> None:
+    declare(api, shop)
+    found = create(api, shop, pod(sidecar="false"))
+    assert "initContainers" not in found["spec"]
+    [app] = found["spec"]["containers"]
+    assert {"name": "LEADERLEASE_POD_DIR", "value": app["volumeMounts"][-1]["mountPath"]} in app["env"]
+    metadata = {"name": "again", **{part: found["metadata"][part] for part in ("labels", "annotations")}}
+    assert create(api, shop, {"metadata": metadata, "spec": found["spec"]})["spec"] == found["spec"]
+    path = f"/api/v1/namespaces/{shop}/pods/again"
+    until("it has a role", lambda: api.get(path)["metadata"]["labels"].get("leaderlease.dev/role") == "standby")
+
+
 def test_fixture_namespace_enforces_restricted_pod_security_level(api: ApiServer, shop: str) -> None:
     """Without enforcement, the tests that create injected pods in this namespace would not prove compliance."""
     body = pod()
@@ -252,6 +264,7 @@ def test_sidecar_can_be_configured_to_inherit_the_user_id_of_its_pod(api: ApiSer
     [
         (pod(port="http"), ("leaderlease.dev/port", "'http'", "65534")),
         (pod(""), ("leaderlease.dev/inject", "''")),
+        (pod(sidecar="false", port="5050"), ("leaderlease.dev/sidecar", "leaderlease.dev/port")),
         (pod(prot="1"), "leaderlease.dev/prot"),
         (pod(quorum="nowhere"), ("leaderlease.dev/quorum", "'nowhere'")),
     ],

@@ -20,6 +20,7 @@ import msgspec
 import pytest
 
 from leaderlease.cli.connection import Connection
+from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.leases.facts import cause_in
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.plugin.kubectl import Kubectl
@@ -28,6 +29,7 @@ from support.apiserver import TABLE, binary
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, lease_path
 from support.mirror import GROUP, World
 from support.operators import Replica
+from support.pods import INJECTION, make
 from support.prerequisites import require
 from support.program import free_ports
 from support.seals import MERGE, Migrating
@@ -221,3 +223,14 @@ def test_refusals_of_the_operator_are_explained(readers: Readers, operator: Repl
         until("the mirror exists", lambda: app.world.mirror("mirrored"))
         app.apply(replaces=replaces)
         readers.expect(reason, words)
+
+
+@pytest.mark.slow
+def test_pod_that_needs_no_sidecar_is_not_said_to_lack_one(readers: Readers, world: World, operator: Replica) -> None:
+    world.apply()
+    world.api.request(
+        "POST",
+        f"/api/v1/namespaces/{world.namespace}/pods",
+        inject(make("billing", {"serviceAccountName": "default"}, sidecar="false"), INJECTION),
+    )
+    readers.expect("ProgramNotRunning", "not running")

@@ -5,6 +5,9 @@ tests/kubernetes/certmanager runs cert-manager itself.
 """
 
 import base64
+import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,7 +19,7 @@ import yaml
 from support import messages as said
 from support.apiserver import ApiServer
 from support.helm import NAMESPACE, Helm, pick
-from support.injected import InjectedPod
+from support.injected import ExamplePod, InjectedPod
 from support.installation import Installation, can_have_hosts
 from support.issuer import Authority, secret
 from support.prerequisites import require
@@ -97,7 +100,7 @@ def account(api: ApiServer) -> None:
 def test_leader_keeps_its_term_during_ca_rotation(helm: Helm, api: ApiServer, tmp_path: Path, account: None) -> None:
     """The steps are: trust both CAs, reissue the certificates, and drop the old CA.
 
-    All nodes restart after the second and the third step.
+    All nodes restart after the second and the third step. The leaders are a sidecar and both examples without one.
     """
     site = Site(helm, api, tmp_path)
     with running(site):
@@ -105,20 +108,49 @@ def test_leader_keeps_its_term_during_ca_rotation(helm: Helm, api: ApiServer, tm
         body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderLease", "spec": spec}
         api.apply({**body, "metadata": {"name": "billing", "namespace": SPACE}}, LEASES)
         pod = InjectedPod(site.installation, site.hook.pem, SPACE, "billing-0")
+        examples = [
+            ExamplePod(site.installation, site.hook.pem, namespace=SPACE, file=file, timing=spec)
+            for file in ("run.yaml", "sdk.yaml")
+        ]
         try:
+            for one in examples:
+                start_example(api, one)
             pod.process.start()
             until(f"it leads: {pod.process.tail()}", lambda: pod.leader().get("is_leader"))
             until("told", lambda: (api.get(f"{LEASES}/billing").get("status") or {}).get("holder"))
             first = pod.leader()
-            replace_authority(site, pod)
+            replace_authority(site, pod, examples)
             after = pod.leader()
             assert (after["is_leader"], after["term"]) == (True, first["term"])
             status = api.get(f"{LEASES}/billing")["status"]
             assert (status["term"], status["transitions"]) == (first["term"], 1), "the lease was lost"
+            for one in examples:
+                assert_example_still_leads(site, one)
         finally:
-            pod.process.stop()
+            for each in (pod, *examples):
+                each.process.stop()
     for node in site.installation.nodes:
         assert "Traceback" not in node.log.read_text()
+
+
+def start_example(api: ApiServer, pod: ExamplePod) -> None:
+    """Start the program of an example, and wait until its pod is the leader."""
+    until("declared", lambda: (api.get(f"{LEASES}/{pod.name}").get("status") or {}).get("observedGeneration"))
+    pod.process.start()
+    until(f"{pod.name} leads", lambda: pod.field("metadata.labels['leaderlease.dev/role']") == "leader")
+
+
+def assert_example_still_leads(site: Site, pod: ExamplePod) -> None:
+    """Assert that an example has its first term, and can still reach the nodes to release it."""
+
+    def told() -> str:
+        command = [*site.installation.with_names, sys.executable, "-m", "leaderlease", "why", f"{SPACE}/{pod.name}"]
+        return subprocess.run(command, env=os.environ | pod.environ, capture_output=True, text=True, timeout=60).stdout
+
+    assert f"{pod.name} leads, term 1" in told()
+    assert pod.process.log.read_text().count("I lead") == 1
+    pod.process.stop()
+    assert "term 1 was released" in told()
 
 
 def test_quorum_status_warns_about_each_certificate_that_expires_soon(
@@ -146,7 +178,7 @@ def test_quorum_status_warns_about_each_certificate_that_expires_soon(
         until("only the nodes are named", lambda: "nodes" in warning() and "webhook" not in warning())
 
 
-def replace_authority(site: Site, pod: InjectedPod) -> None:
+def replace_authority(site: Site, pod: InjectedPod, examples: list[ExamplePod]) -> None:
     """Rotate the CA by following the steps in docs/certificates.md."""
     old, new = site.nodes, Authority("corporate nodes, the next ones")
     operator = site.installation.operator
@@ -156,10 +188,11 @@ def replace_authority(site: Site, pod: InjectedPod) -> None:
 
     def bring_to_pods(*trusted: Authority) -> None:
         pem = b"".join(one.pem for one in trusted).decode()
-        until("the operator has told the pod", lambda: pod.trusts() == pem)
+        until("the operator has told the pods", lambda: all(one.trusts() == pem for one in (pod, *examples)))
         until("none is behind", lambda: not is_behind())
         taken = pod.process.log.read_text().count(said.RENEWED)
-        pod.sync()
+        for one in (pod, *examples):
+            one.sync()
         until(
             "the sidecar trusts them",
             lambda: pod.process.log.read_text().count(said.RENEWED) > taken,

@@ -207,3 +207,17 @@ def test_annotation_for_a_lease_endpoint_under_a_misspelt_domain_gets_a_warning(
     code, out, err = run_inject(yaml.safe_dump(body))
     assert (code, "initContainers" in out) == (0, is_labelled)
     assert (key in err, "leaderlease.dev/lease-endpoint" in err) == (is_misspelt, is_misspelt)
+
+
+def test_cron_job_without_sidecar_is_injected_idempotently(run_inject: Cli) -> None:
+    body = workload("CronJob")
+    body["spec"]["jobTemplate"]["spec"]["template"] = make(sidecar="false")
+    code, out, err = run_inject(yaml.safe_dump(body))
+    assert (code, "LEADERLEASE_POD_DIR" in out, "initContainers" in out) == (0, True, False), err
+    assert run_inject(out)[1] == out
+
+
+def test_inject_warns_if_the_workload_declines_the_sidecar_instead_of_its_pod(run_inject: Cli) -> None:
+    body = workload("Deployment")
+    body["metadata"]["annotations"] = {"leaderlease.dev/sidecar": "false"}
+    names(run_inject(yaml.safe_dump(body))[2], "ordinary sidecar", "spec.template.metadata.annotations")

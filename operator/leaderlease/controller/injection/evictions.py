@@ -157,6 +157,8 @@ class Evictions:
             note = "the pod had no sidecar, so it could never lead: it was evicted, and its replacement gets one"
             if pod.annotated_lease:
                 note = "the pod had no Lease endpoint: it was evicted, and its replacement gets one"
+            elif pod.is_direct:
+                note = "the pod had no credentials for the nodes: it was evicted, and its replacement gets them"
             await self._post_event(pod, reason="EvictedForInjection", note=note, key="evicted")
             return
         self._progress[workload] = progress = postponed(progress, time.monotonic())
@@ -182,7 +184,7 @@ class Evictions:
     async def _report(self, workload: str, pod: Pod, obstacle: str) -> None:
         if self._reported.get(workload) != obstacle:
             self._reported[workload] = obstacle
-            note = f"the pod has no sidecar, but is not evicted: {obstacle}"
+            note = f"the pod has no {pod.addition}, but is not evicted: {obstacle}"
             await self._post_event(
                 pod, reason="EvictionSkipped", note=note, key=f"{zlib.crc32(obstacle.encode()):08x}.skipped"
             )

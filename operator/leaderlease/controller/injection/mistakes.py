@@ -56,6 +56,12 @@ def about_watched_port(spec: Json, key: str, port: int | None, ours: Collection[
         )
 
 
+def about_host_dns(spec: Json) -> Iterator[str]:
+    """Yield a warning if a pod on the host network uses the host's name servers."""
+    if spec.get("hostNetwork") and spec.get("dnsPolicy") not in ("ClusterFirstWithHostNet", "None"):
+        yield "on the host network, the names of the nodes may not resolve: set dnsPolicy: ClusterFirstWithHostNet"
+
+
 def about_default_container(pod: Json) -> Iterator[str]:
     """Yield a warning if the default-container annotation names a container that does not exist."""
     name = value_at(pod, ("metadata", "annotations", ANNOTATION_DEFAULT_CONTAINER))

@@ -15,7 +15,7 @@ from leaderlease.controller.actions import Action, Post
 from leaderlease.controller.injection.parameters import PREFIX
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import LABEL_INJECT, POD, Pod
+from leaderlease.controller.kube.resource import DIRECT, LABEL_INJECT, POD, Pod
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 
 GRACE_S: Final = 5.0
@@ -43,24 +43,24 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: st
         elif pod.namespace in EXCLUDED_BY_DEFAULT:
             why = f"the webhook excludes namespace {pod.namespace}, unless webhook.namespaceSelector admits it"
         else:
-            why = "the webhook was unavailable when the pod was created, or another webhook removed the sidecar"
+            why = f"the webhook was unavailable when the pod was created, or another webhook removed the {pod.addition}"
             why += "; if webhook.namespaceSelector admits the namespace, delete the pod, so that it is replaced"
-        note = f"the pod has the label {LABEL_INJECT} but no sidecar, so it can never lead: {why}"
+        note = f"the pod has the label {LABEL_INJECT} but no {pod.addition}, so it can never lead: {why}"
         if pod.annotated_lease:
             note = (
                 f"the pod has the label {LABEL_INJECT} but no Lease endpoint, so it elects at the API server, and "
                 f"cannot lead while the Lease is sealed: {why}"
             )
         found.append(pod_event(pod, reason="InjectionMissed", action="Inject", note=note, key="missed", now=now))
-    if pod.sidecar == "injected" and pod.warning:
+    if pod.sidecar in ("injected", DIRECT) and pod.warning:
         found.append(
             pod_event(pod, reason="InjectionWarning", action="Inject", note=pod.warning, key="warning", now=now)
         )
-    missing = sorted(pod.injected - set(existing)) if pod.sidecar in ("injected", "own") else []
+    missing = sorted(pod.injected - set(existing)) if pod.sidecar in ("injected", "own", DIRECT) else []
     if missing:
         names = ", ".join(f"{pod.namespace}/{name}" for name in missing)
         note = (
-            f"the pod asks for {names}: this LeaderLease does not exist, so the pod waits; create it, or correct "
+            f"the pod asks for {names}: this LeaderLease does not exist, so the pod cannot lead; create it, or correct "
             "the label"
         )
         found.append(

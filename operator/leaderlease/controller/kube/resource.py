@@ -7,10 +7,12 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.client.transport import pod_directory
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, FINALIZER_UNSEAL
 from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
 from leaderlease.parsing.times import parse_duration
 from leaderlease.parsing.values import SWITCHES, split_list
+from leaderlease.parsing.workloads import list_at, value_at
 from leaderlease.paxos.lease import DURATION_MAX_MS
 from leaderlease.wire.pems import certificates_in
 from leaderlease.wire.session import Spec
@@ -35,6 +37,11 @@ ANNOTATION_LEASES: Final = f"{GROUP}/lease"
 """The pod annotation for a comma-separated list of leases that do not fit in the 63-character injection label."""
 ANNOTATION_STATUS: Final = f"{GROUP}/status"
 INJECTED: Final = "injected"
+ANNOTATION_SIDECAR: Final = f"{GROUP}/sidecar"
+"""If this pod annotation is ``false``, the application connects to the nodes itself, with the SDK or ``run``."""
+DIRECT: Final = "direct"
+"""The injection state of such a pod once it has its credentials."""
+VOLUME_IDENTITY: Final = "leaderlease-identity"
 ANNOTATION_CA: Final = f"{GROUP}/ca"
 """The pod annotation that holds the sidecar's PEM-encoded CA bundle, which is mounted through the downward API."""
 ANNOTATION_WARNING: Final = f"{GROUP}/warning"
@@ -123,7 +130,8 @@ class Pod(msgspec.Struct, frozen=True):
         ips: All of the pod's IP addresses, starting with ``ip``.
         keeps: Whether the pod keeps its lease while it is not ready.
         account: The pod's ServiceAccount name.
-        drains: Whether the sidecar runs with ``--drain``.
+        drains: Whether it releases its lease itself when it is deleted: its sidecar runs with ``--drain``, or it needs
+            no sidecar. A request to step down would give the command of ``run`` a second SIGTERM.
         has_exited: Whether the application container has exited and has not restarted yet.
         restarts: The application container's restart count.
         probe_period_s: How long the pod's probes may take to detect that it has started.
@@ -133,6 +141,7 @@ class Pod(msgspec.Struct, frozen=True):
         workload: The object with the pod's template, such as ``deployment/web``, if that template can be edited.
         annotated_lease: The Lease that its annotation asks an endpoint for.
         running_since: The latest start of its sidecar or application, or empty while the application is not running.
+        is_direct: Whether it asks for credentials instead of a sidecar.
     """
 
     namespace: str
@@ -162,6 +171,7 @@ class Pod(msgspec.Struct, frozen=True):
     is_pending: bool = False
     annotated_lease: str = ""
     running_since: str = ""
+    is_direct: bool = False
 
     def address(self, family: str) -> str:
         """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
@@ -171,6 +181,11 @@ class Pod(msgspec.Struct, frozen=True):
     def is_last(self) -> bool:
         """Whether the pod has the lowest priority in elections because it is unready or terminating."""
         return not (self.keeps or self.is_over) and (self.is_terminating or not self.is_ready)
+
+    @property
+    def addition(self) -> str:
+        """What injection adds to the pod, for messages."""
+        return "credentials" if self.is_direct else "sidecar"
 
     @property
     def role(self) -> str:
@@ -191,6 +206,21 @@ def _is_annotation_true(metadata: Mapping[str, Any], annotation: str) -> bool:
     return SWITCHES.get((metadata.get("annotations") or {}).get(annotation, "").strip().lower(), False)
 
 
+def _declines_sidecar(metadata: Mapping[str, Any]) -> bool:
+    return SWITCHES.get((metadata.get("annotations") or {}).get(ANNOTATION_SIDECAR, "").strip().lower()) is False
+
+
+def _has_pod_directory(spec: Mapping[str, Any]) -> bool:
+    """Return whether a pod was injected without a sidecar. Unlike annotations, its volumes cannot be edited."""
+    return any(
+        value_at(item, ("path",)) == pod_directory.POD_UID
+        for volume in spec.get("volumes") or ()
+        if volume.get("name") == VOLUME_IDENTITY
+        for source in list_at(volume, ("projected", "sources"))
+        for item in list_at(source, ("downwardAPI", "items"))
+    )
+
+
 def containers_of(spec: Mapping[str, Any]) -> list[Json]:
     """Return a pod's init containers, followed by its regular containers."""
     return [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
@@ -200,8 +230,8 @@ def sidecar_state(pod: Mapping[str, Any]) -> str:
     """Return a pod's sidecar injection state.
 
     For a pod with a sidecar container, the state is ``injected``, or ``own`` if the pod defined the container itself.
-    For any other pod, the state is ``off`` (not requested), ``host network`` or ``windows`` (excluded), or ``wanted``
-    (requested but missing).
+    For any other pod, the state is ``direct`` (injected without a sidecar), ``off`` (not requested), ``host network``
+    or ``windows`` (excluded), or ``wanted`` (requested but missing).
 
     The status annotation alone does not prove injection, because it may have been copied, or another webhook may have
     removed the container.
@@ -209,9 +239,17 @@ def sidecar_state(pod: Mapping[str, Any]) -> str:
     metadata = pod.get("metadata") or {}
     spec = pod.get("spec") or {}
     annotations = metadata.get("annotations") or {}
-    if any(container.get("name") == SIDECAR for container in containers_of(spec)):
-        return "injected" if annotations.get(ANNOTATION_STATUS) == INJECTED else "own"
-    if (metadata.get("labels") or {}).get(LABEL_INJECT, "false") == "false":
+    has_sidecar = any(container.get("name") == SIDECAR for container in containers_of(spec))
+    is_labelled = (metadata.get("labels") or {}).get(LABEL_INJECT, "false") != "false"
+    if has_sidecar and annotations.get(ANNOTATION_STATUS) == INJECTED:
+        return INJECTED
+    if _has_pod_directory(spec):
+        return DIRECT
+    if is_labelled and _declines_sidecar(metadata):
+        return "wanted"  # the exclusions below concern only a sidecar
+    if has_sidecar:
+        return "own"
+    if not is_labelled:
         return "off"
     if spec.get("hostNetwork") and not _is_annotation_true(metadata, ANNOTATION_HOST_NETWORK):
         return "host network"
@@ -262,7 +300,7 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         ips=tuple(one["ip"] for one in status.get("podIPs") or () if one.get("ip")),
         keeps=_is_annotation_true(metadata, ANNOTATION_KEEP),
         account=spec.get("serviceAccountName") or "",
-        drains=any(map(_is_draining_sidecar, containers)),
+        drains=_has_pod_directory(spec) or any(map(_is_draining_sidecar, containers)),
         has_exited=_has_exited(application),
         restarts=application.get("restartCount", 0),
         probe_period_s=max(map(_probe_period_s, containers), default=0),
@@ -272,6 +310,7 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         is_pending=status.get("phase") == "Pending",
         annotated_lease=(metadata.get("annotations") or {}).get(ANNOTATION_ENDPOINT, ""),
         running_since=_running_since(status, name),
+        is_direct=_declines_sidecar(metadata),
     )
 
 

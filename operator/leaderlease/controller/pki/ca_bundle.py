@@ -1,6 +1,6 @@
 """Distributes renewed CA certificates to running pods, which would otherwise keep their original CA bundle.
 
-Rule 1: an injected pod trusts exactly the CAs that this operator trusts. Every sidecar therefore trusts both CAs during
+Rule 1: an injected pod trusts exactly the CAs that this operator trusts. It therefore trusts both CAs during
         a rotation, and only the new CA afterwards.
 Rule 2: a pod is skipped if it uses none of this operator's LeaderLeases, or if it was injected without TLS.
 Rule 3: if the CA file cannot be read, pods keep their current bundle. The error is logged once each time the file
@@ -16,7 +16,14 @@ from typing import Final
 
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import ANNOTATION_CA, INJECTED, LEADER_QUORUM, Pod, certificates_digest
+from leaderlease.controller.kube.resource import (
+    ANNOTATION_CA,
+    DIRECT,
+    INJECTED,
+    LEADER_QUORUM,
+    Pod,
+    certificates_digest,
+)
 from leaderlease.controller.quorums.own_quorum import is_of_another
 from leaderlease.errors import ConfigError
 from leaderlease.wire import tls
@@ -47,7 +54,7 @@ def read_ca_bundle(path: Path) -> str:
 
 def plan_ca_bundle(pod: Pod, pem: str, *, is_ours: bool) -> list[Action]:
     """Return the actions needed, if any, to update a pod's CA bundle to ``pem`` (rules 1 and 2)."""
-    is_changing = pod.sidecar == INJECTED and not pod.is_over and not pod.is_terminating
+    is_changing = pod.sidecar in (INJECTED, DIRECT) and not pod.is_over and not pod.is_terminating
     if not is_ours or not is_changing or not pod.ca_digest or pod.ca_digest == certificates_digest(pem):
         return []
     return [Annotate(pod, ANNOTATION_CA, pem)]

@@ -110,3 +110,9 @@ def test_endpoint_is_warned_about_a_leaderlease_that_keeps_it_from_leading(manag
     manager.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {"replaces": "shop/old"}, "status": status})
     (duration,) = find(manager, "replacing", lease_endpoint="shop/old").warnings
     assert "at least 16s" in duration
+
+
+def test_pod_without_sidecar_is_refused_for_a_lease_that_needs_an_endpoint(manager: Manager) -> None:
+    put(manager.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old")
+    with pytest.raises(ConfigError, match=r"leaderlease\.dev/sidecar with leaderlease\.dev/lease-endpoint"):
+        find(manager, "replacing", sidecar="false")

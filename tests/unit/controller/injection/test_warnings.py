@@ -57,3 +57,11 @@ def test_event_lists_the_leases_that_a_pod_requests_but_that_do_not_exist() -> N
 
 def test_pod_that_does_not_request_injection_gets_no_event() -> None:
     assert events(make(None)) == events(make("false")) == []
+
+
+def test_pod_that_needs_no_sidecar_gets_only_the_events_that_apply() -> None:
+    pod = make(sidecar="false")
+    [(reason, note)] = events(pod, "billing")
+    assert (reason, "sidecar" in note) == ("InjectionMissed", False)
+    assert events(inject(pod, INJECTION), "billing") == []
+    assert [reason for reason, _ in events(inject(pod, INJECTION))] == ["LeaseNotFound"]
