@@ -30,6 +30,7 @@ from leaderlease.http.messages import (
     Stream,
     error_response,
 )
+from leaderlease.listening import bind_address
 
 HEADER_BYTES_MAX: Final = 64 << 10
 """Maximum size of the request line and headers, with room for the cookies and tokens that browsers and proxies add."""
@@ -82,13 +83,13 @@ class Server:
         self._sweeper: asyncio.TimerHandle | None = None
 
     async def listen(self, host: str, port: int) -> int:
-        """Start listening, and return the port. An empty host means all addresses.
+        """Start listening, and return the port. An empty host or ``::`` means all addresses.
 
         Raises:
             OSError: The address cannot be used.
         """
         loop = asyncio.get_running_loop()
-        server = await loop.create_server(lambda: _Connection(self, loop), host or None, port)
+        server = await loop.create_server(lambda: _Connection(self, loop), *bind_address(host, port))
         self._servers.append(server)
         if self._sweeper is None:
             self._sweeper = loop.call_later(SWEEP_S, self._sweep)

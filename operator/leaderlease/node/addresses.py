@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Final
 
 from leaderlease.backoff import doubled, jittered
-from leaderlease.parsing.hosts import is_loopback, parse_listen
+from leaderlease.parsing.hosts import is_loopback, is_unspecified, parse_listen
 from leaderlease.wire.session.members import MemberEndpoint
 
 BACKOFF_FIRST_S: Final = 0.05
@@ -56,9 +56,9 @@ def own_endpoint(member: str, *, listen_client: str, peer_address: str, bound_po
     """
     host, port = parse_listen(listen_client, "--listen-client")
     peer_host = peer_address.strip().rpartition(":")[0].strip("[]")
-    host = peer_host if _is_unspecified(host) else host
+    host = peer_host if is_unspecified(host) else host
     port = port or bound_port
-    if not port or _is_unspecified(host):
+    if not port or is_unspecified(host):
         return MemberEndpoint(member)
     return MemberEndpoint(member, f"[{host}]:{port}" if ":" in host else f"{host}:{port}", peer_host)
 
@@ -66,7 +66,7 @@ def own_endpoint(member: str, *, listen_client: str, peer_address: str, bound_po
 def own_names(*addresses: str) -> list[str]:
     """Return the hosts in the given ``host:port`` addresses that are DNS names rather than IP addresses."""
     hosts = [address.strip().rpartition(":")[0].strip("[]") for address in addresses]
-    return [host for host in hosts if host and not _is_address(host)]
+    return [host for host in hosts if host not in ("", "*") and not _is_address(host)]
 
 
 def endpoint_for_remote(endpoint: MemberEndpoint, *, is_local: bool) -> MemberEndpoint:
@@ -80,10 +80,3 @@ def _is_address(host: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-def _is_unspecified(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_unspecified
-    except ValueError:
-        return not host

@@ -5,6 +5,7 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.listening import bind_address
 from leaderlease.node.addresses import own_names
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.connection import HELLO_TIMEOUT_S
@@ -114,8 +115,7 @@ async def _listen(
     try:
         return await asyncio.get_running_loop().create_server(
             accept,
-            host,
-            port,
+            *bind_address(host, port),
             start_serving=is_serving,
             ssl=tls,
             ssl_handshake_timeout=limit_s,

@@ -101,6 +101,14 @@ def is_loopback(address: str) -> bool:
         return host == "localhost"
 
 
+def is_unspecified(host: str) -> bool:
+    """Return whether a host is empty, ``0.0.0.0`` or ``::``, and so names no particular address."""
+    try:
+        return ipaddress.ip_address(host).is_unspecified
+    except ValueError:
+        return not host
+
+
 def is_port(text: str) -> bool:
     """Return whether ``text`` is a port number. 0 counts as one."""
     return text.isascii() and text.isdigit() and len(text) <= 5 and int(text) <= PORT_MAX

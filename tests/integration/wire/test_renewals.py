@@ -152,7 +152,7 @@ async def test_node_rejects_a_renewed_certificate_that_lacks_a_required_key_usag
 
 
 def test_list_of_node_hostnames_excludes_ip_addresses_and_empty_hosts() -> None:
-    assert own_names("a.test:1", ":2", "[::]:3", "10.0.0.1:4") == ["a.test"]
+    assert own_names("a.test:1", ":2", "*:2", "[::]:3", "10.0.0.1:4") == ["a.test"]
 
 
 @pytest.mark.slow
