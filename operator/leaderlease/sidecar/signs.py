@@ -5,11 +5,15 @@ Rule 1: the port's state is read from the kernel's table of listening sockets. N
 Rule 2: the file lock is reported as free only while the sidecar holds it exclusively. A restarted application therefore
         acquires the lock only after the old term is over, and never observes that term.
 Rule 3: system calls run in background threads, because a file system can hang.
+Rule 4: Linux lists listeners first, so a check begins with the top of each table. Only a search of the whole tables
+        shows that a port is closed: gVisor lists sockets in any order, and Linux skips a listener if an earlier one
+        closes during the read.
 """
 
 import asyncio
 import contextlib
 import fcntl
+import itertools
 import logging
 import os
 from collections.abc import Awaitable, Callable
@@ -23,10 +27,12 @@ from leaderlease.parsing.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 
 POLL_S: Final = 0.2
 """Polling interval for the application's port, the lock file (while it is unlocked) and the ``terminating`` file."""
+POLLS_PER_WHOLE_SEARCH: Final = 5
+"""While the port stays closed, only one of this many polls reads the whole tables, which can be long."""
 TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 LISTEN: Final = b"0A"
 READ_BYTES: Final = 128
-"""Buffer size for reading ``/proc/net/tcp``, deliberately shorter than one line.
+"""Buffer size for reading the top of ``/proc/net/tcp``, deliberately shorter than one line.
 
 A larger read would make the kernel also scan the connections of the entire host.
 """
@@ -40,32 +46,34 @@ def is_listening(port: int) -> bool:
     Raises:
         OSError: ``/proc/net/tcp`` cannot be read.
     """
+    return _search(port, is_whole=False) or _search(port, is_whole=True)
+
+
+def _search(port: int, *, is_whole: bool) -> bool:
+    """Look for a listener in the whole tables, or only up to the first connection in each (rule 4)."""
     suffix = b":%04X" % port
-    if _has_listener(TABLES[0], suffix):
+    if _has_listener(TABLES[0], suffix, is_whole=is_whole):
         return True
     with contextlib.suppress(FileNotFoundError):  # A kernel without IPv6.
-        return _has_listener(TABLES[1], suffix)
+        return _has_listener(TABLES[1], suffix, is_whole=is_whole)
     return False
 
 
-def _has_listener(table: Path, suffix: bytes) -> bool:
-    with table.open("rb", buffering=READ_BYTES) as lines:
+def _has_listener(table: Path, suffix: bytes, *, is_whole: bool) -> bool:
+    with table.open("rb", buffering=-1 if is_whole else READ_BYTES) as lines:
         next(lines, None)
         for line in lines:
             _, local, _, state, *_ = line.split(None, 4)
-            if state != LISTEN:
-                # Listeners come first.
-                return False
-            if local.endswith(suffix):
+            if state == LISTEN and local.endswith(suffix):
                 return True
+            if state != LISTEN and not is_whole:
+                return False
     return False
 
 
 async def is_port_open(port: int, worker: Worker) -> bool:
-    """Return whether a process listens on the port, with the errors of :func:`is_listening`."""
-    look = partial(is_listening, port)
-    # Read twice: a listener is skipped if an earlier one closes during the read.
-    return await worker.call(look) or await worker.call(look)
+    """Call :func:`is_listening` in the worker's thread (rule 3)."""
+    return await worker.call(partial(is_listening, port))
 
 
 async def watch_port(port: int, report: Callable[[bool], None]) -> None:
@@ -73,8 +81,8 @@ async def watch_port(port: int, report: Callable[[bool], None]) -> None:
     was_open: bool | None = None
     is_failing = False
     worker = Worker("app-port")
-    look = partial(is_listening, port)
-    while True:
+    for poll in itertools.count():
+        look = partial(_search, port, is_whole=poll % POLLS_PER_WHOLE_SEARCH == 0)
         try:
             is_open = await (worker.call(look) if was_open is False else is_port_open(port, worker))
         except (OSError, ValueError) as error:
