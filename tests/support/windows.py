@@ -25,7 +25,10 @@ CALLS = (
     "setpgid",
     "setsid",
     "uname",
+    "set_blocking",
     "O_CLOEXEC",
+    "O_DIRECTORY",
+    "O_NONBLOCK",
 )
 
 

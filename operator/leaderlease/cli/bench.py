@@ -16,6 +16,7 @@ import click
 import msgspec
 
 from leaderlease.client.transport.endpoints import parse_endpoints
+from leaderlease.errors import ConfigError
 from leaderlease.load import scenarios as basic
 from leaderlease.load.members import MEMBER_SCENARIOS
 from leaderlease.load.scenarios import QUICK, Bench, Sizes, fsync_ms
@@ -155,6 +156,8 @@ def bench(
         there = Bench(targets, None, sizes)
         wanted = [name for name in wanted if name not in LOCAL_ONLY]
         report = _report(_measure(wanted, runs, lambda name: SCENARIOS[name](there)), runs, quick)
+    elif sys.platform != "linux":
+        raise ConfigError("bench: measuring a local quorum requires Linux; name a running quorum with --endpoints")
     else:
         with tempfile.TemporaryDirectory(prefix="leaderlease-bench-") as directory:
             disk = fsync_ms(Path(directory))

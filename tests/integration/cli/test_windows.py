@@ -77,6 +77,12 @@ def test_posix_only_commands_report_that_they_need_linux(run: Windows, command: 
     names(run(COMMAND, command, "--help").out, "Linux")
 
 
+def test_token_file_is_read_without_posix_apis(run: Windows, tmp_path: Path) -> None:
+    (tmp_path / "token").write_text("abc.def.ghi\r\n")
+    ran = run(COMMAND, "get", "--token-file", str(tmp_path / "token"))
+    assert ran.code == 0, ran.err
+
+
 def test_async_and_blocking_sdk_work_without_posix_apis(run: Windows) -> None:
     ran = run(SDK)
     assert (ran.code, ran.out) == (0, "1\n"), ran.err
