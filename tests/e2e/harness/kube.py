@@ -253,9 +253,22 @@ def template(chart: Path, *arguments: str, given: Mapping[str, Any] | None = Non
 
 
 def uninstall() -> None:
-    """Remove the installation, if there is one, and wait until its pods are gone."""
+    """Remove the installation, if there is one, and wait until its pods and its LeaderQuorum are gone.
+
+    The garbage collector deletes both after Helm has returned. It can take a minute to watch a kind again whose
+    definition was just recreated.
+    """
     run("helm", "uninstall", RELEASE, "-n", NAMESPACE, "--wait", "--ignore-not-found", "--timeout", "120s")
     kubectl("wait", "pod", "--all", "-n", NAMESPACE, "--for=delete", "--timeout=60s", is_checked=False)
+    if get("crd", DEFINITIONS[1]):
+        until("the LeaderQuorum is gone", lambda: not get("leaderquorum", "default"), SETTLE_TIMEOUT_S, poll_s=0.5)
+
+
+def remove_everything() -> None:
+    """Remove the installation with its disks, certificates and resource definitions."""
+    uninstall()
+    kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found")
+    kubectl("delete", "crd", *DEFINITIONS, "--ignore-not-found")
 
 
 def all_objects(selector: str) -> set[tuple[str, str]]:

@@ -60,9 +60,7 @@ def previous(installed: None, release: Release) -> Iterator[Chart]:
     source = unpack(release).root
     package = source / "charts" / "leaderlease"
     kube.build_images(source, kube.PREVIOUS_TAG)
-    kube.uninstall()
-    kube.kubectl("delete", "namespace", kube.NAMESPACE)
-    kube.kubectl("delete", "crd", *kube.DEFINITIONS)
+    kube.remove_everything()
     try:
         kube.install(package)
         kube.settle()
