@@ -23,10 +23,10 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - from: [{podSelector: {"matchLabels":{"app.kubernetes.io/component":"node","app.kubernetes.io/instance":"leaderlease","app.kubernetes.io/name":"leaderlease"}}}]
-      ports: [{port: peer}]
+      ports: [{port: 7401}]
     # Omit `from` if no peers are set: an empty namespace selector does not match pods on the host network.
-    - ports: [{port: client}]
-    - ports: [{port: http}]
+    - ports: [{port: 7400}]
+    - ports: [{port: 7402}]
 ---
 # Source: leaderlease/templates/networkpolicies.yaml
 apiVersion: networking.k8s.io/v1
@@ -51,8 +51,8 @@ spec:
   policyTypes: [Ingress]
   ingress:
     # Allow any source: the API server has no label, and its address is often outside the cluster.
-    - ports: [{port: webhook}]
-    - ports: [{port: http}]
+    - ports: [{port: 9443}]
+    - ports: [{port: 7403}]
 ---
 # Source: leaderlease/templates/node-rollout.yaml
 apiVersion: networking.k8s.io/v1
@@ -1155,7 +1155,8 @@ spec:
         - name: webhook-tls
           secret: {secretName: "leaderlease-webhook-tls", defaultMode: 0440}
         - name: tmp
-          emptyDir: {sizeLimit: 16Mi}
+          # In memory, because the cluster autoscaler does not remove a host whose pods have files on its disk.
+          emptyDir: {medium: Memory, sizeLimit: 16Mi}
 ---
 # Source: leaderlease/templates/node-statefulset.yaml
 apiVersion: apps/v1
@@ -1335,7 +1336,10 @@ spec:
     whenDeleted: Retain
     whenScaled: Retain
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds apiVersion and kind. Without them here, Argo CD reports a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           app.kubernetes.io/name: leaderlease
@@ -1351,7 +1355,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job is immutable, so its name changes with its content.
-  name: leaderlease-certificates-10b2421a
+  name: leaderlease-certificates-f5effcdb
   namespace: leaderlease-system
   labels:
     helm.sh/chart: leaderlease-0.11.0
@@ -1430,7 +1434,8 @@ spec:
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
         - name: tmp
-          emptyDir: {sizeLimit: 16Mi}
+          # In memory, because the cluster autoscaler does not remove a host whose pods have files on its disk.
+          emptyDir: {medium: Memory, sizeLimit: 16Mi}
 ---
 # Source: leaderlease/templates/tls-job.yaml
 apiVersion: batch/v1
@@ -1449,7 +1454,7 @@ metadata:
     app.kubernetes.io/component: certificates
 spec:
   # Without startingDeadlineSeconds, a cluster that was switched off makes up for the missed run when it returns.
-  schedule: "17 3 * * *"
+  schedule: "*/5 * * * *"
   # A Job that never ends, for example with an image that cannot be pulled, must not block all later ones.
   concurrencyPolicy: Replace
   successfulJobsHistoryLimit: 1
@@ -1524,7 +1529,8 @@ spec:
                   - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
                   - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
             - name: tmp
-              emptyDir: {sizeLimit: 16Mi}
+              # In memory, because the cluster autoscaler does not remove a host whose pods have files on its disk.
+              emptyDir: {medium: Memory, sizeLimit: 16Mi}
 ---
 # Source: leaderlease/templates/webhook.yaml
 apiVersion: admissionregistration.k8s.io/v1

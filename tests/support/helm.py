@@ -18,6 +18,7 @@ from support.prerequisites import require
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts" / "leaderlease"
+PRODUCTION = CHART / "values-production.yaml"
 NAMESPACE = "leaderlease-system"
 KUBE_VERSION = "1.37.0"
 
@@ -46,6 +47,7 @@ EXTRAS: dict[str, Any] = {
 
 VALUES: Mapping[str, dict[str, Any]] = {
     "defaults": {},
+    "production": yaml.safe_load(PRODUCTION.read_text()),
     "one node": {"node": {"replicas": 1}},
     "seven nodes": {"node": {"replicas": 7, "podDisruptionBudget": {"minAvailable": 5}}},
     "nodes only": {"operator": {"replicas": 0}},

@@ -1,5 +1,7 @@
 {{- include "leaderlease.complete" . }}
 {{- if .Values.networkPolicy.enabled }}
+{{- /* Ports are numbers, because OVN-Kubernetes takes a named port for all ports. OpenShift's DNS pods listen on 5353. */}}
+{{- $dns := "[{port: 53, protocol: UDP}, {port: 53, protocol: TCP}, {port: 5353, protocol: UDP}, {port: 5353, protocol: TCP}]" }}
 {{- $node := dict "matchLabels" (merge (dict "app.kubernetes.io/component" "node") (include "leaderlease.selectorLabels" . | fromYaml)) }}
 {{- $operator := dict "matchLabels" (merge (dict "app.kubernetes.io/component" "operator") (include "leaderlease.selectorLabels" . | fromYaml)) }}
 apiVersion: networking.k8s.io/v1
@@ -14,17 +16,17 @@ spec:
   policyTypes: [Ingress{{ if .Values.networkPolicy.egress }}, Egress{{ end }}]
   ingress:
     - from: [{podSelector: {{ toJson $node }}}]
-      ports: [{port: peer}]
+      ports: [{port: 7401}]
     # Omit `from` if no peers are set: an empty namespace selector does not match pods on the host network.
-    - ports: [{port: client}]
+    - ports: [{port: 7400}]
       {{- with .Values.networkPolicy.clientsFrom }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- if .Values.networkPolicy.clientsFrom }}
     - from: [{podSelector: {{ toJson $operator }}}]
-      ports: [{port: client}]
+      ports: [{port: 7400}]
     {{- end }}
-    - ports: [{port: http}]
+    - ports: [{port: 7402}]
       {{- with .Values.networkPolicy.metricsFrom }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -35,7 +37,7 @@ spec:
   egress:
     - to: [{podSelector: {{ toJson $node }}}]
       ports: [{port: 7401}]
-    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    - ports: {{ $dns }}
     {{- with .Values.node.extraEgress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
@@ -55,9 +57,9 @@ spec:
   ingress:
     {{- if .Values.webhook.enabled }}
     # Allow any source: the API server has no label, and its address is often outside the cluster.
-    - ports: [{port: webhook}]
+    - ports: [{port: {{ .Values.webhook.port }}}]
     {{- end }}
-    - ports: [{port: http}]
+    - ports: [{port: 7403}]
       {{- with .Values.networkPolicy.metricsFrom }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -68,7 +70,7 @@ spec:
   egress:
     - to: [{podSelector: {{ toJson $node }}}]
       ports: [{port: 7400}]
-    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    - ports: {{ $dns }}
     - ports:
         {{- range .Values.networkPolicy.apiServerPorts }}
         - {port: {{ . }}}

@@ -43,7 +43,10 @@ spec:
   {{- if .persistence.enabled }}
   persistentVolumeClaimRetentionPolicy: {{- toYaml .persistence.retention | nindent 4 }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds apiVersion and kind. Without them here, Argo CD reports a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels: {{- $labels | nindent 10 }}
       spec:

@@ -155,6 +155,7 @@ spec:
           secret: {secretName: {{ include "leaderlease.webhookTlsSecret" $ | quote }}, defaultMode: 0440}
         {{- end }}
         - name: tmp
-          emptyDir: {sizeLimit: 16Mi}
+          # In memory, because the cluster autoscaler does not remove a host whose pods have files on its disk.
+          emptyDir: {medium: Memory, sizeLimit: 16Mi}
 {{- end }}
 {{- end }}

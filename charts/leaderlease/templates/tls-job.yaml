@@ -188,6 +188,7 @@ spec:
   volumes:
     - {{- include "leaderlease.apiTokenVolume" $root | nindent 6 }}
     - name: tmp
-      emptyDir: {sizeLimit: 16Mi}
+      # In memory, because the cluster autoscaler does not remove a host whose pods have files on its disk.
+      emptyDir: {medium: Memory, sizeLimit: 16Mi}
 {{- end -}}
 {{- end -}}

@@ -51,9 +51,9 @@ def test_default_network_policy_allows_any_source_except_on_peer_port(helm: Helm
     """
     for title, is_narrow in (("defaults", False), ("egress", True)):
         policy = pick(helm.objects(title), "NetworkPolicy", "-node")["spec"]
-        for port in ("client", "http"):
+        for port in (7400, 7402):
             rules = [rule for rule in policy["ingress"] if rule["ports"] == [{"port": port}]]
             assert rules
             assert all(("from" in rule) is is_narrow for rule in rules)
-        [peer] = [rule for rule in policy["ingress"] if rule["ports"] == [{"port": "peer"}]]
+        [peer] = [rule for rule in policy["ingress"] if rule["ports"] == [{"port": 7401}]]
         assert peer["from"], "only nodes may reach the peer port"

@@ -19,7 +19,7 @@ from leaderlease.controller.pki.issue import new_ca
 from support import aging, lone_webhook
 from support import messages as said
 from support.apiserver import ApiError, ApiServer
-from support.helm import CHART, Helm, kubectl
+from support.helm import CHART, PRODUCTION, Helm, kubectl
 from support.releases import RELEASES, Release, unpack
 from support.waiting import until
 
@@ -170,6 +170,18 @@ def test_renewed_certificates_survive_an_upgrade_and_a_rollback(site: Site, webh
     assert site.data() == renewed
 
 
+def test_change_to_the_production_values_keeps_all_certificates(site: Site) -> None:
+    site.upgrade()
+    first = site.data()
+    site.upgrade("--values", str(PRODUCTION))
+    site.run_job()
+    assert site.data() == first
+    site.assert_valid()
+    site.age(left_s=DAY_S)
+    site.run_job()
+    site.assert_valid(days=89)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("by", ["job job job", "helm job helm", "job helm helm"], ids=str)
 def test_helm_and_the_cronjob_can_both_advance_a_ca_rotation(site: Site, webhook: tuple[str, bytes], by: str) -> None:
@@ -220,7 +232,7 @@ def test_reinstall_reuses_ca_written_by_cronjob(site: Site, api: ApiServer) -> N
     site.run_job()
     ca = site.secret("node-ca")["data"]
     assert site.helm("uninstall") == ""
-    assert [name for name in aging.SECRETS if site.secret(name)] == ["node-ca"]
+    assert all(map(site.secret, aging.SECRETS))
     site.upgrade()
     assert site.secret("node-ca")["data"] == ca
     site.assert_valid()

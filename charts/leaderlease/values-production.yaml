@@ -1,0 +1,31 @@
+# Settings for production. Pass this file before your own values. See docs/install.md, "Production".
+# If 0.10.0 or earlier is installed, upgrade once without this file, so that Helm keeps the certificates.
+
+webhook:
+  # While no operator answers, a labelled pod is not created, instead of starting without its sidecar.
+  # A rollout then keeps the old leader, and continues when the operator is back.
+  failurePolicy: Fail
+
+tls:
+  # A Job in the cluster issues the certificates, so rendering the chart again does not replace them.
+  mode: job
+  job:
+    # Otherwise each `kubectl apply` and each GitOps sync would create the finished Job again.
+    keep: true
+    # Each run also restores the webhook's CA, which `kubectl replace` removes.
+    schedule: "*/5 * * * *"
+
+node:
+  resources:
+    # On a busy host, a node gets only the CPU time that it requests. This serves 1,000 sidecars (docs/sizing.md).
+    requests: {cpu: 500m, memory: 128Mi}
+
+operator:
+  # Drop the records of vacant leases before they slow down a restart. Terms keep rising.
+  compactThreshold: 100000
+
+networkPolicy:
+  # The metrics ports show the leases and holders of all namespaces. Name the namespace of your Prometheus.
+  metricsFrom:
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
