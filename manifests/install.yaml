@@ -945,7 +945,7 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           env:
             - {name: NODES, value: "leaderlease-node"}
-            - {name: ROLLOUT, value: "0429c47894d024f3"}
+            - {name: ROLLOUT, value: "36ff18bf1e67fb26"}
           resources:
             limits:
               memory: 64Mi
@@ -1090,14 +1090,14 @@ spec:
             - {name: LEADERLEASE_OWN_QUORUM, value: /etc/leaderlease/config/quorum.yaml}
             - {name: LEADERLEASE_NODES, value: "leaderlease-node"}
             - {name: LEADERLEASE_POD_SELECTOR, value: "leaderlease.dev/inject"}
-            - {name: LEADERLEASE_LISTEN_HTTP, value: "0.0.0.0:7403"}
+            - {name: LEADERLEASE_LISTEN_HTTP, value: "*:7403"}
             - {name: LEADERLEASE_RESYNC, value: "300"}
             - {name: LEADERLEASE_COMPACT_THRESHOLD, value: "0"}
             - {name: LEADERLEASE_AUDIENCE, value: "leaderlease"}
             - {name: LEADERLEASE_TLS_CERT, value: /etc/leaderlease/tls/tls.crt}
             - {name: LEADERLEASE_TLS_KEY, value: /etc/leaderlease/tls/tls.key}
             - {name: LEADERLEASE_TLS_CA, value: /etc/leaderlease/tls/ca.crt}
-            - {name: LEADERLEASE_WEBHOOK_LISTEN, value: "0.0.0.0:9443"}
+            - {name: LEADERLEASE_WEBHOOK_LISTEN, value: "*:9443"}
             - {name: LEADERLEASE_WEBHOOK_CERT, value: /etc/leaderlease/webhook/tls.crt}
             - {name: LEADERLEASE_WEBHOOK_KEY, value: /etc/leaderlease/webhook/tls.key}
             - {name: LEADERLEASE_INJECT_IMAGE, value: "leaderlease/agent:0.11.0"}
@@ -1179,7 +1179,7 @@ metadata:
     # Kubernetes would delete the next pod without checking the others.
     leaderlease.dev/update-from: "0"
     # Identifies this template for the rollout pod, which may start before the StatefulSet is applied.
-    leaderlease.dev/rollout: "0429c47894d024f3"
+    leaderlease.dev/rollout: "36ff18bf1e67fb26"
 spec:
   replicas: 3
   serviceName: leaderlease-node
@@ -1273,9 +1273,9 @@ spec:
             - {name: LEADERLEASE_REPLACE_DAMAGED, value: "true"}
             - {name: LEADERLEASE_AUTO_REPLACE, value: "true"}
             - {name: LEADERLEASE_REPLACE_AFTER, value: "60"}
-            - {name: LEADERLEASE_LISTEN_CLIENT, value: "0.0.0.0:7400"}
-            - {name: LEADERLEASE_LISTEN_PEER, value: "0.0.0.0:7401"}
-            - {name: LEADERLEASE_LISTEN_HTTP, value: "0.0.0.0:7402"}
+            - {name: LEADERLEASE_LISTEN_CLIENT, value: "*:7400"}
+            - {name: LEADERLEASE_LISTEN_PEER, value: "*:7401"}
+            - {name: LEADERLEASE_LISTEN_HTTP, value: "*:7402"}
             - {name: LEADERLEASE_AUTH, value: tokens}
             - {name: LEADERLEASE_VIEWER_ACCOUNT, value: "leaderlease-system/leaderlease-viewer"}
             - {name: LEADERLEASE_ADMINISTRATOR_ACCOUNT, value: "leaderlease-system/leaderlease-administrator"}

@@ -60,7 +60,7 @@ node:
   replicas: 3
   # -- Log level: debug, info, warning or error.
   logLevel: info
-  # -- Address to listen on; use "::" in clusters with IPv6.
+  # -- Address to listen on. Both 0.0.0.0 and "::" mean all IPv4 and IPv6 addresses of the pod.
   listenAddress: 0.0.0.0
   # -- Seconds that a new node waits for the others before Kubernetes restarts it.
   bootstrapTimeoutSeconds: 60
@@ -185,7 +185,7 @@ operator:
   replicas: 2
   # -- Log level: debug, info, warning or error.
   logLevel: info
-  # -- Address to listen on; use "::" in clusters with IPv6.
+  # -- Address to listen on. Both 0.0.0.0 and "::" mean all IPv4 and IPv6 addresses of the pod.
   listenAddress: 0.0.0.0
   # -- Use the host network if the API server cannot reach pods. Each replica then needs a different host.
   hostNetwork: false

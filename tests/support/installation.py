@@ -220,7 +220,7 @@ class Installation:
             for path, real in paths.items():
                 if value.startswith(f"{path}/"):
                     value = real + value.removeprefix(path)
-            environ[one["name"]] = value.replace("0.0.0.0", address)
+            environ[one["name"]] = value.replace("*:", f"{address}:")
         environ.pop("LEADERLEASE_AWAIT_PERMIT", None)  # without pods, the operator cannot issue permits
         return Process(pod, self.home, address, self._command(container["args"]), environ)
 

@@ -36,12 +36,14 @@ def test_manifests_are_compatible_with_kubernetes_1_29_except_for_selectable_fie
     assert others == {"cert-manager.io", "leaderlease.dev", "monitoring.coreos.com"}
 
 
-def test_ipv6_listen_address_is_accepted_with_or_without_brackets(helm: Helm) -> None:
+@pytest.mark.parametrize(("title", "host"), [("defaults", "*"), ("IPv6", "[::]")])
+def test_every_port_is_open_for_both_address_families(helm: Helm, title: str, host: str) -> None:
+    """The values for IPv6 give the address with and without brackets."""
     for kind in ("StatefulSet", "Deployment"):
-        [container] = pick(helm.objects("IPv6"), kind)["spec"]["template"]["spec"]["containers"]
+        [container] = pick(helm.objects(title), kind)["spec"]["template"]["spec"]["containers"]
         told = [one["value"] for one in container["env"] if "_LISTEN" in one["name"]]
         assert told
-        assert all(value.startswith("[::]:") for value in told)
+        assert all(value.startswith(f"{host}:") for value in told)
 
 
 def test_default_network_policy_allows_any_source_except_on_peer_port(helm: Helm) -> None:
