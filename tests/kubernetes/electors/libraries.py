@@ -20,7 +20,8 @@ from support.prerequisites import require
 from support.program import Program
 from support.waiting import PATIENCE_S, until
 
-CLIENT_GO, RUNTIME, PYTHON, FABRIC8, RUST = ALL = ("client-go", "controller-runtime", "python", "fabric8", "rust")
+ALL = ("client-go", "controller-runtime", "python", "fabric8", "java", "rust")
+CLIENT_GO, RUNTIME, PYTHON, FABRIC8, JAVA, RUST = ALL
 GO_AND_PYTHON = (CLIENT_GO, RUNTIME, PYTHON)
 
 

@@ -15,6 +15,7 @@ from electors.libraries import (
     ENDLESS,
     FABRIC8,
     GO_AND_PYTHON,
+    JAVA,
     PYTHON,
     RUNTIME,
     RUST,
@@ -28,7 +29,7 @@ from support.sidecars import Reply
 from support.waiting import until
 
 
-@each(CLIENT_GO, RUNTIME, FABRIC8, RUST, short=[CLIENT_GO])
+@each(CLIENT_GO, RUNTIME, FABRIC8, JAVA, RUST, short=[CLIENT_GO])
 @pytest.mark.parametrize(
     "how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.slow)], ids=lambda one: one.name
 )
@@ -77,7 +78,7 @@ def test_standby_follows_a_killed_pod(world: World, library: str) -> None:
     second.elector.until("started")
 
 
-@each(CLIENT_GO, RUNTIME, FABRIC8, RUST, short=[CLIENT_GO])
+@each(CLIENT_GO, RUNTIME, FABRIC8, JAVA, RUST, short=[CLIENT_GO])
 def test_l5_standby_follows_a_program_that_releases(world: World, library: str) -> None:
     first, second = world.leader_and_standby(library, ENDLESS)
     first.elector.stop()
@@ -173,7 +174,7 @@ def test_l10_libraries_elect_in_a_new_era(world: World, library: str) -> None:
 @pytest.mark.parametrize(
     ("libraries", "end"),
     [(GO_AND_PYTHON, "delete"), *(pytest.param(ALL, end, marks=pytest.mark.slow) for end in ("delete", "kill"))],
-    ids=["three-delete", "five-delete", "five-kill"],
+    ids=["three-delete", "all-delete", "all-kill"],
 )
 def test_different_libraries_lead_one_after_the_other(world: World, libraries: tuple[str, ...], end: str) -> None:
     world.declare(SHORT)

@@ -1,10 +1,11 @@
 """What each library writes, and the habits for which the endpoint's rules allow. A new version may change them."""
 
 import signal
+from dataclasses import replace
 
 import pytest
 
-from electors.libraries import CLIENT_GO, ENDLESS, FABRIC8, GO_AND_PYTHON, PYTHON, RUNTIME, RUST, SHORT, each
+from electors.libraries import CLIENT_GO, ENDLESS, FABRIC8, GO_AND_PYTHON, JAVA, PYTHON, RUNTIME, RUST, SHORT, each
 from electors.tap import Request, failure
 from electors.world import World
 from support.checkers.history import Violation
@@ -18,6 +19,7 @@ WRITES = {
     RUNTIME: ("PUT", PROTOBUF),
     PYTHON: ("PUT", None),
     FABRIC8: ("PATCH", MERGE_PATCH),
+    JAVA: ("PUT", "application/json; charset=utf-8"),
     RUST: ("PATCH", MERGE_PATCH),
 }
 
@@ -64,6 +66,12 @@ def test_library_starts_leading_when_a_read_shows_its_identity(world: World, lib
     pod.elector.kill()
     tap.answer = lambda request: tap.forward(request) if request.method == "GET" else failure(409)
     pod.start(library).until("started")
+
+
+@each()
+def test_l9_library_claims_a_vacant_lease_without_waiting_for_its_own_duration(world: World, library: str) -> None:
+    world.declare(replace(ENDLESS, lease=500))
+    world.pod("a").start(library).until("started")
 
 
 @each(RUST)

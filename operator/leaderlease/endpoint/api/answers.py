@@ -14,6 +14,11 @@ from leaderlease.parsing.endpoint import Code
 ANNOTATION_TERM: Final = "leaderlease.dev/term"
 LONG_AGO: Final = datetime(2000, 1, 1, tzinfo=UTC)
 """The times of a vacant Lease. Some clients ignore an empty holder until the record has expired."""
+JAVA_AGENT: Final = "Kubernetes Java Client"
+"""This client's elector waits for its own lease duration at a vacant Lease, unless a field is missing.
+
+Other clients need every field: without one, C#'s elector tries to create the Lease.
+"""
 METHODS: Final = ("GET", "PUT", "PATCH")
 REASONS: Final = {
     400: "BadRequest",
@@ -28,11 +33,12 @@ REASONS: Final = {
 """The ``reason`` by which clients classify each HTTP status."""
 
 
-def lease_response(record: Record, serve_as: str, now: datetime) -> Response:
-    """Return ``record`` as the Lease ``serve_as``. ``now`` is the wall-clock time in UTC."""
+def lease_response(record: Record, serve_as: str, now: datetime, *, agent: str = "") -> Response:
+    """Return ``record`` as the Lease ``serve_as``. ``now`` is the time in UTC, and ``agent`` the User-Agent."""
     namespace, _, name = serve_as.partition("/")
     renewed = now if record.holder else LONG_AGO
     acquired = now - timedelta(milliseconds=record.held_ms) if record.holder else LONG_AGO
+    is_incomplete = not record.holder and JAVA_AGENT in agent
     lease = {
         "kind": KIND,
         "apiVersion": API_VERSION,
@@ -45,7 +51,7 @@ def lease_response(record: Record, serve_as: str, now: datetime) -> Response:
         "spec": {
             "holderIdentity": record.holder,
             "leaseDurationSeconds": record.duration_s,
-            "acquireTime": _micro_time(acquired),
+            **({} if is_incomplete else {"acquireTime": _micro_time(acquired)}),
             "renewTime": _micro_time(renewed),
             # A term does not fit in these 32 bits (L10).
             "leaseTransitions": 0,

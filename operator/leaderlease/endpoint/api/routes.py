@@ -65,7 +65,8 @@ class LeaseApi:
             outcome = await self._decide(request)
             if isinstance(outcome, Refusal):
                 return self.refuse(outcome)
-            response = lease_response(outcome, self.serve_as, datetime.now(UTC))
+            agent = request.headers.get("user-agent", "")
+            response = lease_response(outcome, self.serve_as, datetime.now(UTC), agent=agent)
         except Exception:
             log.exception("%s: a request failed", self._lease, extra=about(self._lease))
             return self.refuse(Refusal(Code.INTERNAL_ERROR, "internal error; see the log of the endpoint"))

@@ -116,6 +116,21 @@ def test_l9_vacant_lease_has_every_field_and_expired_long_ago() -> None:
     }
 
 
+@pytest.mark.parametrize(
+    ("agent", "holder", "has_time"),
+    [
+        ("Kubernetes Java Client/27.0.1", "", False),
+        ("Kubernetes Java Client/27.0.1", "leaderlease/b", True),
+        ("fabric8-kubernetes-client/7.5.2", "", True),
+    ],
+)
+def test_l9_only_the_java_client_sees_a_vacant_lease_without_its_acquire_time(
+    agent: str, holder: str, has_time: bool
+) -> None:
+    response = lease_response(Record(holder=holder, duration_s=1, term=0), SERVE_AS, NOW, agent=agent)
+    assert ("acquireTime" in json.loads(response.body)["spec"]) == has_time
+
+
 @given(st.text(), st.integers(1, 2**31 - 1), st.integers(0, 2**63), st.floats(0, 1e12))
 def test_every_answer_can_be_written_back(holder: str, duration_s: int, term: int, held_ms: float) -> None:
     body = lease_response(Record(holder=holder, duration_s=duration_s, term=term, held_ms=held_ms), SERVE_AS, NOW).body
