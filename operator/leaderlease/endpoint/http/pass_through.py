@@ -1,5 +1,6 @@
 """The directory that programs take for their service account, and the way to the API server behind it (L15, L16)."""
 
+import contextlib
 import logging
 import os
 import ssl
@@ -25,8 +26,9 @@ from leaderlease.wire.tls import PEM_BYTES_MAX
 VARIABLE_ACCOUNT: Final = "LEADERLEASE_SERVICE_ACCOUNT_DIR"
 FILE_CA: Final = "ca.crt"
 LINKS: Final = ("token", "namespace")
+"""Linked even if the endpoint's service account lacks them, because another container's may have them."""
 CHECK_S: Final = 5.0
-"""How often the cluster's CA is read."""
+"""How often the service account is read."""
 
 log = logging.getLogger("leaderlease.endpoint")
 
@@ -61,7 +63,7 @@ class PassThrough:
             raise self._unwritable(error) from error
 
     async def run(self) -> NoReturn:
-        """Keep ``ca.crt``, and the CA that verifies the API server, equal to the cluster's CA."""
+        """Keep the directory, and the CA that verifies the API server, up to date with the service account."""
         worker = Worker("cluster-ca")
         await repeat(lambda: self._check(worker), CHECK_S)
 
@@ -86,11 +88,24 @@ class PassThrough:
                 self.directory,
             )
         for name in LINKS:
-            # The kubelet replaces the token, so a copy would expire.
-            fresh = self.directory / f".{name}.tmp"
-            fresh.unlink(missing_ok=True)
-            fresh.symlink_to(self._account / name)
-            fresh.replace(self.directory / name)
+            self._link(name)
+        self._link_others()
+
+    def _link_others(self) -> None:
+        """Link the files that a platform adds, such as OpenShift's ``service-ca.crt``."""
+        # The endpoint may be allowed to read the CA, but not to list its directory.
+        with contextlib.suppress(PermissionError):
+            for name in (path.name for path in self._account.iterdir()):
+                # Names with two dots are the kubelet's versions of the volume.
+                if name != FILE_CA and not name.startswith("..") and not (self.directory / name).exists():
+                    self._link(name)
+
+    def _link(self, name: str) -> None:
+        # The kubelet replaces the files, so a copy would expire.
+        fresh = self.directory / f".{name}.tmp"
+        fresh.unlink(missing_ok=True)
+        fresh.symlink_to(self._account / name)
+        fresh.replace(self.directory / name)
 
     def _publish(self, ca: bytes) -> None:
         # A client that reads only the first certificate needs the endpoint's.
@@ -99,6 +114,7 @@ class PassThrough:
     async def _check(self, worker: Worker) -> None:
         try:
             await worker.call(self._follow)
+            await worker.call(self._link_others)
         except (ConfigError, OSError) as error:
             if str(error) != self._trouble:
                 log.warning("%s; trying again every %g s", error, CHECK_S)

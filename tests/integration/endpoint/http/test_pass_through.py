@@ -70,6 +70,16 @@ def test_l15_token_follows_the_kubelets(passing: PassThrough, tmp_path: Path) ->
     assert [(tmp_path / "shared" / name).read_text() for name in ("token", "namespace")] == ["rotated", "team"]
 
 
+def test_l15_file_that_the_account_gets_later_is_linked_too(
+    stack: contextlib.ExitStack, passing: PassThrough, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pass_through, "CHECK_S", 0.01)
+    Served(stack, passing)
+    write(tmp_path / "account/service-ca.crt", b"of the platform")
+    until("the link exists", (tmp_path / "shared/service-ca.crt").exists)
+    assert (tmp_path / "shared/service-ca.crt").read_text() == "of the platform"
+
+
 def test_l15_moved_service_account_comes_before_the_usual_one(
     tmp_path: Path, state_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
