@@ -36,11 +36,13 @@ def test_l18_dead_connections_end_and_the_lease_is_served(tmp_path: Path, monkey
                 assert client.read(len(answer)) == answer
             network.cut([0], [1])
             reusing.send(PODS)
-            assert new.ask(PODS).status == 502
+            new.send(PODS)
             assert leader.ask(PUT).status == 200
             assert watching.is_closed_by_peer()
             assert reusing.is_closed_by_peer()
             assert leader.ask(PUT).status == 200
+            network.heal()
+            assert api.accept().head().line == "GET /api/v1/pods HTTP/1.1"
 
         with contextlib.ExitStack() as stack:
             api = control_plane.thread.submit(ScriptedApiServer, stack, control_plane.host).result()

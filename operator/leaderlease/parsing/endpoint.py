@@ -10,6 +10,8 @@ from leaderlease.parsing.values import refuse
 COMMAND: Final = "lease-endpoint"
 PORT_ENDPOINT: Final = 4042
 VARIABLE_KUBECONFIG: Final = "LEADERLEASE_KUBECONFIG"
+VARIABLE_HOST: Final = "KUBERNETES_SERVICE_HOST"
+VARIABLE_PORT: Final = "KUBERNETES_SERVICE_PORT"
 PATH_SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 """Where every in-cluster client reads ``token``, ``namespace`` and ``ca.crt``."""
 PATH_MOVED_ACCOUNT: Final = "/var/run/secrets/leaderlease.dev-serviceaccount"

@@ -9,6 +9,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 from kubernetes import client, config, watch
+from urllib3.exceptions import MaxRetryError
 
 from leaderlease.local.ports import free_ports
 from support.apiserver import ApiServer
@@ -79,7 +80,7 @@ async def test_l17_websocket_watch_passes(
         assert event["object"]["metadata"]["name"] == "first"
 
 
-def test_l18_requests_pass_with_their_token_and_get_502_while_the_api_server_is_stopped(
+def test_l18_requests_pass_with_their_token_and_get_no_answer_while_the_api_server_is_stopped(
     api: ApiServer, namespace: str, endpoint: LeaseEndpoint
 ) -> None:
     with config.new_client_from_config(str(endpoint.kubeconfig)) as connection:
@@ -102,9 +103,8 @@ def test_l18_requests_pass_with_their_token_and_get_502_while_the_api_server_is_
         api.kill_api()
         try:
             assert leases.read_namespaced_lease("controller", namespace).metadata.name == "controller"
-            with pytest.raises(client.ApiException) as raised:
+            with pytest.raises(MaxRetryError):
                 names()
-            assert raised.value.status == 502
         finally:
             api.start_api()
         assert names() == ["first", "second"]

@@ -3,14 +3,15 @@
 Rule 1: request and response flow at the same time, because the API server may answer before it has read the body.
 Rule 2: if a client closes its sending half, so does the endpoint. The API server decides whether it still answers.
 Rule 3: a response that breaks off ends the client's connection, so that it does not look complete.
-Rule 4: nothing is retried. If a reused connection ends without an answer, the client's connection is closed too.
-        Clients know that failure, and repeat the requests that are safe to repeat. They would not repeat a 502.
+Rule 4: no request is sent twice. If the API server gives no answer, the client gets none: its connection is closed.
+        Clients wait for an API server that is away. After a 502, client-go would list everything again, and kopf exit.
+Rule 5: a request that had to wait for a connection is dropped if its client has given up.
 """
 
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Coroutine
-from typing import Final
+from typing import Final, TypeVar
 
 import h11
 
@@ -18,7 +19,7 @@ from leaderlease.endpoint.http import headers
 from leaderlease.endpoint.http.channel import READ_BYTES_MAX, Channel
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.turns import Turns
-from leaderlease.endpoint.http.upstream import Unavailable, Upstream, describe
+from leaderlease.endpoint.http.upstream import Overloaded, Upstream, describe
 from leaderlease.http.messages import Response, json_response
 
 HALF_CLOSED_S: Final = 5.0
@@ -26,24 +27,22 @@ HALF_CLOSED_S: Final = 5.0
 END_POLL_S: Final = 1.0
 """How often a client whose input waits unread is checked for the end of its connection."""
 CHUNKS_PER_TURN: Final = 32
-REASONS: Final = {502: "InternalError", 503: "ServiceUnavailable"}
-"""The reason that Kubernetes clients give each status."""
+
+T = TypeVar("T")
 
 
 async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str) -> None:
-    """Pass on the request that begins with ``head``, or answer it with 502 or 503.
+    """Pass on the request that begins with ``head``, or answer it with 503 if too many are in progress.
 
     Raises:
         OSError: The client's connection must be closed.
         h11.RemoteProtocolError: The client's body is malformed.
     """
     try:
-        reused = upstream.reuse(client)
-        server = reused or await upstream.connect(client)
+        server = upstream.reuse(client) or await _connect(upstream, client)
         request = headers.for_upstream(head, target=target, authority=upstream.authority.encode())
-        await _Exchange(client, server, upstream, is_reused=reused is not None).run(request)
-    except Unavailable as error:
-        upstream.drop(client)
+        await _Exchange(client, server, upstream).run(request)
+    except Overloaded as error:
         # If the whole request has arrived, the connection stays open for the next one, which may be for the Lease.
         while client.http.their_state is h11.SEND_BODY and client.http.next_event() is not h11.NEED_DATA:
             pass
@@ -55,22 +54,30 @@ async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str
         upstream.release(client)
 
 
-def _status(error: Unavailable) -> Response:
+async def _connect(upstream: Upstream, client: Peer) -> Peer:
+    async with _beside(upstream.connect(client)) as connecting:
+        # Without a delay, a client that has only closed its sending half still gets its answer (rule 2).
+        await asyncio.wait([connecting], timeout=END_POLL_S)
+        while not connecting.done():
+            await asyncio.wait([connecting], timeout=END_POLL_S)
+            if not client.channel.is_connected():
+                raise ConnectionAbortedError  # rule 5
+    return connecting.result()
+
+
+def _status(error: Overloaded) -> Response:
     status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
-    return json_response(
-        error.status, status | {"message": str(error), "reason": REASONS[error.status], "code": error.status}
-    )
+    return json_response(503, status | {"message": str(error), "reason": "ServiceUnavailable", "code": 503})
 
 
 class _Exchange:
     """One request and its response."""
 
-    def __init__(self, client: Peer, server: Peer, upstream: Upstream, *, is_reused: bool) -> None:
+    def __init__(self, client: Peer, server: Peer, upstream: Upstream) -> None:
         self._client = client
         self._server = server
         self._turns = upstream.turns
-        self._authority = upstream.authority
-        self._is_reused = is_reused
+        self._upstream = upstream
         self._is_sent = False
         self._client_failure: Exception | None = None
 
@@ -81,7 +88,7 @@ class _Exchange:
                 response = await self._read_head()
                 if isinstance(response, h11.Response):
                     await self._download(response)
-            except (OSError, Unavailable):
+            except OSError:
                 if self._client_failure is not None:
                     raise self._client_failure from None
                 raise
@@ -89,7 +96,7 @@ class _Exchange:
             server.channel.close()
         if isinstance(response, h11.InformationalResponse):
             if not self._is_sent:
-                raise self._bad_gateway("it switched protocols before the request was complete")
+                raise self._no_answer("it switched protocols before the request was complete")
             await client.channel.write(client.encode(headers.interim_for_client(response)))
             await _tunnel(client, server, self._turns)
 
@@ -130,15 +137,15 @@ class _Exchange:
             await self._turns.take()
 
     def _no_head(self, error: OSError | h11.RemoteProtocolError) -> Exception:
-        received, has_ended = self._server.http.trailing_data
+        _, has_ended = self._server.http.trailing_data
         if not isinstance(error, OSError) and not has_ended:
-            return self._bad_gateway("its answer is not valid HTTP/1.1")
-        if self._is_reused and not received:
-            return ConnectionResetError()  # rule 4
-        return self._bad_gateway(describe(error) if isinstance(error, OSError) else "it closed the connection")
+            return self._no_answer("its answer is not valid HTTP/1.1")
+        return self._no_answer(describe(error) if isinstance(error, OSError) else "it closed the connection")
 
-    def _bad_gateway(self, why: str) -> Unavailable:
-        return Unavailable(502, f"the Lease endpoint got no answer from the API server at {self._authority}: {why}")
+    def _no_answer(self, why: str) -> OSError:
+        if self._client_failure is None and self._client.channel.is_connected():
+            self._upstream.warn("got no answer from", why)
+        return ConnectionAbortedError()  # rule 4
 
     async def _download(self, response: h11.Response) -> None:
         client = self._client
@@ -200,11 +207,11 @@ async def _copy_bytes(source: Channel, target: Channel, turns: Turns, *, first: 
 
 
 @contextlib.asynccontextmanager
-async def _beside(work: Coroutine[None, None, None]) -> AsyncIterator[None]:
+async def _beside(work: Coroutine[None, None, T]) -> AsyncIterator[asyncio.Task[T]]:
     """Run ``work`` during the block, and end it afterwards."""
     task = asyncio.create_task(work)
     try:
-        yield
+        yield task
     finally:
         task.cancel()
         await asyncio.wait([task])

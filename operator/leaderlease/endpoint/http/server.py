@@ -62,6 +62,8 @@ class Server:
         """The connections that have no complete request in progress. The first one has waited for the longest time."""
         self._electors: set[Peer] = set()
         """The connections that have carried a request for the Lease."""
+        self._is_elector_cut_off = False
+        """Whether a failed passed request has closed one of those since the latest request for the Lease."""
         self._answering: set[Peer] = set()
         self._turns = Turns(HANDSHAKES_PER_ITERATION)
         self._giving_way = [self._turns]
@@ -105,8 +107,8 @@ class Server:
         return bound
 
     def has_clients(self) -> bool:
-        """Return whether any client is connected. A program may close one of its connections while it keeps others."""
-        return any(client.channel.is_connected() for client in self._tasks)
+        """Return whether any client is connected, or might be if the endpoint had not closed its connection (L8)."""
+        return self._is_elector_cut_off or any(client.channel.is_connected() for client in self._tasks)
 
     def upstream_connections(self) -> int:
         """Return the number of open connections to the API server."""
@@ -165,7 +167,7 @@ class Server:
             self._unused[client] = None
             await client.channel.finish(self._turns)
         except OSError:
-            pass  # The client has left, or a passed answer broke off.
+            pass  # The client has left, or a passed request got no complete answer.
         except Exception:
             # A bug must not end the process, and must not become a 500 (rule 2).
             log.exception("a request failed")
@@ -225,12 +227,17 @@ class Server:
             response = self._local.refuse(refusal)
         elif self._local.serves(path) or self._pass_through is None:
             self._electors.add(client)
+            self._is_elector_cut_off = False
             response = await self._answer(client, method=method, path=path, query=query, headers=headers)
         elif refusal := check_sender(headers):
             response = self._local.refuse(refusal)
         else:
             self._unused.pop(client, None)
-            await self._pass_through.relay(client, head, target)
+            try:
+                await self._pass_through.relay(client, head, target)
+            except OSError:
+                self._is_elector_cut_off |= client in self._electors and client.channel.is_connected()
+                raise
             return
         await client.respond(response, method=head.method)
 

@@ -25,13 +25,15 @@ from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.turns import Turns
 from leaderlease.errors import ConfigError
 from leaderlease.parsing import hosts
+from leaderlease.parsing.endpoint import VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.parsing.values import refuse
 from leaderlease.wire.names import Names
 
-VARIABLE_HOST: Final = "KUBERNETES_SERVICE_HOST"
-VARIABLE_PORT: Final = "KUBERNETES_SERVICE_PORT"
-CONNECT_MAX_S: Final = 4.5
-"""The time for name lookup, connection and handshake together, so that the 502 comes within 5 s."""
+CONNECT_MAX_S: Final = 300.0
+"""How long a request waits for a connection. It is long, so that the program's own timeout decides."""
+DIAL_MAX_S: Final = 5.0
+HANDSHAKE_MAX_S: Final = 30.0
+"""After these times a new attempt begins, which a load balancer may give to a healthy API server."""
 TURNS_PER_ITERATION: Final = 4
 """How many reads or steps of a handshake all passed requests together may do in one iteration of the event loop."""
 WARNING_PAUSE_S: Final = 10.0
@@ -40,12 +42,8 @@ WARNING_PAUSE_S: Final = 10.0
 log = logging.getLogger("leaderlease.endpoint")
 
 
-class Unavailable(Exception):
-    """A request cannot be passed on. ``status`` is 502 or 503."""
-
-    def __init__(self, status: int, message: str) -> None:
-        super().__init__(message)
-        self.status = status
+class Overloaded(Exception):
+    """Too many requests are in progress to pass on another one."""
 
 
 def read_address(environment: Mapping[str, str]) -> tuple[str, int]:
@@ -124,31 +122,46 @@ class Upstream:
         return server
 
     async def connect(self, client: Peer) -> Peer:
-        """Open a connection for the client's request.
+        """Open a connection for the client's request. The caller must then call ``release`` or ``drop``.
 
         Raises:
-            Unavailable: There are too many connections, or the API server cannot be reached.
+            Overloaded: There are too many connections.
+            OSError: The API server cannot be reached.
         """
         if len(self._busy) >= self.connections_max:
-            raise self._unavailable(503, f"already has {self.connections_max} requests in progress at")
+            raise Overloaded(self.warn(f"already has {self.connections_max} requests in progress at"))
         if len(self._busy) + len(self._idle) >= self.connections_max:
             self.drop(next(iter(self._idle)))
         self._busy[client] = None
         self._plan_review()
         try:
             async with asyncio.timeout(CONNECT_MAX_S):
-                await self.turns.take()
-                connected = await self._names.connect(self._host, self._port, CONNECT_MAX_S)
-                server = self._busy[client] = Peer(Channel(connected), h11.CLIENT)
-                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                liveness.detect_death(connected)
-                await server.channel.start_tls(self.context, self.turns, server_name=self._host.removesuffix("."))
+                while (server := await self._attempt(client)) is None:
+                    self.warn("is still waiting for a connection to")
         except OSError as error:
-            self.drop(client)
-            raise self._unavailable(502, "could not connect to", describe(error)) from error
+            self.warn("could not connect to", describe(error))
+            raise
         if self._trouble:
             self._trouble = ""
             log.info("connected to the API server at %s again", self.authority)
+        return server
+
+    async def _attempt(self, client: Peer) -> Peer | None:
+        """Return a new connection, or None if the API server is silent."""
+        await self.turns.take()
+        try:
+            connected = await self._names.connect(self._host, self._port, DIAL_MAX_S)
+        except TimeoutError:
+            return None
+        server = self._busy[client] = Peer(Channel(connected), h11.CLIENT)
+        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        liveness.detect_death(connected)
+        try:
+            async with asyncio.timeout(HANDSHAKE_MAX_S):
+                await server.channel.start_tls(self.context, self.turns, server_name=self._host.removesuffix("."))
+        except TimeoutError:
+            server.channel.close()
+            return None
         return server
 
     def release(self, client: Peer) -> None:
@@ -185,12 +198,13 @@ class Upstream:
                 with contextlib.suppress(OSError):
                     liveness.review(server.channel.socket)
 
-    def _unavailable(self, status: int, what: str, why: str = "") -> Unavailable:
+    def warn(self, what: str, why: str = "") -> str:
+        """Log a problem with the API server, unless that would flood the log, and return the message."""
         message = f"the Lease endpoint {what} the API server at {self.authority}{why and ': '}{why}"
         if message != self._trouble and time.monotonic() >= self._warned_at_s + WARNING_PAUSE_S:
             self._trouble, self._warned_at_s = message, time.monotonic()
-            log.warning("%s; passed requests get %d, and the election is not affected", message, status)
-        return Unavailable(status, message)
+            log.warning("%s; the election is not affected", message)
+        return message
 
 
 def describe(error: OSError) -> str:

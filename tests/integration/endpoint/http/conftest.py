@@ -23,6 +23,7 @@ def _patient_server(monkeypatch: pytest.MonkeyPatch) -> None:
         (relay, "HALF_CLOSED_S"),
         (server, "ARRIVAL_MAX_S"),
         (upstream, "CONNECT_MAX_S"),
+        (upstream, "HANDSHAKE_MAX_S"),
     ):
         monkeypatch.setattr(module, name, 10 * PATIENCE_S)
 

@@ -78,9 +78,8 @@ def test_l16_credentials_pass_unchanged_and_are_neither_added_nor_logged(
     seen = server.message().headers
     assert (seen["authorization"], seen["impersonate-group"]) == ("Bearer secret", "y, x")
     server.send(b"secret\r\n\r\n")
-    answer = client.message()
-    assert answer.status == 502
-    assert "secret" not in caplog.text + answer.body.decode()
+    assert client.is_closed_by_peer()
+    assert "secret" not in caplog.text
 
 
 def test_l16_absolute_target_does_not_choose_the_upstream(served: Served, api: ScriptedApiServer) -> None:
@@ -274,10 +273,10 @@ def test_l17_after_a_refused_upgrade_requests_are_still_routed(served: Served, a
     assert server.read() == b""
 
 
-def test_101_that_nobody_asked_for_gets_502(served: Served, api: ScriptedApiServer) -> None:
+def test_101_that_nobody_asked_for_closes_the_connection(served: Served, api: ScriptedApiServer) -> None:
     client, server = begin(served, api, request("GET", PODS))
     server.send(SWITCH)
-    assert client.message().status == 502
+    assert client.is_closed_by_peer()
 
 
 @pytest.mark.parametrize("first", ["client", "API server"])

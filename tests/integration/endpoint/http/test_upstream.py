@@ -11,11 +11,10 @@ from typing import Any
 import pytest
 import trustme
 
-from leaderlease.endpoint.http import limits, upstream
+from leaderlease.endpoint.http import limits, relay, upstream
 from leaderlease.endpoint.http.channel import Channel
 from leaderlease.endpoint.http.pass_through import PassThrough
 from leaderlease.endpoint.http.turns import Turns
-from leaderlease.endpoint.http.upstream import CONNECT_MAX_S
 from support import messages as said
 from support.pass_through import (
     CHUNKED,
@@ -57,18 +56,20 @@ def test_upstream_can_be_a_name_or_an_ipv6_address(
 
 
 @pytest.mark.parametrize("fault", ["another CA", "another name"])
-def test_l16_unverified_upstream_gets_no_request(served: Served, api: ScriptedApiServer, fault: str) -> None:
+def test_l16_unverified_upstream_gets_no_request(
+    served: Served, api: ScriptedApiServer, fault: str, caplog: pytest.LogCaptureFixture
+) -> None:
     api.certify(*((trustme.CA(), "127.0.0.1") if fault == "another CA" else (api.authority, "127.0.0.2")))
     client = served.connect()
     client.send(PODS)
     with pytest.raises(OSError, match=r"alert|reset"):
         api.accept()
-    answer = client.message()
-    assert (answer.status, "certificate" in answer.json["message"]) == (502, True)
+    assert client.is_closed_by_peer()
+    assert "certificate" in caplog.text
 
 
 @pytest.mark.usefixtures("api")
-def test_l18_refused_connection_gives_502_and_one_warning(
+def test_l18_refused_connection_closes_the_clients_with_one_warning(
     stack: contextlib.ExitStack,
     tmp_path: Path,
     state_dir: Path,
@@ -81,13 +82,14 @@ def test_l18_refused_connection_gives_502_and_one_warning(
     port = closed.getsockname()[1]
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(port))
     served = Served(stack, PassThrough(tmp_path / "shared", state_dir, "127.0.0.1"))
-    client = served.connect()
+    leader = served.connect()
     for data in (PODS, request("POST", "/api/v1/pods", body=b"{}")):
-        answer = client.ask(data)
-        assert (answer.status, answer.json["kind"], answer.json["code"]) == (502, "Status", 502)
-        assert f"127.0.0.1:{port}" in answer.json["message"]
-        assert client.ask(PUT).status == 200
-    assert len(logged(caplog.records)) == 1
+        client = served.connect()
+        client.send(data)
+        assert client.is_closed_by_peer()
+        assert leader.ask(PUT).status == 200
+    [warning] = logged(caplog.records)
+    assert f"127.0.0.1:{port}" in warning
     assert served.upstream_connections() == 0
 
 
@@ -99,31 +101,78 @@ def test_upstream_that_fails_and_works_in_turns_does_not_flood_the_log(
         client = served.connect()
         client.send(PODS)
         api.listener.accept()[0].close()
-        assert client.message().status == 502
-        pass_one(client, api)
+        assert client.is_closed_by_peer()
+        pass_one(served.connect(), api)
     assert len(logged(caplog.records)) == 1
 
 
 @pytest.mark.parametrize("has_handshake", [False, True])
 def test_upstream_that_closes_without_a_notice_is_not_reported_as_a_tls_failure(
-    served: Served, api: ScriptedApiServer, has_handshake: bool
+    served: Served, api: ScriptedApiServer, has_handshake: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     client = served.connect()
     client.send(PODS)
     with contextlib.closing(api.accept() if has_handshake else Wire(api.listener.accept()[0])) as server:
         server.end_output()
-        answer = client.message()
-    assert answer.status == 502
-    assert said.UPSTREAM_CLOSED in answer.json["message"]
+        assert client.is_closed_by_peer()
+    assert said.UPSTREAM_CLOSED in caplog.text
 
 
-def test_l18_hung_handshake_gives_502(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert CONNECT_MAX_S < 5
-    monkeypatch.setattr(upstream, "CONNECT_MAX_S", 0.1)
-    assert served.connect().ask(PODS).status == 502
+def test_l17_request_waits_through_a_hung_handshake_for_a_new_connection(
+    served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, start_tls = served.connect(), Channel.start_tls
+    assert client.ask(PUT).status == 200
+
+    async def hang_once(*unused: Any, **options: Any) -> None:
+        monkeypatch.setattr(Channel, "start_tls", start_tls)
+        monkeypatch.setattr(upstream, "HANDSHAKE_MAX_S", 3_600)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Channel, "start_tls", hang_once)
+    monkeypatch.setattr(upstream, "HANDSHAKE_MAX_S", 0.05)
+    client.send(PODS)
+    with contextlib.closing(Wire(api.listener.accept()[0])) as hung:
+        assert hung.is_closed_by_peer()
+    server = api.accept()
+    server.head()
+    server.send(OK)
+    assert client.message().body == b"ok"
 
 
-def test_l18_hung_name_lookup_gives_502_and_does_not_hold_up_the_lease(
+def test_l17_request_is_dropped_if_its_client_gives_up_during_the_handshake(
+    served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(relay, "END_POLL_S", 0.01)
+    client = served.connect()
+    client.send(request("DELETE", "/api/v1/pods"))
+    until("the endpoint connects", served.upstream_connections)
+    client.close()
+    until("the endpoint gives up too", lambda: not served.upstream_connections())
+
+
+def test_l8_elector_whose_connection_the_endpoint_closed_counts_as_running_until_it_returns(
+    served: Served, api: ScriptedApiServer
+) -> None:
+    client = served.connect()
+    assert client.ask(PUT).status == 200
+    client.send(PODS)
+    api.accept().close()
+    assert client.is_closed_by_peer()
+    assert served.call(served.server.has_clients)
+
+    client = served.connect()
+    assert client.ask(PUT).status == 200
+    client.send(PODS)
+    server = api.accept()
+    client.close()
+    server.read()
+    server.close()
+    until("the request has ended", lambda: not served.upstream_connections())
+    assert not served.call(served.server.has_clients)
+
+
+def test_l18_hung_name_lookup_closes_the_connection_and_does_not_hold_up_the_lease(
     stack: contextlib.ExitStack,
     api: ScriptedApiServer,
     tmp_path: Path,
@@ -149,7 +198,7 @@ def test_l18_hung_name_lookup_gives_502_and_does_not_hold_up_the_lease(
         client.send(PODS)
     until("the lookup hangs", lambda: lookups)
     assert served.connect().ask(PUT).status == 200
-    assert [client.message().status for client in clients] == [502] * 3
+    assert all(client.is_closed_by_peer() for client in clients)
     assert len(lookups) == 1
 
 
@@ -179,13 +228,14 @@ def test_l17_session_ticket_does_not_end_a_connection(served: Served, api: Scrip
 
 
 def test_l17_unanswered_request_is_not_retried(served: Served, api: ScriptedApiServer) -> None:
-    """On a reused connection the client sees what it would see at the API server, and decides itself."""
+    """The client sees what it would see at the API server, and decides itself."""
     client = served.connect()
     client.send(PODS)
     server = api.accept()
     server.head()
     server.close()
-    assert client.message().status == 502
+    assert client.is_closed_by_peer()
+    client = served.connect()
     server = pass_one(client, api)
     client.send(PODS)
     server.head()
@@ -194,7 +244,7 @@ def test_l17_unanswered_request_is_not_retried(served: Served, api: ScriptedApiS
     assert not api.has_caller()
 
 
-def test_upstream_that_closes_right_after_the_handshake_gives_502(
+def test_upstream_that_closes_right_after_the_handshake_closes_the_connection(
     served: Served, api: ScriptedApiServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client, start_tls = served.connect(), Channel.start_tls
@@ -209,7 +259,7 @@ def test_upstream_that_closes_right_after_the_handshake_gives_502(
     server = api.accept()
     server.send_notice()
     server.end_output()
-    assert client.message().status == 502
+    assert client.is_closed_by_peer()
 
 
 def test_l18_upstream_connection_has_keepalive_and_a_user_timeout(
