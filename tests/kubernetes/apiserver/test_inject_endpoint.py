@@ -72,7 +72,9 @@ def test_l15_webhook_and_command_move_the_volume_that_kubernetes_would_mount(api
     body = pod(lease_endpoint="shop/old")
     assert accounts(create(api, SHOP, body, DRY)) == (usual, usual)
     manifest = inject(body, msgspec.structs.replace(INJECTION, is_before_admission=True))
-    assert accounts(create(api, SHOP, manifest, DRY)) == (usual, usual)
+    for volume in accounts(create(api, SHOP, manifest, DRY)):
+        required = [one for one in volume["sources"] if not one.get("configMap", {}).get("optional")]
+        assert volume | {"sources": required} == usual
 
 
 def test_l15_pod_without_automount_needs_its_own_volume(api: ApiServer) -> None:

@@ -3,21 +3,28 @@
 Rule 1: only a container that mounts a service account is redirected. Its mount moves, and the endpoint's directory
         takes its place. The links in that directory are resolved in the container, so it keeps its own token.
 Rule 2: the containers of a service mesh are left alone. The endpoint's own connections may lead through them.
-Rule 3: a container that names the API server itself is refused, because the endpoint would not use that address.
+Rule 3: if the application's container names the API server, as on Gardener and AKS, the endpoint gets that address.
+        A container that names another one is left alone, so that its token goes to no other server.
 """
 
 import posixpath
+import re
 from collections.abc import Iterator
 from typing import Final
 
 from leaderlease.controller.injection.istio import REDIRECTORS
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
-from leaderlease.controller.kube.resource import GROUP, MESH_PROXIES, Json, application_container, containers_of
+from leaderlease.controller.kube.resource import (
+    GROUP,
+    MESH_PROXIES,
+    Json,
+    application_container,
+    containers_of,
+)
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
+from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT, VARIABLE_HOST, VARIABLE_PORT
 
-VARIABLE_HOST: Final = "KUBERNETES_SERVICE_HOST"
-VARIABLE_PORT: Final = "KUBERNETES_SERVICE_PORT"
+LOOPBACK: Final = "127.0.0.1"
 VOLUME_TOKEN: Final = "leaderlease-api-access"
 TOKEN_SECONDS: Final = 3_607
 """The lifetime in Kubernetes' own volume. The API server extends exactly this one for clients that never reload."""
@@ -27,6 +34,8 @@ DIRECTORY: Final = "serviceaccount"
 The root of a volume in memory is sticky, and there Linux lets no other user follow the endpoint's links.
 """
 WITHOUT: Final = f"or set the annotation {GROUP}/pass-through: 'false' if the program takes a kubeconfig for its Lease"
+
+_REFERENCE: Final = re.compile(r"\$\(([^$()]+)\)")
 
 
 def mount_account(spec: Json) -> None:
@@ -39,10 +48,12 @@ def mount_account(spec: Json) -> None:
     if any(volume.get("name") == VOLUME_TOKEN for volume in spec.get("volumes") or ()):
         raise ConfigError(f"volume {VOLUME_TOKEN!r}: this name is reserved for the Lease endpoint; rename the volume")
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
+    service_ca = {"key": "service-ca.crt", "path": "service-ca.crt"}
     sources = [
         {"serviceAccountToken": {"expirationSeconds": TOKEN_SECONDS, "path": "token"}},
         {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [namespace]}},
+        {"configMap": {"name": "openshift-service-ca.crt", "items": [service_ca], "optional": True}},
     ]
     spec["volumes"] = [*(spec.get("volumes") or ()), {"name": VOLUME_TOKEN, "projected": {"sources": sources}}]
     for container in _candidates(spec):
@@ -50,34 +61,36 @@ def mount_account(spec: Json) -> None:
         container["volumeMounts"] = [*_mounts(container), mount]
 
 
-def redirect(pod: Json, *, volume: str, port: int) -> Json:
-    """Redirect the containers of a pod in place, and return the mount from which the endpoint reads the cluster's CA.
+def redirect(pod: Json, endpoint: Json, *, volume: str, port: int) -> None:
+    """Redirect the containers of a pod in place, and give the endpoint the API server's address and CA.
 
     Args:
+        endpoint: The endpoint's container.
         volume: The volume that the endpoint shares with the containers.
         port: The endpoint's port on 127.0.0.1.
 
     Raises:
         ConfigError: No container can be redirected, or one has a variable or mount that would defeat the endpoint.
     """
-    moved: dict[str, Json] = {}
-    for container in _candidates(pod["spec"]):
-        if (account := _account(container)) is None:
-            continue
-        _check(container, account)
-        moved[container["name"]] = mount = {**account, "mountPath": PATH_MOVED_ACCOUNT}
-        ours = {"name": volume, "mountPath": PATH_SERVICE_ACCOUNT, "subPath": DIRECTORY, "readOnly": True}
-        container["volumeMounts"] = [*(mount if one is account else one for one in _mounts(container)), ours]
-        # Put ours first, so that other variables that refer to them get the same values as the program.
-        address = [{"name": VARIABLE_HOST, "value": "127.0.0.1"}, {"name": VARIABLE_PORT, "value": str(port)}]
-        container["env"] = [*address, *(container.get("env") or ())]
-    if not moved:
+    if (source := _source(pod)) is None:
         raise ConfigError(
             f"annotation {ANNOTATION_ENDPOINT}: no container mounts a service account at {PATH_SERVICE_ACCOUNT}, so "
             f"none would use the endpoint; set automountServiceAccountToken: true, mount a volume there, {WITHOUT}"
         )
-    source = moved.get(application_container(pod)) or [*moved.values()][-1]
-    return {key: source[key] for key in ("name", "mountPath", "subPath") if key in source} | {"readOnly": True}
+    upstream, address = _address(source), _loopback(str(port))
+    if upstream != address:
+        _set_upstream(endpoint, upstream, source)
+    for container in _candidates(pod["spec"]):
+        if (account := _account(container)) is None or _has_other_address(container, upstream):
+            continue
+        _check(container, account)
+        moved = {**account, "mountPath": PATH_MOVED_ACCOUNT}
+        ours = {"name": volume, "mountPath": PATH_SERVICE_ACCOUNT, "subPath": DIRECTORY, "readOnly": True}
+        container["volumeMounts"] = [*(moved if one is account else one for one in _mounts(container)), ours]
+        _set_address(container, address)
+        if container is source:
+            mount = {key: moved[key] for key in ("name", "mountPath", "subPath") if key in moved}
+            endpoint["volumeMounts"].append(mount | {"readOnly": True})
 
 
 def restore(container: Json, volume: str) -> None:
@@ -85,7 +98,7 @@ def restore(container: Json, volume: str) -> None:
     account = _account(container)
     if account is None or account.get("name") != volume:
         return
-    container["env"] = [one for one in container.get("env") or () if not _names_api_server(one)]
+    _set_address(container, [])
     container["volumeMounts"] = [
         {**one, "mountPath": PATH_SERVICE_ACCOUNT} if _path(one) == PATH_MOVED_ACCOUNT else one
         for one in _mounts(container)
@@ -94,22 +107,70 @@ def restore(container: Json, volume: str) -> None:
 
 
 def about_bypass(pod: Json) -> Iterator[str]:
-    """Yield a warning if the application seems to reach the API server without the endpoint."""
+    """Yield a warning if a container seems to reach the API server without the endpoint."""
     containers = _candidates(pod.get("spec") or {})
     name = application_container(pod)
     for container in (one for one in containers if one.get("name") == name):
         if _account(container) is None and any(map(_account, containers)):
             yield f"container {name!r} bypasses the Lease endpoint: mount a service account at {PATH_SERVICE_ACCOUNT}"
-        elif any(one.get("name") == "KUBECONFIG" for one in container.get("env") or ()):
+        elif any(one.get("name") == "KUBECONFIG" for one in _variables(container)):
             yield f"container {name!r} sets KUBECONFIG, so it may bypass the Lease endpoint and never lead: remove it"
+    upstream = _address(_source(pod) or {})
+    for container in filter(_account, containers):
+        if _has_other_address(container, upstream):
+            yield (
+                f"container {container.get('name')!r} bypasses the Lease endpoint: its {VARIABLE_HOST} or "
+                f"{VARIABLE_PORT} differs from the application's"
+            )
+
+
+def _source(pod: Json) -> Json | None:
+    """Return the container whose API server the endpoint uses: if possible, the application's."""
+    found = {one.get("name"): one for one in _candidates(pod.get("spec") or {}) if _account(one)}
+    return found.get(application_container(pod)) or next(reversed(found.values()), None)
+
+
+def _loopback(port: str) -> list[Json]:
+    return [{"name": VARIABLE_HOST, "value": LOOPBACK}, {"name": VARIABLE_PORT, "value": port}]
+
+
+def _address(container: Json) -> list[Json]:
+    """Return the variables that name the API server. Of two with one name, the last counts."""
+    named = {one.get("name"): one for one in _variables(container)}
+    return [named[name] for name in (VARIABLE_HOST, VARIABLE_PORT) if name in named]
+
+
+def _has_other_address(container: Json, upstream: list[Json]) -> bool:
+    return any(one not in upstream for one in _address(container))
+
+
+def _set_address(container: Json, address: list[Json]) -> None:
+    others = (one for one in _variables(container) if one.get("name") not in (VARIABLE_HOST, VARIABLE_PORT))
+    # Put ours first, so that other variables that refer to them get the same values as the program.
+    container["env"] = [*address, *others]
+
+
+def _set_upstream(endpoint: Json, upstream: list[Json], source: Json) -> None:
+    """Copy the variables ``upstream`` of ``source`` to the endpoint, with those that they refer to as ``$(NAME)``."""
+    names = {one["name"] for one in upstream}
+    kept = [one for one in _variables(endpoint) if one.get("name") not in names]
+    known = {one.get("name") for one in kept}
+    copied = []
+    for variable in reversed(_variables(source)):
+        if variable.get("name") in names:
+            copied.append(variable)
+            names.remove(variable["name"])
+            names |= set(_REFERENCE.findall(str(variable.get("value", "")))) - known
+    if names and source.get("envFrom"):
+        raise ConfigError(
+            f"container {source.get('name')!r}: {VARIABLE_HOST} or {VARIABLE_PORT} refers to $({min(names)}), but the "
+            f"Lease endpoint does not get envFrom; define that variable in env, {WITHOUT}"
+        )
+    endpoint["env"] = [*kept, *reversed(copied)]
 
 
 def _check(container: Json, account: Json) -> None:
     where = f"container {container.get('name')!r}"
-    for variable in filter(_names_api_server, container.get("env") or ()):
-        raise ConfigError(
-            f"{where}: sets {variable['name']}, which must point at the Lease endpoint; remove the variable, {WITHOUT}"
-        )
     for mount in _mounts(container):
         if mount is not account and f"{_path(mount)}/".startswith(
             (f"{PATH_SERVICE_ACCOUNT}/", f"{PATH_MOVED_ACCOUNT}/")
@@ -137,5 +198,5 @@ def _path(mount: Json) -> str:
     return posixpath.normpath(str(mount.get("mountPath", "")))
 
 
-def _names_api_server(variable: Json) -> bool:
-    return variable.get("name") in (VARIABLE_HOST, VARIABLE_PORT)
+def _variables(container: Json) -> list[Json]:
+    return container.get("env") or []

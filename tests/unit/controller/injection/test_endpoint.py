@@ -20,6 +20,7 @@ from support.refusals import refused
 LEASE = "kube-system/billing.example.com"
 IN_MANIFEST = msgspec.structs.replace(INJECTION, is_before_admission=True)
 REDIRECTED = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": "4042"}
+HOST, PORT = REDIRECTED
 
 
 def container(name: str = "app", account: str = "kube-api-access-x", **fields: Any) -> dict[str, Any]:
@@ -107,6 +108,41 @@ def test_l15_each_container_keeps_its_own_account_and_others_are_left_alone() ->
         assert [named(found, one["name"]) for one in (*alone, first[0])] == [*alone, first[0]]
 
 
+@pytest.mark.parametrize(
+    "address",
+    [
+        [{"name": HOST, "value": "api.example"}],
+        [{"name": PORT, "value": "6443"}, {"name": HOST, "value": "127.0.0.1"}],
+        [{"name": HOST, "valueFrom": {"configMapKeyRef": {"name": "api", "key": "host"}}}],
+        [
+            {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIP"}}},
+            {"name": "API", "value": "$(IP)"},
+            {"name": HOST, "value": "$(API)"},
+        ],
+    ],
+    ids=["name", "proxy on the host", "valueFrom", "references"],
+)
+def test_l15_applications_address_of_the_api_server_moves_to_the_endpoint(address: list[Any]) -> None:
+    own = [{"name": HOST, "value": "overridden"}, {"name": "PASSWORD", "value": "secret"}, *address]
+    pod = inject(controller({"containers": [container(env=own)]}), INJECTION)
+    assert sidecar(pod)["env"] == [*sidecar(inject(controller(), INJECTION))["env"], *address]
+    found = [(one["name"], one["value"]) for one in named(pod, "app")["env"] if one["name"] in REDIRECTED]
+    assert found == [*REDIRECTED.items()]
+
+
+def test_l15_endpoint_does_not_become_its_own_upstream() -> None:
+    own = [{"name": name, "value": value} for name, value in REDIRECTED.items()]
+    assert inject(controller({"containers": [container(env=own)]}), INJECTION) == inject(controller(), INJECTION)
+
+
+def test_l15_container_with_another_api_server_is_left_alone_with_a_warning() -> None:
+    hosts = {"app": "api.example", "same": "api.example", "other": "other.example"}
+    containers = [container(name, env=[{"name": HOST, "value": host}]) for name, host in hosts.items()]
+    pod = inject(controller({"containers": containers}), INJECTION)
+    assert (env(named(pod, "same")), named(pod, "other")) == (REDIRECTED, containers[2])
+    assert "'other' bypasses" in pod["metadata"]["annotations"]["leaderlease.dev/warning"]
+
+
 def test_manifest_gets_a_token_only_if_the_pod_does_not_decide_about_it() -> None:
     pod = inject(controller({"containers": [container(account=""), container("logs", "")]}), IN_MANIFEST)
     assert {mounts(one)[PATH_MOVED_ACCOUNT] for one in containers_of(pod["spec"])} == {"leaderlease-api-access"}
@@ -128,13 +164,12 @@ def test_l15_without_pass_through_the_program_gets_only_a_kubeconfig() -> None:
 @pytest.mark.parametrize(
     ("app", "told"),
     [
-        (container(env=[{"name": "KUBERNETES_SERVICE_HOST", "value": "x"}]), ("'app'", "KUBERNETES_SERVICE_HOST")),
-        (container(env=[{"name": "KUBERNETES_SERVICE_PORT", "valueFrom": {}}]), ("'app'", "KUBERNETES_SERVICE_PORT")),
+        (container(env=[{"name": HOST, "value": "$(API)"}], envFrom=[{}]), ("'app'", HOST, "$(API)", "envFrom")),
         (container(volumeMounts=[{"name": "ca", "mountPath": f"{PATH_SERVICE_ACCOUNT}/ca.crt"}]), ("'app'", "ca.crt")),
         (container(volumeMounts=[{"name": "x", "mountPath": PATH_MOVED_ACCOUNT}]), ("'app'", PATH_MOVED_ACCOUNT)),
         (container(account=""), ("no container", "automountServiceAccountToken")),
     ],
-    ids=["host", "port", "own CA", "moved path", "no account"],
+    ids=["envFrom", "own CA", "moved path", "no account"],
 )
 def test_l15_pod_that_would_defeat_pass_through_is_refused(app: dict[str, Any], told: tuple[str, ...]) -> None:
     refusal(controller({"containers": [app]}), *told, "pass-through")
