@@ -26,6 +26,11 @@ HALF_CLOSED_S: Final = 5.0
 """How long one side may be silent after the other side has closed its sending half."""
 END_POLL_S: Final = 1.0
 """How often a client whose input waits unread is checked for the end of its connection."""
+FAILURE_PAUSE_S: Final = 0.02
+"""The least time between two closes by rule 4.
+
+client-go reconnects each watch after a second. Hundreds of such handshakes would delay that of the elector (L18).
+"""
 CHUNKS_PER_TURN: Final = 32
 
 T = TypeVar("T")
@@ -39,9 +44,7 @@ async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str
         h11.RemoteProtocolError: The client's body is malformed.
     """
     try:
-        server = upstream.reuse(client) or await _connect(upstream, client)
-        request = headers.for_upstream(head, target=target, authority=upstream.authority.encode())
-        await _Exchange(client, server, upstream).run(request)
+        await _pass_on(upstream, client, head, target)
     except Overloaded as error:
         # If the whole request has arrived, the connection stays open for the next one, which may be for the Lease.
         while client.http.their_state is h11.SEND_BODY and client.http.next_event() is not h11.NEED_DATA:
@@ -52,6 +55,18 @@ async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str
         raise
     else:
         upstream.release(client)
+
+
+async def _pass_on(upstream: Upstream, client: Peer, head: h11.Request, target: str) -> None:
+    request = headers.for_upstream(head, target=target, authority=upstream.authority.encode())
+    try:
+        server = upstream.reuse(client) or await _connect(upstream, client)
+        await _Exchange(client, server, upstream).run(request)
+    except OSError:
+        if client.http.our_state is h11.SEND_RESPONSE and client.channel.is_connected():
+            async with upstream.failing:
+                await asyncio.sleep(FAILURE_PAUSE_S)
+        raise
 
 
 async def _connect(upstream: Upstream, client: Peer) -> Peer:

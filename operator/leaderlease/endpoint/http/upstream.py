@@ -77,12 +77,14 @@ class Upstream:
         context: Verifies new connections. It is replaced when the cluster's CA changes.
         authority: ``HOST:PORT``.
         turns: Shared by all passed requests.
+        failing: The queue of requests that got no answer. They still count as in progress.
     """
 
     def __init__(self, host: str, port: int, context: ssl.SSLContext) -> None:
         self.context = context
         self.authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         self.turns = Turns(TURNS_PER_ITERATION)
+        self.failing = asyncio.Lock()
         self.connections_max = UPSTREAM_MAX
         self._host = host
         self._port = port

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import socket
 import threading
+import time
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -149,6 +150,18 @@ def test_l17_request_is_dropped_if_its_client_gives_up_during_the_handshake(
     until("the endpoint connects", served.upstream_connections)
     client.close()
     until("the endpoint gives up too", lambda: not served.upstream_connections())
+
+
+def test_l18_unanswered_clients_cannot_all_reconnect_at_once(served: Served, api: ScriptedApiServer) -> None:
+    clients = [served.connect() for _ in range(10)]
+    for client in clients:
+        client.send(PODS)
+    servers = [api.accept() for _ in clients]
+    began_s = time.monotonic()
+    for server in servers:
+        server.close()
+    assert all(client.is_closed_by_peer() for client in clients)
+    assert time.monotonic() - began_s > (len(clients) - 1) * relay.FAILURE_PAUSE_S
 
 
 def test_l8_elector_whose_connection_the_endpoint_closed_counts_as_running_until_it_returns(
