@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from leaderlease.controller.kube.resource import Json, pod_of
+from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.values import printable_line, refuse
 from leaderlease.plugin.adoption import Adoption, Found, NotAdoptable, plan_adoption
@@ -23,8 +24,6 @@ KINDS: Final = {
 }
 KUBERNETES_LEASES: Final = "leases.coordination.k8s.io"
 SYSTEM: Final = "kube-system"
-NOT_INJECTED: Final = (SYSTEM, "kube-public", "kube-node-lease")
-"""The namespaces that the chart's default ``webhook.namespaceSelector`` excludes."""
 
 
 async def adopt_workload(settings: Settings, workload: str) -> tuple[Json, str]:
@@ -116,7 +115,7 @@ def _steps(found: Found, adoption: Adoption, settings: Settings, access: Json) -
         return shlex.join(("kubectl", *words, "-n", found.namespace, *settings.kubectl.flags))
 
     name, lease = adoption.leader_lease["metadata"]["name"], adoption.leader_lease["spec"]["replaces"]
-    if found.namespace in NOT_INJECTED:
+    if found.namespace in EXCLUDED_BY_DEFAULT:
         yield (
             f"An administrator makes the chart's value webhook.namespaceSelector admit {found.namespace}, which the\n"
             "default does not. This admits all namespaces, and pods still need the label:\n"

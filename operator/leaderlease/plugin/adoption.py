@@ -29,6 +29,7 @@ from leaderlease.controller.kube.resource import (
     lease_spec,
     sidecar_state,
 )
+from leaderlease.controller.kube.settings import OWN_LEASE
 from leaderlease.controller.leases.facts import milliseconds
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
@@ -216,8 +217,8 @@ def _leader_lease(found: Found, lease: Json, quorum: str) -> Json:
 def _free_name(found: Found, lease: str) -> str:
     """Return the workload's name, with a digest of the Lease if a LeaderLease cannot have that name."""
     name: str = found.workload["metadata"]["name"]
-    # As the value of the label, "false" turns injection off.
-    taken = {"false", *(one["metadata"]["name"] for one in found.leader_leases)}
+    # As the value of the label, "false" turns injection off. The operator may share the namespace.
+    taken = {"false", OWN_LEASE, *(one["metadata"]["name"] for one in found.leader_leases)}
     digest = hashlib.sha256()
     while name in taken or "." in name or len(name) > NAME_CHARS_MAX:
         digest.update(lease.encode())

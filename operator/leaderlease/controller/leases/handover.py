@@ -9,8 +9,8 @@ Rule 3: the holder is asked to step down gracefully, which requires an active op
         if the holder's pod is being deleted or its application has exited.
 Rule 4: if the nodes do not track pod readiness, a lease with a preference policy is not transferred because of
         readiness. The nodes would immediately transfer it back.
-Rule 5: a terminating holder whose sidecar runs with ``--drain`` is never asked to step down. It leads until its
-        application exits.
+Rule 5: a terminating holder whose sidecar runs with ``--drain``, or that needs no sidecar, is never asked to step down.
+        It leads until its application exits.
 Rule 6: pods that start together may become ready up to one probe period apart. A holder that is still starting
         therefore gets one probe period after another pod becomes ready, unless another pod was already ready when the
         lease was granted.
