@@ -38,6 +38,8 @@ ORDERS = {"before": "a-platform", "after": "z-platform"}
 """The API server calls webhooks in the order of these names."""
 HABITS: dict[str, Callable[[list[Any]], list[Any]]] = {
     "adds": lambda env: env if any(one["name"] == HOST for one in env) else [*env, NAMED],
+    "replaces": lambda env: [*(one for one in env if one["name"] != HOST), NAMED],
+    "appends": lambda env: [*env, NAMED],
 }
 SERVICE_CA = {"name": "openshift-service-ca.crt", "items": [{"key": "service-ca.crt", "path": "service-ca.crt"}]}
 

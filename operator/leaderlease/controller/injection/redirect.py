@@ -5,11 +5,13 @@ Rule 1: only a container that mounts a service account is redirected. Its mount 
 Rule 2: the containers of a service mesh are left alone. The endpoint's own connections may lead through them.
 Rule 3: if the application's container names the API server, as on Gardener and AKS, the endpoint gets that address.
         A container that names another one is left alone, so that its token goes to no other server.
+Rule 4: a later webhook may overwrite the endpoint's address. When the API server calls again, rule 3 is restored.
 """
 
 import posixpath
 import re
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import Final
 
 from leaderlease.controller.injection.istio import REDIRECTORS
@@ -17,6 +19,7 @@ from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
 from leaderlease.controller.kube.resource import (
     GROUP,
     MESH_PROXIES,
+    SIDECAR,
     Json,
     application_container,
     containers_of,
@@ -91,6 +94,26 @@ def redirect(pod: Json, endpoint: Json, *, volume: str, port: int) -> None:
         if container is source:
             mount = {key: moved[key] for key in ("name", "mountPath", "subPath") if key in moved}
             endpoint["volumeMounts"].append(mount | {"readOnly": True})
+
+
+def repaired(pod: Json) -> Json:
+    """Return a copy of an injected pod whose redirected containers point at the endpoint again (rule 4)."""
+    lists = {key: [*map(dict, pod["spec"][key])] for key in ("initContainers", "containers") if pod["spec"].get(key)}
+    result = {**pod, "spec": pod["spec"] | lists}
+    containers = containers_of(result["spec"])
+    endpoint = next(one for one in containers if one.get("name") == SIDECAR)
+    redirected = [one for one in containers if one is not endpoint and PATH_MOVED_ACCOUNT in map(_path, _mounts(one))]
+    host, _, port = dict(pairwise(endpoint.get("args") or ())).get("--listen", "").rpartition(":")
+    if host != LOOPBACK or not redirected:
+        return pod
+    source = next((one for one in redirected if one.get("name") == application_container(pod)), redirected[-1])
+    address, found = _loopback(port), _address(source)
+    if upstream := [one for one in found if one not in address]:
+        # Without the variables that the address refers to, the endpoint exits and names the value.
+        _set_upstream(endpoint, upstream, {"env": _variables(source)})
+        for container in (one for one in redirected if _address(one) == found):
+            _set_address(container, address)
+    return result
 
 
 def restore(container: Json, volume: str) -> None:
