@@ -323,7 +323,7 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
     if spec is None and not lease.term and (similar := similar_leases(facts.name, facts.names)):
         return _misspelt(facts, causes.NO_CANDIDATE, message, similar)
     if facts.is_kubectl or facts.is_managed:
-        advice = f"Check that there are pods with the label {LABEL}={facts.short_name}"
+        advice = f"Check that there are pods with the label {LABEL}={facts.short_name}, and no Event FailedCreate"
         return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))
     advice = "Start a candidate, or read the log of one that should be running"
     if is_restricted:

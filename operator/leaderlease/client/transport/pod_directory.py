@@ -39,6 +39,11 @@ def find(name: str) -> Path | None:
     )
 
 
+def labelled_lease() -> str:
+    """Return the lease that the pod's label names, or an empty string, with the errors of :func:`read`."""
+    return "" if (label := read(LEASE)) in ("", "false") else f"{read(NAMESPACE)}/{label}"
+
+
 def read(name: str) -> str:
     """Return the text of a file, or an empty string if :func:`find` finds none.
 

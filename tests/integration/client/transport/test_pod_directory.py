@@ -12,9 +12,11 @@ import trustme
 import leaderlease
 from leaderlease import blocking
 from leaderlease.cli.options import credentials_of
+from leaderlease.client.election import campaign
+from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum
-from support.waiting import PATIENCE_S
+from support.waiting import PATIENCE_S, until
 
 
 @pytest.fixture
@@ -66,6 +68,20 @@ def test_missing_directory_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.setenv("LEADERLEASE_POD_DIR", str(tmp_path / "absent"))
     with pytest.raises(leaderlease.ConfigError, match=r"LEADERLEASE_POD_DIR .*absent"):
         leaderlease.connect()
+
+
+async def test_candidate_waits_for_the_declaration_of_the_lease_that_its_label_names(
+    directory: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Helm creates pods before their LeaderLease."""
+    with LocalQuorum(directory / "quorum", 1, auto_declare=False) as nodes:
+        async with leaderlease.connect(nodes.endpoints) as client:
+            with pytest.raises(leaderlease.LeaseRefused):
+                await campaign(client, "shop/other", "alice", None)
+            waiting = asyncio.create_task(campaign(client, "shop/billing", "alice", None))
+            await asyncio.to_thread(until, "it was refused", lambda: waiting.done() or "not declared" in caplog.text)
+            await client.declare("shop/billing", duration="60s")
+            assert (await waiting).term == 1
 
 
 async def test_options_of_a_command_win_one_by_one(directory: Path) -> None:

@@ -266,7 +266,8 @@ class Admission:
 def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec | None) -> str:
     """Return the reason why the candidate may not acquire the lease, or an empty string if it is eligible."""
     if spec is None:
-        return f"{name} {NOT_DECLARED}; declare it first: leaderlease declare {name} --duration 3s"
+        how = "create its LeaderLease" if principal.pod_uid else f"leaderlease declare {name} --duration 3s"
+        return f"{name} {NOT_DECLARED}; declare it first: {how}"
     if spec.mode != "Active":
         return f"{name} is {spec.mode}: the lease is not granted to a new holder"
     if spec.identities and holder.name not in spec.identities:
