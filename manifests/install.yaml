@@ -1354,8 +1354,8 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A Job is immutable, so its name changes with its content.
-  name: leaderlease-certificates-f5effcdb
+  # A Job is immutable, so its name changes with its content. Each revision runs it, because Helm may remove the caBundle.
+  name: leaderlease-certificates-59f0f53b
   namespace: leaderlease-system
   labels:
     helm.sh/chart: leaderlease-0.11.0

@@ -81,8 +81,8 @@ metadata:
     helm.sh/hook: post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
   {{- else }}
-  # A Job is immutable, so its name changes with its content.
-  name: {{ $name }}-{{ $pod | sha256sum | trunc 8 }}
+  # A Job is immutable, so its name changes with its content. Each revision runs it, because Helm may remove the caBundle.
+  name: {{ $name }}-{{ print $pod .Release.Revision | sha256sum | trunc 8 }}
   {{- end }}
   namespace: {{ .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}

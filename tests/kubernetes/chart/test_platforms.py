@@ -104,6 +104,12 @@ def test_network_policies_hide_metrics_and_allow_dns_on_openshift(
     assert outgoing >= {(port, protocol) for port in (53, 5353) for protocol in ("UDP", "TCP")}
 
 
+def test_every_upgrade_runs_the_certificates_job(helm: Helm, api: ApiServer) -> None:
+    before = kubectl(api, "get", "jobs", "-n", NAME, "-o", "name")
+    helm.upgrade(api, NAME, NAME, OURS)
+    assert set(kubectl(api, "get", "jobs", "-n", NAME, "-o", "name").split()) - set(before.split())
+
+
 def test_gitops_tools_find_no_difference(helm: Helm, api: ApiServer) -> None:
     text = helm.text(OURS)
     assert helm.text(OURS) == text

@@ -5,7 +5,6 @@ import importlib.util
 import json
 import math
 import re
-import textwrap
 from typing import Any
 
 import pytest
@@ -395,8 +394,8 @@ def test_generated_files_are_up_to_date(helm: Helm) -> None:
 
 def test_example_deployment_in_helm_notes_refers_to_the_example_lease(helm: Helm) -> None:
     text = (CHART / "templates" / "NOTES.txt").read_text()
-    pasted = text.partition("<<'YAML'\n")[2].partition("  YAML\n")[0]
-    pasted = textwrap.dedent(re.sub(r"{{.*?}}", "x", pasted))
+    pasted = text.partition("<<'YAML'\n")[2].partition("\nYAML\n")[0]  # a shell accepts no indented end
+    pasted = re.sub(r"{{.*?}}", "x", pasted)
     lease, deployment = yaml.safe_load_all(pasted)
     assert lease["kind"] == "LeaderLease"
     name = deployment["spec"]["template"]["metadata"]["labels"]["leaderlease.dev/inject"]

@@ -183,6 +183,19 @@ def test_change_to_the_production_values_keeps_all_certificates(site: Site) -> N
 
 
 @pytest.mark.slow
+def test_return_from_the_production_values_to_the_previous_release_keeps_the_certificates(site: Site) -> None:
+    earlier = unpack(RELEASES[-1]).root / "charts" / "leaderlease"
+    site.upgrade(chart=earlier)
+    first = site.data()
+    site.upgrade()
+    site.upgrade("--values", str(PRODUCTION))
+    site.run_job()
+    site.upgrade(chart=earlier)
+    assert site.data() == first
+    site.assert_valid()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["job job job", "helm job helm", "job helm helm"], ids=str)
 def test_helm_and_the_cronjob_can_both_advance_a_ca_rotation(site: Site, webhook: tuple[str, bytes], by: str) -> None:
     site.upgrade()
