@@ -24,8 +24,8 @@ from leaderlease.load.scenarios import Load
 from leaderlease.load.session_load import SPARE_FILES, Keeper, TlsSession, keep, open_all
 from leaderlease.load.sessions import CA_FILE, measure_nodes, tls_options
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.net import tls
 from leaderlease.open_files import raise_limit
-from leaderlease.wire import tls
 from leaderlease.wire.session import GetRequest, KeepAlive, KeptAlive, ResumeRequest, WatchRequest
 
 CANDIDATES = 3

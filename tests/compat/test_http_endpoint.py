@@ -9,10 +9,10 @@ import pytest
 
 from compat import metrics
 from compat.promises import PROMISES, changed
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.answers import status_response
 from leaderlease.endpoint.messages import Refusal
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.endpoint import Code
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, lease_path
 from support.releases import RELEASES, V0_10_0, Release, unpack
 from support.sidecars import ask

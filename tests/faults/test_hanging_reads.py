@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import leaderlease.blocking
+from leaderlease.conventions.sidecar import FILE_TERMINATING
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.sidecar import FILE_TERMINATING
 from leaderlease.parsing.times import parse_duration
 from support.prerequisites import require
 from support.processes import DURATION, boot_ms

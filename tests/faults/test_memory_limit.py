@@ -13,10 +13,10 @@ import leaderlease
 from leaderlease.load.session_load import TlsSession
 from leaderlease.load.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalNode, LocalQuorum
+from leaderlease.net import tls
 from leaderlease.node.cgroup import Cgroup, find_cgroups
 from leaderlease.node.memory import SESSIONS_MIN
 from leaderlease.open_files import raise_limit
-from leaderlease.wire import tls
 from support.prerequisites import require
 from support.waiting import until_async
 

@@ -2,10 +2,10 @@
 
 import itertools
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records
 from leaderlease.endpoint.election.state import Context, Phase, Settings, State
 from leaderlease.endpoint.messages import Record, Refusal, Write
-from leaderlease.parsing.endpoint import Code
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.wire.spec import Spec
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.wire.names import Names
+from leaderlease.net.dns import Names
 
 
 class Resolver:

@@ -5,9 +5,9 @@ from typing import Any, cast
 
 from prometheus_client import generate_latest
 
+from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.metrics import registry_of
 from leaderlease.node.node import Node
-from leaderlease.wire.reload import Reloader
 
 
 def scrape_node(node: Any, files: Reloader | None = None) -> str:

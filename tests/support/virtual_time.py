@@ -15,9 +15,9 @@ from leaderlease.background.worker import Worker
 from leaderlease.client import sdk
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import WAIT_POLL_S
+from leaderlease.net import dns
+from leaderlease.net.dns import Addresses
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
-from leaderlease.wire import names
-from leaderlease.wire.names import Addresses
 from support.waiting import PATIENCE_S
 
 START_S = 1_000.0
@@ -80,7 +80,7 @@ class VirtualTime:
         loop: Any = asyncio.get_running_loop()
         self._select, loop._selector.select = loop._selector.select, self._jump
         loop.create_server = self._listen
-        monkeypatch.setattr(names, "start_connection", self._connect)
+        monkeypatch.setattr(dns, "start_connection", self._connect)
         loop.time = lambda: self.now_s
         loop.set_exception_handler(lambda _, context: self.errors.append(context))
         monkeypatch.setattr(sdk, "system_clock", lambda: (clock, RHO_PPM_DEFAULT))

@@ -161,7 +161,7 @@ def _read_export(file: Path) -> dict[str, Spec]:
     Raises:
         ConfigError: The file is invalid. The message identifies the invalid item and field.
     """
-    from leaderlease.parsing.manifests import load
+    from leaderlease.manifest.documents import load
 
     if str(file) == "-":
         what = "--apply: standard input"

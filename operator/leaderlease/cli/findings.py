@@ -9,12 +9,12 @@ from itertools import combinations
 import msgspec
 
 from leaderlease.cli.survey import Seen
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError, ConnectionFailed
+from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.node.lifecycle.reasons import recover_command
 from leaderlease.node.lifecycle.report import lost_majority
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import ERA_BITS
-from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 

@@ -21,7 +21,7 @@ from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import terms_in
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
-from leaderlease.wire.reasons import NO_MAJORITY, reason_at
+from leaderlease.net.reasons import NO_MAJORITY, reason_at
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, Details, LeaseInfo, NodeStatus
 
 STRAGGLERS_S: Final = 1.5

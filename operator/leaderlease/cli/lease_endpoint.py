@@ -9,12 +9,12 @@ import click
 
 from leaderlease.cli import log_to_stderr, pod_options, types
 from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.conventions.endpoint import COMMAND, PORT_ENDPOINT, parse_kubernetes_lease
+from leaderlease.conventions.sidecar import SECONDS_MAX
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.endpoint import COMMAND, PORT_ENDPOINT, parse_kubernetes_lease
 from leaderlease.parsing.hosts import is_loopback, refuse_address
 from leaderlease.parsing.names import parse_identity, parse_leases
-from leaderlease.parsing.sidecar import SECONDS_MAX
 from leaderlease.parsing.values import plain_line
 from leaderlease.sidecar.config import parse_listen
 

@@ -7,8 +7,8 @@ from typing import Final
 
 import click
 
+from leaderlease.bounds import CONFIG_BYTES_MAX
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.bounds import CONFIG_BYTES_MAX
 from leaderlease.parsing.files import read_text
 from leaderlease.parsing.values import LOG_FORMATS
 

@@ -9,8 +9,8 @@ import click
 
 from leaderlease.cli import types
 from leaderlease.cli.options import Tls, tls_paths
+from leaderlease.conventions.sidecar import VARIABLE_POD_LABEL
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.sidecar import VARIABLE_POD_LABEL
 
 Decorator = Callable[[Any], Any]
 

@@ -8,7 +8,7 @@ import msgspec
 
 from leaderlease.cli.connection import Connection
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.wire.reasons import reason_at
+from leaderlease.net.reasons import reason_at
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import Standing
 

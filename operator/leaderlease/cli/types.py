@@ -12,7 +12,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from leaderlease.parsing.bounds import WIRE_INTEGER_MAX
+from leaderlease.bounds import WIRE_INTEGER_MAX
 from leaderlease.parsing.names import parse_lease, plain_identity
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
 from leaderlease.parsing.values import LOG_FORMATS, parse_restriction, parse_switch, refuse

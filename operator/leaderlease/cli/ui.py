@@ -16,7 +16,7 @@ from leaderlease.cli import types
 from leaderlease.cli.connection import Connection, connection_options
 from leaderlease.diagnosis.explanation import Explanation
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.hosts import is_loopback, parse_listen, refuse_address
+from leaderlease.parsing.hosts import bracketed, is_loopback, parse_listen, refuse_address
 
 if TYPE_CHECKING:
     from leaderlease.http.server import Server
@@ -121,7 +121,7 @@ async def serve_page(
 
 
 async def _listen(server: "Server", host: str, port: int) -> str:
-    shown = f"[{host}]" if ":" in host else host
+    shown = bracketed(host)
     try:
         return f"{shown}:{await server.listen(host, port)}"
     except OSError as error:

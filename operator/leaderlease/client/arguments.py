@@ -15,7 +15,7 @@ from typing import Final, SupportsFloat, TypeVar
 
 import msgspec
 
-from leaderlease.parsing.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
+from leaderlease.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
 from leaderlease.parsing.fields import ChoiceField, TimeField
 from leaderlease.parsing.names import NAME_CHARS_MAX, parse_name, parse_nonce, plain_identity
 from leaderlease.parsing.times import parse_duration, parse_seconds

@@ -8,12 +8,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, SidecarReport
 from leaderlease.diagnosis.refusals import STOP_A_HOLDER, refusal_cause, relayed_cause_of, request_refused
 from leaderlease.diagnosis.sidecars import FORMER, IDLE, SILENT, sidecar_cause
-from leaderlease.parsing.endpoint import Code
 from leaderlease.parsing.times import format_duration
 
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"

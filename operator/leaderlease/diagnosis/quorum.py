@@ -6,7 +6,7 @@ from typing import Final
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts
-from leaderlease.wire.reasons import DISKS_LOST
+from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.wire.standing import VOTING, WAITING
 
 _FOUNDING: Final = re.compile(

@@ -10,11 +10,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.conventions.endpoint import Code, is_kubernetes_lease
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts, RefusalReport
-from leaderlease.parsing.endpoint import Code, is_kubernetes_lease
-from leaderlease.wire.reasons import NOT_DECLARED
+from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.wire.session import EndpointRefusal, Spec
 
 ORDINARY: Final = frozenset(

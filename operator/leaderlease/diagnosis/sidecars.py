@@ -10,12 +10,12 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.conventions.endpoint import is_kubernetes_lease
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, RefusalReport, SidecarReport
-from leaderlease.parsing.endpoint import is_kubernetes_lease
+from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.parsing.values import printable_line
-from leaderlease.wire.reasons import NOT_DECLARED
 
 REASON_CHARS_MAX: Final = 512
 """The limit of a sidecar's reason. Whatever else listens on its port could send more."""

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
+from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.diagnosis.explanation import Term
 from leaderlease.diagnosis.facts import Facts
-from leaderlease.parsing.endpoint import UNSEALER
 
 
 def is_unsealing(facts: Facts) -> bool:

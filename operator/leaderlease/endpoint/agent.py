@@ -24,11 +24,11 @@ from leaderlease.endpoint.messages import Election
 from leaderlease.endpoint.reporter import report_refusals
 from leaderlease.http.server import Server as PodServer
 from leaderlease.log_fields import about
+from leaderlease.net.reasons import cannot_listen
 from leaderlease.sidecar.identity import DISK_TIMEOUT_S, StateDir
 from leaderlease.sidecar.link import Link
 from leaderlease.sidecar.orphans import reap_orphans
 from leaderlease.sidecar.tasks import Tasks
-from leaderlease.wire.reasons import cannot_listen
 from leaderlease.wire.session import REPLACES_LEVEL
 
 REQUEST_TIMEOUT_S: Final = 3.0

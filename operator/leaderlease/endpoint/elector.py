@@ -12,12 +12,12 @@ from typing import Final, assert_never
 from leaderlease.client.core.clock import Clock
 from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.sdk import Client
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records
 from leaderlease.endpoint.election.state import Context, Phase, Settings, State
 from leaderlease.endpoint.messages import Record, Refusal, Standing, Write
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
-from leaderlease.parsing.endpoint import Code
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
 from leaderlease.sidecar.identity import Record as SavedClaim

@@ -2,9 +2,9 @@
 
 from typing import Final
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import records
 from leaderlease.endpoint.messages import Record, Refusal, Standing, Write
-from leaderlease.parsing.endpoint import Code
 
 IDLE: Final = "this pod lacks the label leaderlease.dev/inject, so its Lease endpoint does not compete"
 

@@ -4,7 +4,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from leaderlease.parsing.endpoint import Code
+from leaderlease.conventions.endpoint import Code
 
 STATUS: Final = {
     Code.HELD_ELSEWHERE: 409,

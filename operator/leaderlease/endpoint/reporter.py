@@ -9,11 +9,11 @@ from typing import Final
 
 from leaderlease.client.queries import note_refusal
 from leaderlease.client.sdk import Client
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.activity import Activity
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
-from leaderlease.parsing.endpoint import Code
 from leaderlease.wire.session import EndpointRefusal
 
 PAUSE_S: Final = 1.0

@@ -30,7 +30,7 @@ from leaderlease.http.messages import (
     Stream,
     error_response,
 )
-from leaderlease.listening import bind_address
+from leaderlease.net.listening import bind_address
 
 HEADER_BYTES_MAX: Final = 64 << 10
 """Maximum size of the request line and headers, with room for the cookies and tokens that browsers and proxies add."""

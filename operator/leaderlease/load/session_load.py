@@ -11,8 +11,8 @@ from typing import Any, Final, Self
 
 from leaderlease.client.core.keepalive import early_ms
 from leaderlease.load.raw_load import RawSession, holder_named
+from leaderlease.net import tls
 from leaderlease.open_files import raise_limit
-from leaderlease.wire import tls
 from leaderlease.wire.session import Denied, Failed, Granted, KeepAlive, KeptAlive, Lost, own_hello
 
 OPENING_AT_ONCE: Final = 32

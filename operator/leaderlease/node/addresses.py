@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Final
 
 from leaderlease.backoff import doubled, jittered
-from leaderlease.parsing.hosts import is_loopback, is_unspecified, parse_listen
+from leaderlease.parsing.hosts import bracketed, is_loopback, is_unspecified, parse_listen
 from leaderlease.wire.session.members import MemberEndpoint
 
 BACKOFF_FIRST_S: Final = 0.05
@@ -60,7 +60,7 @@ def own_endpoint(member: str, *, listen_client: str, peer_address: str, bound_po
     port = port or bound_port
     if not port or is_unspecified(host):
         return MemberEndpoint(member)
-    return MemberEndpoint(member, f"[{host}]:{port}" if ":" in host else f"{host}:{port}", peer_host)
+    return MemberEndpoint(member, f"{bracketed(host)}:{port}", peer_host)
 
 
 def own_names(*addresses: str) -> list[str]:

@@ -11,11 +11,11 @@ from collections.abc import Iterable
 from typing import Final
 
 from leaderlease.errors import ConfigError
+from leaderlease.net.dns import Names
+from leaderlease.net.reasons import reason_of
+from leaderlease.net.tls_dial import dial_options
 from leaderlease.node.connection import Connection
 from leaderlease.parsing.hosts import parse_address
-from leaderlease.wire.names import Names
-from leaderlease.wire.reasons import reason_of
-from leaderlease.wire.tls_dial import dial_options
 
 CONNECT_TIMEOUT_S: Final = 2.0
 """The timeout that applies separately to the TCP connection and to the TLS handshake."""

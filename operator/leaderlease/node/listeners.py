@@ -5,14 +5,14 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
-from leaderlease.listening import bind_address
+from leaderlease.net.listening import bind_address
+from leaderlease.net.reasons import cannot_listen
+from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.addresses import own_names
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.connection import HELLO_TIMEOUT_S
 from leaderlease.node.handshakes import Handshakes
 from leaderlease.parsing.hosts import parse_listen
-from leaderlease.wire.reasons import cannot_listen
-from leaderlease.wire.reload import Reloader
 
 LISTEN_BACKLOG: Final = 4096
 """The default maximum on Linux. If the backlog overflows, a client resends its SYN only after a second."""
@@ -90,7 +90,7 @@ class Listeners:
                 listening.close()
 
     def _load_tls(self) -> None:
-        from leaderlease.wire import tls
+        from leaderlease.net import tls
 
         config = self._config
         assert config.tls_cert is not None

@@ -15,6 +15,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
+from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.chosen import HISTORY_MAX, View
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
@@ -24,7 +25,6 @@ from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.node import Node
 from leaderlease.paxos.acceptor import Register
 from leaderlease.version import __version__
-from leaderlease.wire.reload import Reloader
 
 LEASE_SERIES_MAX: Final = 500
 PREFIX: Final = "leaderlease_"

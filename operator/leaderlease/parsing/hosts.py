@@ -79,6 +79,11 @@ def parse_endpoint(text: str, field: str, port: int) -> tuple[str, int]:
     return found
 
 
+def bracketed(host: str) -> str:
+    """Return ``host`` as it is written before a port or in a URL: an IPv6 address gets brackets."""
+    return f"[{host}]" if ":" in host else host
+
+
 def is_host(text: str) -> bool:
     """Return whether ``text`` is a valid host name or IP address (rule 1)."""
     if ":" in text:

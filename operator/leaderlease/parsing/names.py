@@ -6,7 +6,7 @@ from functools import lru_cache
 from typing import Final
 from uuid import UUID
 
-from leaderlease.parsing.bounds import NONCE_HEX, TERM_MAX
+from leaderlease.bounds import NONCE_HEX, TERM_MAX
 from leaderlease.parsing.values import (
     TEXT_CHARS_MAX,
     json_list,

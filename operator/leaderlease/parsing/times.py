@@ -11,7 +11,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from leaderlease.parsing.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.bounds import DURATION_MAX_MS, DURATION_MIN_MS
 from leaderlease.parsing.values import refuse
 
 TIMES_KEPT: Final = 16

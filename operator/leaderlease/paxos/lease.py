@@ -11,12 +11,12 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.bounds import DURATION_MAX_MS as DURATION_MAX_MS
+from leaderlease.bounds import DURATION_MIN_MS as DURATION_MIN_MS
+from leaderlease.bounds import NONCE_HEX as NONCE_HEX
+from leaderlease.bounds import PRIORITY_MAX as PRIORITY_MAX
+from leaderlease.bounds import TERM_MAX as TERM_MAX
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.bounds import DURATION_MAX_MS as DURATION_MAX_MS
-from leaderlease.parsing.bounds import DURATION_MIN_MS as DURATION_MIN_MS
-from leaderlease.parsing.bounds import NONCE_HEX as NONCE_HEX
-from leaderlease.parsing.bounds import PRIORITY_MAX as PRIORITY_MAX
-from leaderlease.parsing.bounds import TERM_MAX as TERM_MAX
 from leaderlease.parsing.times import format_duration, format_range
 from leaderlease.parsing.values import refuse
 

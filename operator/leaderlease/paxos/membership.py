@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from leaderlease.bounds import TERM_MAX
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.bounds import TERM_MAX
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.quorum import Quorum, quorum_of

@@ -31,9 +31,9 @@ from leaderlease.controller.kube.resource import (
 )
 from leaderlease.controller.kube.settings import OWN_LEASE
 from leaderlease.controller.leases.facts import milliseconds
+from leaderlease.conventions.endpoint import least_duration_s
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
-from leaderlease.wire.endpoint_duration import least_duration_s
 
 NAME_CHARS_MAX: Final = 52
 """The CRD's limit for the name of a LeaderLease."""

@@ -5,10 +5,10 @@ from functools import partial
 from pathlib import Path
 
 from leaderlease.client.sdk import Client
+from leaderlease.net.tls_reload import ClientTls
 from leaderlease.parsing.files import read_token
 from leaderlease.sidecar.config import LinkConfig
 from leaderlease.sidecar.tasks import Tasks
-from leaderlease.wire.reload import ClientTls
 
 
 class Link:

@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Final
 
 from leaderlease.background.worker import Worker
+from leaderlease.conventions.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 
 POLL_S: Final = 0.2
 """Polling interval for the application's port, the lock file (while it is unlocked) and the ``terminating`` file."""

@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import LocalProtocolError, OtherCluster, StorageError, invariant
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.unloaded import Unloaded

@@ -8,7 +8,7 @@ from typing import Final
 
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.wire.reasons import reason_at
+from leaderlease.net.reasons import reason_at
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import VOTING, Standing
 

@@ -1,1 +1,1 @@
-"""The wire protocol: framing, the messages between clients and nodes, and TLS."""
+"""The wire protocol: frames, and the messages between clients and nodes."""

@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.bounds import DURATION_MAX_MS, DURATION_MIN_MS
+from leaderlease.conventions.endpoint import parse_kubernetes_lease
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.bounds import DURATION_MAX_MS, DURATION_MIN_MS
-from leaderlease.parsing.endpoint import parse_kubernetes_lease
 from leaderlease.parsing.fields import ChoiceField, Field, TimeField
 from leaderlease.parsing.names import plain_identity
 from leaderlease.parsing.times import format_duration, format_range

@@ -15,10 +15,10 @@ from e2e.harness.access import authority, issued, nodes
 from e2e.harness.reigns import boottime_ms
 from leaderlease.client.core.keepalive import IDLE_PERIOD_MS
 from leaderlease.load.raw_load import RawSession
+from leaderlease.net import tls
+from leaderlease.net.tls_dial import dial_options
 from leaderlease.open_files import raise_limit
-from leaderlease.wire import tls
 from leaderlease.wire.session import own_hello
-from leaderlease.wire.tls_dial import dial_options
 from support.mirror import series
 from support.waiting import until_async
 

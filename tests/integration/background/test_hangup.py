@@ -15,9 +15,9 @@ from support.waiting import PATIENCE_S
 
 NEVER_POLLS = """
 import sys
-from leaderlease.wire import reload
+from leaderlease.net import tls_reload
 from leaderlease.__main__ import main
-reload.PERIOD_S = 3600
+tls_reload.PERIOD_S = 3600
 sys.exit(main())
 """
 HANGS_UP = """

@@ -132,7 +132,7 @@ def test_forked_child_does_not_emit_records_queued_by_parent(python: Callable[..
 
 def test_every_client_logger_uses_the_background_thread() -> None:
     package = Path(leaderlease.__file__).parent
-    files = [*package.glob("client/*.py"), *(path for path in package.glob("wire/*.py") if path.name != "http.py")]
+    files = [*package.glob("client/*.py"), *package.glob("net/*.py")]
     names = {name.strip('"') for path in files for name in re.findall(r"getLogger\((.*?)\)", path.read_text())}
     assert {name for name in names if logging.getLogger(name).filters} == names != set()
 

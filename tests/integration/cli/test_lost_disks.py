@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.wire.reasons import DISKS_LOST
+from leaderlease.net.reasons import DISKS_LOST
 from support import messages as said
 from support.commands import Cli
 from support.waiting import until

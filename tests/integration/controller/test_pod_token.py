@@ -32,7 +32,7 @@ async def test_cached_token_is_used_when_a_read_of_the_token_file_hangs(
     os.mkfifo(token)
     assert await configuration.get_api_key_with_prefix("BearerToken") == "bearer first"
     await asyncio.to_thread(token.write_text, "second")
-    await renewal._errand.wait(30)
+    await renewal._reader.wait(30)
     token.unlink()
     token.write_text("second")
     assert await configuration.get_api_key_with_prefix("BearerToken") == "bearer second"

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.inquiry import ask_nodes
+from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import refusals
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Explanation
@@ -21,7 +22,6 @@ from leaderlease.diagnosis.sidecars import parse_report, report_in_log
 from leaderlease.endpoint.api import activity
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.endpoint import Code
 from leaderlease.wire.spec import Spec
 from support.certificates import issue_files, write
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare, lease_path

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.net import dns
+from leaderlease.net.dns import Addresses, Answer, Place
 from leaderlease.node.addresses import addresses_to_dial, endpoint_for_remote, own_endpoint
 from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
 from leaderlease.paxos.messages import FollowRequest
-from leaderlease.wire import names
-from leaderlease.wire.names import Addresses, Answer, Place
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 from leaderlease.wire.standing import Inquiry
@@ -195,8 +195,8 @@ async def test_missing_member_is_dialed_at_each_address_at_least_every_two_secon
             await asyncio.Event().wait()
         raise ConnectionRefusedError
 
-    monkeypatch.setattr(names, "_start_resolver", ask)
-    monkeypatch.setattr(names, "start_connection", connect)
+    monkeypatch.setattr(dns, "_start_resolver", ask)
+    monkeypatch.setattr(dns, "start_connection", connect)
     a = End("a", "a:9", {"a": "a:9", "b": "stored:1"}, b="configured:2")
     a.peers.links["b"].announced = "announced:3"
     began_s = time.now_s

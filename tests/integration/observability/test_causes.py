@@ -25,11 +25,11 @@ from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.metrics import Metrics
 from leaderlease.controller.quorums.own_quorum import LABEL_OPERATOR
+from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import causes
 from leaderlease.endpoint.api import metrics as endpoint_metrics
 from leaderlease.endpoint.messages import STATUS, Standing
 from leaderlease.node.metrics import registry_of
-from leaderlease.parsing.endpoint import Code
 from leaderlease.sidecar.api import metrics as sidecar_metrics
 from leaderlease.sidecar.health import Gate
 from leaderlease.sidecar.view import View

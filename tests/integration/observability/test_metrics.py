@@ -14,14 +14,14 @@ from prometheus_client import Counter, Histogram, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from leaderlease.controller.metrics import Metrics
+from leaderlease.net import tls
+from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.chosen import HISTORY_MAX
 from leaderlease.node.engine.core.peerstats import SPAN_MIN_US
 from leaderlease.node.metrics import LEASE_SERIES_MAX
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import Member
 from leaderlease.wire import session as wire
-from leaderlease.wire import tls
-from leaderlease.wire.reload import Reloader
 from leaderlease.wire.session.members import MembersRequest
 from support.certificates import issue_files
 from support.nodes import NAME, Client, Cluster

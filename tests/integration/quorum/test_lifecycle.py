@@ -13,7 +13,7 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.errors import LeaseRefused
-from leaderlease.wire.reasons import DISKS_LOST
+from leaderlease.net.reasons import DISKS_LOST
 from support.checkers.history import Kind
 from support.commands import Ran
 from support.manual import block

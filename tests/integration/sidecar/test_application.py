@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 import leaderlease.blocking
+from leaderlease.conventions.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.sidecar import FILE_INIT_CONTAINERS, FILE_TERMINATING
 from leaderlease.sidecar.signs import is_listening
 from support import messages as said
 from support.application import Application

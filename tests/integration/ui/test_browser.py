@@ -9,8 +9,8 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from leaderlease import blocking
+from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.parsing.endpoint import UNSEALER
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX
 from leaderlease.ui.table import BATCH_ROWS_MAX
 from support.browser import NARROW, assert_accessible, assert_fits, row_of

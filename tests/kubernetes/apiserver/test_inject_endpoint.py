@@ -9,7 +9,7 @@ import pytest
 from apiserver.conftest import install_crds
 from apiserver.test_inject import Injector, create, declare, injector, pod
 from leaderlease.controller.injection.inject import inject
-from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
+from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
 from support.apiserver import ApiError, ApiServer, binary
 from support.pods import INJECTION
 from support.prerequisites import require

@@ -12,8 +12,8 @@ from electors.beliefs import check_no_overlap
 from electors.libraries import Elector, Times, command_of
 from electors.tap import Tap
 from leaderlease import blocking
+from leaderlease.conventions.endpoint import PATH_SERVICE_ACCOUNT
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.parsing.endpoint import PATH_SERVICE_ACCOUNT
 from support.apiserver import ApiServer
 from support.endpoints import LeaseEndpoints
 from support.installation import in_mount_namespace

@@ -8,10 +8,10 @@ import json
 
 import msgspec
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.answers import status_response
 from leaderlease.endpoint.api.bodies import read_write
 from leaderlease.endpoint.messages import Refusal, Write
-from leaderlease.parsing.endpoint import Code
 from simulation.fuzz.source import Source
 from support import lease_bodies as bodies
 from support.lease_bodies import MERGE, PROTOBUF, SERVE_AS, enveloped, field, request

@@ -24,10 +24,10 @@ from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.kube.resource import declaration, lease_spec
 from leaderlease.controller.quorums.own_quorum import read_own_quorum
 from leaderlease.errors import ConfigError
+from leaderlease.manifest.documents import split_documents
 from leaderlease.node.config import check_config, parse_peers
 from leaderlease.node.engine.requests.auth import encode_keys
 from leaderlease.parsing.hosts import parse_address
-from leaderlease.parsing.manifests import split_documents
 from leaderlease.parsing.names import parse_identities, parse_leases, parse_name, parse_term
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
 from leaderlease.parsing.values import parse_switch

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 from uuid import UUID
 
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, configuration_value, first_configuration
 from simulation.sim.disk import Rows

@@ -20,7 +20,7 @@ from leaderlease.controller.quorums.record import (
     era_among,
 )
 from leaderlease.controller.quorums.recovery import Plan, fresh_value, plan_recovery
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.wire.standing import WAITING
 from simulation.starts import checks
 from simulation.starts.network import standing

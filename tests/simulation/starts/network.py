@@ -3,11 +3,11 @@
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.evidence import addresses_to_dial
 from leaderlease.node.lifecycle.facts import Disk, Facts
 from leaderlease.node.lifecycle.report import standing_in, standing_of
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import encode_configuration
 from leaderlease.wire.session import own_hello
 from leaderlease.wire.standing import WAITING, Standing

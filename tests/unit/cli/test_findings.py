@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from leaderlease.cli.findings import next_era, second_quorum
 from leaderlease.cli.status import summarize
 from leaderlease.cli.survey import Seen
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError, ConnectionFailed
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.paxos.membership import Configuration, Member, first_configuration
-from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import STOPPED, VOTING, WAITING, Standing
 from support.refusals import names, raises

@@ -10,7 +10,7 @@ import pytest
 import trustme
 import yaml
 
-from leaderlease.parsing.manifests import load
+from leaderlease.manifest.documents import load
 from support.commands import Cli, Ran
 from support.refusals import names, refused
 

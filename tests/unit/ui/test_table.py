@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leaderlease.parsing.bounds import TERM_MAX
+from leaderlease.bounds import TERM_MAX
 from leaderlease.ui import table as module
 from leaderlease.ui.table import BATCH_ROWS_MAX, Batch, Row, Table
 

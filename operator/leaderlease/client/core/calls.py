@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.core.keepalive import KeepAlives
-from leaderlease.wire.reasons import NO_MAJORITY
+from leaderlease.net.reasons import NO_MAJORITY
 
 PATIENCE_MIN_MS: Final = 100
 PATIENCE_MAX_MS: Final = 700

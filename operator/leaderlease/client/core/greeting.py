@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.wire.session import (
     DETAILS_LEVEL,
     LOCKS_LEVEL,

@@ -52,9 +52,9 @@ from leaderlease.client.core.resumes import Resumes
 from leaderlease.client.core.tenures import Tenures
 from leaderlease.client.core.trust import Trust
 from leaderlease.errors import ConfigError, invariant
+from leaderlease.net.reasons import DISK_STALLED, NO_MAJORITY, NOT_DECLARED
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
-from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY, NOT_DECLARED
 from leaderlease.wire.session.members import Endpoints
 
 LEASES_MAX: Final = 65_536

@@ -13,7 +13,7 @@ from typing import Final
 from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.core.greeting import SENT_AWAY
 from leaderlease.client.core.keepalive import Pace
-from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY
+from leaderlease.net.reasons import DISK_STALLED, NO_MAJORITY
 
 LATE_MIN_MS: Final = 50
 """Minimum wait before a response counts as late."""

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from leaderlease.client.transport.links import Link
 from leaderlease.errors import RemoteProtocolError
+from leaderlease.net.dns import Names
+from leaderlease.net.reasons import CLOSED, reason_of
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.names import Names
-from leaderlease.wire.reasons import CLOSED, reason_of
 
 if TYPE_CHECKING:
     import ssl
@@ -141,7 +141,7 @@ class Connection(asyncio.Protocol):
         self.has_tls = tls is not None
         if tls is None:
             return {}
-        from leaderlease.wire.tls_dial import dial_options
+        from leaderlease.net.tls_dial import dial_options
 
         route = self.link.route
         if route.certified:

@@ -20,17 +20,17 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from leaderlease.background.blocking_call import STUCK_S, BlockingCall
 from leaderlease.client import arguments
 from leaderlease.client.transport import pod_directory
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.files import read_token
 from leaderlease.parsing.values import refuse_secret
-from leaderlease.wire.errand import STUCK_S, Errand
 
 if TYPE_CHECKING:
     import ssl
 
-    from leaderlease.wire.reload import ClientTls
+    from leaderlease.net.tls_reload import ClientTls
 
 TLS_FILES: Final = 3
 PATIENCE_SHARE: Final = 8
@@ -43,7 +43,7 @@ class TokenFunction:
     """A caching wrapper around the application's token function. Call it to get the token for a connection.
 
     Attributes:
-        errand: The background job that calls the token function.
+        reader: The background job that calls the token function.
         returned: The sequence number of the latest completed call to the token function, or 0 if none has completed.
     """
 
@@ -55,7 +55,7 @@ class TokenFunction:
         self._failures = 0
         self._thread = threading.local()
         self.returned = 0
-        self.errand = Errand("read token", self._read)
+        self.reader = BlockingCall("read token", self._read)
 
     @property
     def is_caller(self) -> bool:
@@ -106,12 +106,12 @@ class Credentials:
 
     def __init__(self, tls: object, token: str | Callable[[], str | None] | None = None) -> None:
         self.tls, files = _interpret(tls)
-        self._errands: list[Errand[Any]] = [files.errand] if files is not None else []
+        self._readers: list[BlockingCall[Any]] = [files.reader] if files is not None else []
         self._timer: asyncio.TimerHandle | None = None
         self.token: str | TokenFunction
         if callable(token):
             self.token = token if isinstance(token, TokenFunction) else TokenFunction(token)
-            self._errands.append(self.token.errand)
+            self._readers.append(self.token.reader)
         else:
             self.token = arguments.token(token)
 
@@ -122,14 +122,14 @@ class Credentials:
         returned a first result yet, it waits for up to ``STUCK_S`` seconds.
         """
         is_first = isinstance(self.token, TokenFunction) and not self.token.returned
-        for errand in self._errands:
-            errand.start()
-        for errand in self._errands:
-            await errand.wait(STUCK_S if is_first else limit_s / PATIENCE_SHARE)
+        for reader in self._readers:
+            reader.start()
+        for reader in self._readers:
+            await reader.wait(STUCK_S if is_first else limit_s / PATIENCE_SHARE)
 
     def open(self) -> None:
         """Reload the credentials periodically until ``close`` is called."""
-        if self._errands:
+        if self._readers:
             self._timer = asyncio.get_running_loop().call_later(REFRESH_S, self._read_again)
 
     def close(self) -> None:
@@ -138,8 +138,8 @@ class Credentials:
             self._timer.cancel()
 
     def _read_again(self) -> None:
-        for errand in self._errands:
-            errand.start()
+        for reader in self._readers:
+            reader.start()
         self.open()
 
 
@@ -168,7 +168,7 @@ def _interpret(tls: object) -> "tuple[ssl.SSLContext | None, ClientTls | None]":
         return create_default_context(), None
     if not isinstance(tls, tuple | list) or len(tls) != TLS_FILES:
         refuse_secret("tls", tls, "an SSLContext, True, or the paths (certificate, key, CA)")
-    from leaderlease.wire.reload import ClientTls
+    from leaderlease.net.tls_reload import ClientTls
 
     cert, key, ca = map(_path, tls)
     if ca is None:

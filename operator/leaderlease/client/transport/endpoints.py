@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from leaderlease.client.transport import pod_directory
 from leaderlease.errors import ConfigError
 from leaderlease.parsing import hosts
+from leaderlease.parsing.hosts import bracketed
 from leaderlease.parsing.values import LIST_ITEMS_MAX, is_encodable, refuse, refuse_secret, split_list, split_phrases
 
 PORT_DEFAULT: Final = 7400
@@ -26,7 +27,7 @@ class Endpoint(NamedTuple):
     port: int
 
     def __str__(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        return f"{bracketed(self.host)}:{self.port}"
 
 
 def parse_endpoint(text: object, field: str = "endpoint") -> Endpoint:

@@ -27,8 +27,8 @@ from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.dialing import Dialing
 from leaderlease.client.transport.reserve import Reserve
 from leaderlease.client.transport.routes import Route, Routes
+from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.wire import session as wire
-from leaderlease.wire.reasons import NO_MAJORITY
 from leaderlease.wire.session.members import Endpoints
 
 CONNECT_TIMEOUT_MS: Final = 1_000

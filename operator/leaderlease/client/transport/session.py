@@ -24,9 +24,9 @@ from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Route, Routes
 from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.log_fields import about
+from leaderlease.net.dns import Names
+from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.names import Names
-from leaderlease.wire.reasons import NO_MAJORITY
 from leaderlease.wire.session import Failed
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ from leaderlease.client import arguments
 from leaderlease.client.transport.credentials import Credentials
 from leaderlease.client.transport.endpoints import parse_endpoint
 from leaderlease.errors import ConnectionFailed, RemoteProtocolError
+from leaderlease.net.dns import Names
+from leaderlease.net.reasons import CLOSED, reason_of
+from leaderlease.net.tls_dial import DialOptions, dial_options
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.names import Names
-from leaderlease.wire.reasons import CLOSED, reason_of
 from leaderlease.wire.session import Hello, Refused, own_hello
 from leaderlease.wire.standing import VOTING, WAITING, Inquiry, Permit, Standing
-from leaderlease.wire.tls_dial import DialOptions, dial_options
 
 READ_BYTES: Final = 64 << 10
 

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from leaderlease.backoff import grown
 from leaderlease.controller.injection.inject import VOLUME_STATE
 from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, Pod, controllers_of
-from leaderlease.parsing.workloads import value_at
+from leaderlease.manifest.workloads import value_at
 
 RECREATING: Final = frozenset(
     (("apps/v1", "ReplicaSet"), ("apps/v1", "StatefulSet"), ("apps/v1", "DaemonSet"), ("v1", "ReplicationController"))

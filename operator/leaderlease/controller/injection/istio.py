@@ -5,8 +5,8 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.controller.kube.resource import Json, containers_of
+from leaderlease.manifest.workloads import value_at
 from leaderlease.parsing.values import split_list
-from leaderlease.parsing.workloads import value_at
 
 PROXY: Final = "istio-proxy"
 REWRITTEN: Final = "/app-health/"

@@ -15,7 +15,7 @@ from leaderlease.controller.kube.resource import (
     application_container,
     containers_of,
 )
-from leaderlease.parsing.workloads import value_at
+from leaderlease.manifest.workloads import value_at
 
 
 def about_own_ports(spec: Json, asked: Collection[str], port: int, pod_port: int) -> Iterator[str]:

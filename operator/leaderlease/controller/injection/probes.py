@@ -10,8 +10,8 @@ import msgspec
 
 from leaderlease.controller.injection.istio import original_probe, rewritten_probes
 from leaderlease.controller.kube.resource import Json, application_container, containers_of
+from leaderlease.manifest.workloads import value_at
 from leaderlease.parsing.hosts import PORT_MAX
-from leaderlease.parsing.workloads import value_at
 
 LEASE_PATHS: Final = ("/leader", "/v1/leases", "/v1/events")
 OTHER_PATHS: Final = ("/", "/livez", "/readyz", "/metrics")

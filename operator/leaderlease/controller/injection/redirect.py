@@ -24,8 +24,8 @@ from leaderlease.controller.kube.resource import (
     application_container,
     containers_of,
 )
+from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT, VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT, VARIABLE_HOST, VARIABLE_PORT
 
 LOOPBACK: Final = "127.0.0.1"
 VOLUME_TOKEN: Final = "leaderlease-api-access"

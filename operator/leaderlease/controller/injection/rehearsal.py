@@ -9,7 +9,7 @@ from typing import Final
 
 from leaderlease.controller.kube.apiserver import EVICTION, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.resource import GROUP, POD, Json, Pod
-from leaderlease.parsing.workloads import value_at
+from leaderlease.manifest.workloads import value_at
 
 ANNOTATION_REHEARSAL: Final = f"{GROUP}/rehearsal"
 """The annotation on a dry-run eviction that holds the requesting operator's namespace.

@@ -21,7 +21,7 @@ import msgspec
 
 from leaderlease.controller.kube.resource import GROUP, Json, Requirement, Selector, containers_of
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.workloads import value_at
+from leaderlease.manifest.workloads import value_at
 
 MIB: Final = 2**20
 NAMES: Final = ("cpu", "memory")

@@ -22,13 +22,13 @@ import yaml
 from kubernetes.aio import client, config
 from kubernetes.aio.client.rest import RESTClientObject
 
+from leaderlease.background.blocking_call import BlockingCall
 from leaderlease.controller.kube.proxy import proxy_for
 from leaderlease.controller.kube.resource import MANAGER, POD, Json, Kind
 from leaderlease.errors import ConfigError, LeaderLeaseError, conceal
 from leaderlease.parsing.files import shown_path
 from leaderlease.parsing.hosts import without_credentials
 from leaderlease.version import __version__
-from leaderlease.wire.errand import Errand
 
 TIMEOUT_S: Final = 15.0
 """How long one request may take."""
@@ -164,7 +164,7 @@ class _PodRenewal:
     """Reloads the pod's ServiceAccount token outside the event loop, so that file I/O cannot delay lease renewals."""
 
     def __init__(self, hook: Callable[[], object]) -> None:
-        self._errand = Errand("read the pod's token", hook)
+        self._reader = BlockingCall("read the pod's token", hook)
         self._next_s = 0.0
 
     async def __call__(self, configuration: client.Configuration) -> None:
@@ -172,7 +172,7 @@ class _PodRenewal:
         if time.monotonic() >= self._next_s:
             self._next_s = time.monotonic() + POD_TOKEN_EVERY_S
             with contextlib.suppress(config.ConfigException, OSError):  # the previous token stays in use
-                await self._errand.result(POD_TOKEN_TIMEOUT_S)
+                await self._reader.result(POD_TOKEN_TIMEOUT_S)
 
 
 class _Renewal:

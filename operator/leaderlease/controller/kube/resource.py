@@ -10,11 +10,11 @@ import msgspec
 from leaderlease.client.transport import pod_directory
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, FINALIZER_UNSEAL
 from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
+from leaderlease.manifest.workloads import list_at, value_at
+from leaderlease.net.pems import certificates_in
 from leaderlease.parsing.times import parse_duration
 from leaderlease.parsing.values import SWITCHES, split_list
-from leaderlease.parsing.workloads import list_at, value_at
 from leaderlease.paxos.lease import DURATION_MAX_MS
-from leaderlease.wire.pems import certificates_in
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import LOCK_DELAY, MODE, NO_FAILBACK, PREFERENCE, RENEW_DEADLINE, RETRY_PERIOD, can_retry
 

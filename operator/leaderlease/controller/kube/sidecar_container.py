@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from leaderlease.parsing.endpoint import COMMAND
+from leaderlease.conventions.endpoint import COMMAND
 from leaderlease.parsing.hosts import is_port
 from leaderlease.parsing.values import split_list
 

@@ -40,7 +40,7 @@ from leaderlease.controller.leases.observed import Child, Foreign, Observed, sli
 from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory
 from leaderlease.controller.seals.values import is_unsealing
-from leaderlease.parsing.endpoint import UNSEALER
+from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.paxos.lease import Holder
 
 FETCHED_MAX: Final = 4_096

@@ -20,6 +20,7 @@ from leaderlease.controller.kube.resource import Pod
 from leaderlease.diagnosis.endpoints import SILENCE_MIN_MS
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, obstacle_in, parse_report
+from leaderlease.parsing.hosts import bracketed
 
 FIRST_S: Final = 5.0
 """A new sidecar needs a few seconds to give up on a connection, or on the application's health."""
@@ -103,7 +104,7 @@ def _activity(report: SidecarReport) -> tuple[object, ...]:
 
 
 async def _ask(session: aiohttp.ClientSession, pod: Pod, lease: str) -> SidecarReport | None:
-    host = f"[{pod.ip}]" if ":" in pod.ip else pod.ip
+    host = bracketed(pod.ip)
     url = f"http://{host}:{pod.container.port}/v1/leases/{lease}"
     try:
         async with session.get(url, allow_redirects=False) as response:

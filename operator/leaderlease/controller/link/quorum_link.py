@@ -28,7 +28,7 @@ from leaderlease.controller.link.lease_histories import LeaseHistories
 from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView, learners_of, view_of
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
-from leaderlease.wire.reasons import DISKS_LOST
+from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
 from leaderlease.wire.standing import Permit, Standing
 

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from leaderlease.background.blocking_call import BlockingCall
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import (
@@ -26,9 +27,8 @@ from leaderlease.controller.kube.resource import (
 )
 from leaderlease.controller.quorums.own_quorum import is_of_another
 from leaderlease.errors import ConfigError
-from leaderlease.wire import tls
-from leaderlease.wire.errand import Errand
-from leaderlease.wire.reload import PERIOD_S
+from leaderlease.net import tls
+from leaderlease.net.tls_reload import PERIOD_S
 
 PEM_BYTES_MAX: Final = 64 << 10
 """Maximum size of the CA bundle. A pod's annotations are limited to 256 KiB in total."""
@@ -89,7 +89,7 @@ class CaBundle:
 
     async def run(self) -> None:
         """Poll the CA bundle file for changes until cancelled."""
-        reading = Errand("read CAs", self.poll)
+        reading = BlockingCall("read CAs", self.poll)
         told = self.pem
         while True:
             with contextlib.suppress(OSError):  # The operator's certificate reloader already reports a hung read.

@@ -22,9 +22,9 @@ from leaderlease.client.transport.endpoints import parse_endpoint
 from leaderlease.controller.kube.conditions import TRUE, Condition
 from leaderlease.controller.kube.resource import GROUP, Json
 from leaderlease.errors import ConfigError
-from leaderlease.wire.names import Names
-from leaderlease.wire.reload import PERIOD_S, ClientTls, Reloader
-from leaderlease.wire.tls_dial import dial_options
+from leaderlease.net.dns import Names
+from leaderlease.net.tls_dial import dial_options
+from leaderlease.net.tls_reload import PERIOD_S, ClientTls, Reloader
 
 CONDITION: Final = "CertificateExpiresSoon"
 ANNOTATION_MODE: Final = f"{GROUP}/tls-mode"

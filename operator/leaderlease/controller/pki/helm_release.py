@@ -27,7 +27,7 @@ from leaderlease.controller.pki.issue import (
     SECRET,
     WEBHOOKS,
 )
-from leaderlease.wire.pems import certificates_in
+from leaderlease.net.pems import certificates_in
 
 ANNOTATION_CHANGED: Final = f"{GROUP}/changed-at"
 """The annotation that records when a Secret's data last changed, in Unix seconds.

@@ -30,7 +30,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from leaderlease.controller.actions import Action, Apply
 from leaderlease.controller.kube.resource import GROUP, LABEL_MANAGED, MANAGER, Json, Kind
 from leaderlease.errors import ConfigError
-from leaderlease.wire.pems import certificates_in
+from leaderlease.net.pems import certificates_in
 
 SECRET: Final = Kind(name="Secret", group="", version="v1", plural="secrets")
 WEBHOOKS: Final = Kind(

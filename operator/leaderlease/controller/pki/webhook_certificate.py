@@ -13,8 +13,8 @@ from typing import Final
 
 from leaderlease.background import hangup
 from leaderlease.errors import ConfigError
-from leaderlease.wire import tls
-from leaderlease.wire.reload import PERIOD_S, Reloader
+from leaderlease.net import tls
+from leaderlease.net.tls_reload import PERIOD_S, Reloader
 
 SOON_S: Final = 7 * 86_400
 """The operator warns about a certificate that expires within this time."""

@@ -20,8 +20,8 @@ from leaderlease.controller.actions import Action, Apply, Merge, covers
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.resource import API_VERSION, LEADER_QUORUM, Json, Kind
 from leaderlease.errors import ConfigError, LeaderLeaseError
+from leaderlease.manifest.documents import load
 from leaderlease.parsing.files import read_text
-from leaderlease.parsing.manifests import load
 
 CLUSTER_ROLE: Final = Kind(
     name="ClusterRole", group="rbac.authorization.k8s.io", version="v1", plural="clusterroles", is_namespaced=False

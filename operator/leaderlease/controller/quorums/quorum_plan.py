@@ -28,7 +28,7 @@ from leaderlease.controller.quorums.recovery import (
     annotate_command,
     disks_lost,
 )
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 
 AVAILABLE = "Available"
 MEMBERSHIP_SETTLED = "MembershipSettled"

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
 KEY_CLUSTERS: Final = "clusters"

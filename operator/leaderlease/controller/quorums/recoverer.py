@@ -27,7 +27,7 @@ from leaderlease.controller.quorums.record_object import plan_store, predecessor
 from leaderlease.controller.quorums.recovery import ANNOTATION_GIVE_UP, ANNOTATION_LOCKS_ENDED, Plan, plan_recovery
 from leaderlease.controller.quorums.resize import KEY_PEERS, pods_needed
 from leaderlease.controller.quorums.steps import Objects, step
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.parsing.values import split_list
 from leaderlease.wire.standing import Standing
 

@@ -33,7 +33,7 @@ from leaderlease.controller.quorums.record import (
     observe,
     works,
 )
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.wire.standing import NO_ERA, STOPPED, Permit
 
 ANNOTATION_GIVE_UP: Final = f"{GROUP}/give-up"

@@ -32,8 +32,8 @@ from leaderlease.controller.seals.values import (
     View,
     Win,
 )
+from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
-from leaderlease.parsing.endpoint import UNSEALER
 
 WIN_PAUSE_S: Final = 0.25
 WIN_MAX_S: Final = 30.0

@@ -47,8 +47,8 @@ from leaderlease.controller.seals.values import (
     is_unsealing,
     unsealing_spec,
 )
+from leaderlease.conventions.endpoint import least_duration_s, outlasts_program
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT
-from leaderlease.wire.endpoint_duration import least_duration_s, outlasts_program
 from leaderlease.wire.session import Spec
 
 RECHECK_S: Final = 10.0

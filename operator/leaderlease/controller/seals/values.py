@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.parsing.endpoint import UNSEALER
+from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.session import Spec
 

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.messages import STATUS, Refusal
 from leaderlease.log_fields import about
-from leaderlease.parsing.endpoint import Code
 
 OTHER_LEASES_MAX: Final = 8
 NODE_LEASES: Final = "kube-node-lease/"

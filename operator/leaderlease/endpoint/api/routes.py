@@ -7,6 +7,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final
 
+from leaderlease.conventions.endpoint import Code, is_kubernetes_lease
 from leaderlease.endpoint.api.activity import Activity
 from leaderlease.endpoint.api.answers import METHODS, lease_response, status_response
 from leaderlease.endpoint.api.bodies import read_write
@@ -15,7 +16,6 @@ from leaderlease.endpoint.http.sender import check_sender
 from leaderlease.endpoint.messages import Election, Record, Refusal
 from leaderlease.http.messages import Request, Response
 from leaderlease.log_fields import about
-from leaderlease.parsing.endpoint import Code, is_kubernetes_lease
 
 _LEASE_PATH: Final = re.compile(rf"/apis/{re.escape(API_VERSION)}/namespaces/([^/]+)/leases/([^/]+)")
 

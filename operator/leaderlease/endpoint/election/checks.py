@@ -2,15 +2,14 @@
 
 from typing import Final
 
+from leaderlease.bounds import DURATION_MAX_MS
+from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration_s, outlasts_program
 from leaderlease.endpoint.election.state import Settings
 from leaderlease.endpoint.messages import Refusal
-from leaderlease.parsing.bounds import DURATION_MAX_MS
-from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
+from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
 from leaderlease.paxos.lease import validity_ms
-from leaderlease.wire.endpoint_duration import least_duration_s, outlasts_program
-from leaderlease.wire.reasons import NOT_DECLARED
 from leaderlease.wire.spec import Spec
 
 FOREIGN_PREFIX: Final = "leaderlease/"

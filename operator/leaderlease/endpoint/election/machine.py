@@ -23,6 +23,8 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
+from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration_s
+from leaderlease.conventions.sidecar import OUTLIVE_KUBELET_MS
 from leaderlease.endpoint.election import checks, events, records
 from leaderlease.endpoint.election.effects import (
     Acquire,
@@ -39,11 +41,8 @@ from leaderlease.endpoint.election.effects import (
 )
 from leaderlease.endpoint.election.state import Claim, Context, Pending, Phase, Stage, State
 from leaderlease.endpoint.messages import Refusal, Write
-from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
-from leaderlease.parsing.sidecar import OUTLIVE_KUBELET_MS
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
-from leaderlease.wire.endpoint_duration import least_duration_s
 from leaderlease.wire.spec import Spec
 
 Step = tuple[State, tuple[Effect, ...]]

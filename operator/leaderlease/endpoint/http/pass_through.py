@@ -12,16 +12,16 @@ import h11
 
 from leaderlease.background.hangup import repeat
 from leaderlease.background.worker import Worker
+from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
 from leaderlease.endpoint.http.certificate import OP_IGNORE_UNEXPECTED_EOF, load_or_issue
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.relay import relay
 from leaderlease.endpoint.http.upstream import Upstream, read_address
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
+from leaderlease.net.pems import certificates_in
+from leaderlease.net.tls import PEM_BYTES_MAX
 from leaderlease.parsing.files import read_bytes
 from leaderlease.sidecar.identity import write_atomically
-from leaderlease.wire.pems import certificates_in
-from leaderlease.wire.tls import PEM_BYTES_MAX
 
 VARIABLE_ACCOUNT: Final = "LEADERLEASE_SERVICE_ACCOUNT_DIR"
 FILE_CA: Final = "ca.crt"

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.messages import Refusal
-from leaderlease.parsing.endpoint import Code
 from leaderlease.parsing.values import shown
 
 OWN_SITES: Final = ("none", "same-origin", "same-site")

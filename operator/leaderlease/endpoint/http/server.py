@@ -18,6 +18,7 @@ from urllib.parse import parse_qsl, unquote
 
 import h11
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.http.channel import Channel, is_end_of_input
 from leaderlease.endpoint.http.limits import CLIENTS_MAX, raise_descriptor_limit
 from leaderlease.endpoint.http.local import BODY_BYTES_MAX, Local
@@ -27,7 +28,6 @@ from leaderlease.endpoint.http.turns import Turns
 from leaderlease.endpoint.messages import Refusal
 from leaderlease.http.messages import Request, Response
 from leaderlease.http.server import describe_malformed, origin_form
-from leaderlease.parsing.endpoint import Code
 
 if TYPE_CHECKING:
     from leaderlease.endpoint.http.pass_through import PassThrough

@@ -18,16 +18,17 @@ from typing import Final
 
 import h11
 
+from leaderlease.conventions.endpoint import VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.endpoint.http import liveness
 from leaderlease.endpoint.http.channel import Channel, is_end_of_input
 from leaderlease.endpoint.http.limits import UPSTREAM_MAX
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.turns import Turns
 from leaderlease.errors import ConfigError
+from leaderlease.net.dns import Names
 from leaderlease.parsing import hosts
-from leaderlease.parsing.endpoint import VARIABLE_HOST, VARIABLE_PORT
+from leaderlease.parsing.hosts import bracketed
 from leaderlease.parsing.values import refuse
-from leaderlease.wire.names import Names
 
 CONNECT_MAX_S: Final = 300.0
 """How long a request waits for a connection. It is long, so that the program's own timeout decides."""
@@ -82,7 +83,7 @@ class Upstream:
 
     def __init__(self, host: str, port: int, context: ssl.SSLContext) -> None:
         self.context = context
-        self.authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        self.authority = f"{bracketed(host)}:{port}"
         self.turns = Turns(TURNS_PER_ITERATION)
         self.failing = asyncio.Lock()
         self.connections_max = UPSTREAM_MAX

@@ -8,8 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.node.lifecycle.facts import Facts
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.base import Boot
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing

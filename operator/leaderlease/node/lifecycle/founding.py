@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.node.lifecycle.facts import Answer, Facts
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.standing import NO_ERA, VOTING
 
 NOT_READY: Final = "it is not ready yet"

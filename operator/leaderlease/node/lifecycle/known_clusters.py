@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.parsing.files import encode_like, read_text
 from leaderlease.paxos.membership import Configuration
 from leaderlease.wire.standing import NO_ERA

@@ -10,13 +10,13 @@ from typing import Any, Final
 import google_crc32c
 import msgspec
 
+from leaderlease.net.reasons import reason_of
 from leaderlease.node.connection import Connection
 from leaderlease.node.dialer import Dialer
 from leaderlease.node.lifecycle.carried import Carried
 from leaderlease.node.lifecycle.facts import Answer
 from leaderlease.node.lifecycle.report import standing_in
 from leaderlease.wire.codec import PEER
-from leaderlease.wire.reasons import reason_of
 from leaderlease.wire.session import Hello, Refused
 from leaderlease.wire.standing import CarriedPart, Inquiry
 

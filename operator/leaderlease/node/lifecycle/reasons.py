@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Final
 
+from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.node.lifecycle.facts import Facts
 from leaderlease.node.lifecycle.founding import wait_s
 from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.membership import Configuration
-from leaderlease.wire.reasons import DISKS_LOST
 
 FIRST_TRY: Final = "tries each member once before it votes"
 DAMAGED: Final = "the data is damaged, or another member's"

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
+from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.node.connection import Connection
-from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import Hello, Refused, own_hello
 from leaderlease.wire.standing import Inquiry, Standing
 

@@ -4,14 +4,14 @@ from collections.abc import Iterable
 
 import msgspec
 
+from leaderlease.conventions.eras import cluster_of
+from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.node.lifecycle.evidence import proof_against
 from leaderlease.node.lifecycle.facts import Facts
 from leaderlease.node.lifecycle.founding import NOT_READY, asks_to_found, is_ready
 from leaderlease.node.lifecycle.reasons import recover_command
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration, read_encoded
 from leaderlease.version import __version__
-from leaderlease.wire.reasons import DISKS_LOST
 from leaderlease.wire.session import Hello, own_hello
 from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Standing
 

@@ -20,6 +20,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.errors import CorruptRecord, LeaderLeaseError, OtherMember, QuorumUnavailable, StorageError
+from leaderlease.net.reasons import reason_of
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.dialer import Dialer
 from leaderlease.node.lifecycle import files, probe, reasons, report
@@ -42,7 +43,6 @@ from leaderlease.node.lifecycle.known_clusters import listed_era, record_eras
 from leaderlease.paxos.membership import Configuration
 from leaderlease.storage.aside import set_aside
 from leaderlease.storage.sqlite import SqliteStorage
-from leaderlease.wire.reasons import reason_of
 from leaderlease.wire.session import Hello, Refused
 from leaderlease.wire.standing import LEARNING, VOTING, WAITING, CarriedPart, Inquiry, Standing
 

@@ -41,7 +41,7 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
-from leaderlease.parsing.sidecar import OUTLIVE_KUBELET_MS
+from leaderlease.conventions.sidecar import OUTLIVE_KUBELET_MS
 from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.lease.effects import (
     Effect,

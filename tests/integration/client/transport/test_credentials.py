@@ -1,4 +1,4 @@
-"""Tokens and certificate files that hang, fail or change (``client/transport/credentials.py``, ``wire/errand.py``)."""
+"""Tokens and certificate files that hang, fail or change (``client/transport/credentials.py``)."""
 
 import asyncio
 import os
@@ -10,10 +10,11 @@ import pytest
 import trustme
 
 import leaderlease
+from leaderlease.background import blocking_call
 from leaderlease.cli.options import token_of
 from leaderlease.client.transport import credentials
 from leaderlease.client.transport.credentials import Credentials
-from leaderlease.wire import errand, tls
+from leaderlease.net import tls
 from leaderlease.wire import session as wire
 from support.fakenode import FakeQuorum
 from support.waiting import until_async
@@ -102,7 +103,7 @@ async def test_certificate_reload_does_not_block_on_a_hung_filesystem(
     monkeypatch.setattr(tls, "stamp", lambda files: mounted.wait(60) and stamp(files))
     trustme.CA().cert_pem.write_to_path(ca, append=True)
     mounted.clear()
-    await asyncio.wait_for(given.refresh(0.1), errand.STUCK_S - 1)
+    await asyncio.wait_for(given.refresh(0.1), blocking_call.STUCK_S - 1)
     assert given.tls.renewed is None
     mounted.set()
     await given.refresh(PATIENT_S)
@@ -115,12 +116,12 @@ async def test_hung_token_function_uses_a_bounded_number_of_threads(
     answers = iter([lambda: mounted.wait(60) and "old", lambda: "new", *[lambda: mounted.wait(60) and ""] * 99])
     token = credentials.TokenFunction(lambda: next(answers)())
     mounted.clear()
-    hung = token.errand.start()
-    assert token.errand.start() is hung
-    monkeypatch.setattr(errand, "STUCK_S", 0)
-    await token.errand.result(20)
-    calls = {hung, *(token.errand.start() for _ in range(20))}
-    assert len(calls) == errand.THREADS_MAX
+    hung = token.reader.start()
+    assert token.reader.start() is hung
+    monkeypatch.setattr(blocking_call, "STUCK_S", 0)
+    await token.reader.result(20)
+    calls = {hung, *(token.reader.start() for _ in range(20))}
+    assert len(calls) == blocking_call.THREADS_MAX
     mounted.set()
     await asyncio.wait(calls)
     assert token() == "new"

@@ -27,9 +27,9 @@ def getaddrinfo(host, *more, **others):
 socket.getaddrinfo = getaddrinfo
 """
 SHORT_WAIT = """
-from leaderlease.wire import names
+from leaderlease.net import dns
 
-names.LOOKUP_MAX_S /= 10
+dns.LOOKUP_MAX_S /= 10
 """
 ASYNC = f"""
 import asyncio

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from leaderlease.client.blocking.client import connect
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig, check_config, parse_peers
 from leaderlease.node.lifecycle.decision import Wait
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.wire.session import Hello
 from support.durations import SHORT_LEASE
 from support.founders import decision_after

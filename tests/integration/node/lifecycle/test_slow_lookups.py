@@ -8,7 +8,7 @@ import pytest
 import leaderlease
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.survey import survey
-from leaderlease.wire.names import Names
+from leaderlease.net.dns import Names
 from support.resolver import Resolver
 from support.three import Three, running
 from support.waiting import until_async

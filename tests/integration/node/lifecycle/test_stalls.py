@@ -16,13 +16,13 @@ import pytest
 
 import leaderlease
 from leaderlease.client.transport.standing import ask_standing
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import DiskFailed, Excluded, StorageError
 from leaderlease.node.lifecycle import files
 from leaderlease.node.lifecycle.background import MemoryWriter
 from leaderlease.node.lifecycle.facts import Memory
 from leaderlease.node.lifecycle.last_owner import reason_to_wait, wait_for_last_owner
 from leaderlease.node.lifecycle.start import Lifecycle
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.storage import opening
 from leaderlease.wire.standing import WAITING, Inquiry
 from support.nodes import CLUSTER

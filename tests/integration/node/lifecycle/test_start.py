@@ -10,11 +10,11 @@ import pytest
 import leaderlease
 from leaderlease.client.transport.standing import ask_standing
 from leaderlease.errors import ConnectionFailed, CorruptRecord, Excluded, LeaseRefused
+from leaderlease.net import dns
 from leaderlease.node.engine.members.changes import Wanted
 from leaderlease.node.lifecycle import files, probe
 from leaderlease.storage.aside import SET_ASIDE, set_aside
 from leaderlease.storage.inspect import inspect
-from leaderlease.wire import names
 from leaderlease.wire.standing import Permit
 from support.nodes import CLUSTER
 from support.three import WAIT_S, Three, running
@@ -214,7 +214,7 @@ async def test_nodes_connect_using_addresses_supplied_by_administrator_when_dns_
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A node that is listed in the new cluster but cannot connect to it must not report lost disks."""
-    monkeypatch.setattr("leaderlease.wire.names._start_resolver", _unknown_name)
+    monkeypatch.setattr("leaderlease.net.dns._start_resolver", _unknown_name)
     await three.stop(0, 1)
     _wipe(three, 0, 1, 2)
     named = tuple((name, address.replace("127.0.0.1", f"{name}.invalid")) for name, address in three.peers)
@@ -235,7 +235,7 @@ async def test_nodes_connect_using_addresses_supplied_by_administrator_when_dns_
     await until_async(lambda: three.nodes[0].sessions.driver.is_quorum_connected())
 
 
-def _unknown_name(place: names.Place, on_answer: Callable[[names.Answer], None]) -> None:
+def _unknown_name(place: dns.Place, on_answer: Callable[[dns.Answer], None]) -> None:
     asyncio.get_running_loop().call_soon(on_answer, socket.gaierror(socket.EAI_NONAME, "unknown"))
 
 

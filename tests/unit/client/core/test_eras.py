@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Blocked, Lapsed, Rejected
 from leaderlease.client.core.session import REDECLARE_WAIT_MS, SessionCore
-from leaderlease.parsing.eras import cluster_of
-from leaderlease.wire.reasons import NOT_DECLARED
+from leaderlease.conventions.eras import cluster_of
+from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.wire.session import AcquireRequest, Failed, Hello
 from support.fakenode import HELLO
 from support.session import World, granted, of

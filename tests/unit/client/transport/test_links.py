@@ -7,12 +7,12 @@ import pytest
 from leaderlease.client.core import resumes
 from leaderlease.client.core import session as core
 from leaderlease.client.transport.links import SPARE_KEPT_MS, STABLE_MS
+from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.paxos.messages import Prepare, Renew
 from leaderlease.storage.proof import PROOF_MIN_S, heir_wait_s
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.reasons import NO_MAJORITY
 from support.moving import Mover
 from support.nodes import Cluster, of_kind
 

@@ -7,8 +7,8 @@ from leaderlease.cli.sidecar import sidecar as sidecar_command
 from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.injection.parameters import check_defaults, read_parameters
 from leaderlease.controller.injection.sizing import quantity
+from leaderlease.conventions.sidecar import SUCCESSOR_PREFERENCES
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.sidecar import SUCCESSOR_PREFERENCES
 from support.pods import INJECTION, Pod, flags, make, sidecar
 from support.refusals import refused
 

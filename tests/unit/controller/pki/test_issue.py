@@ -19,7 +19,7 @@ from leaderlease.controller.pki.issue import (
     plan_webhook,
 )
 from leaderlease.errors import ConfigError
-from leaderlease.wire.tls import client_context, server_context
+from leaderlease.net.tls import client_context, server_context
 
 NOW = datetime.datetime.now(datetime.UTC)
 DAY = datetime.timedelta(days=1)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from leaderlease.controller.quorums.record import Pod, Record, Site
 from leaderlease.controller.quorums.recovery import VERDICTS_MAX, Plan, plan_recovery
-from leaderlease.parsing.eras import cluster_of
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.wire.standing import LEARNING, STOPPED, VOTING, WAITING, Permit, Standing
 

@@ -17,7 +17,7 @@ from leaderlease.controller.link.quorum_view import LeaseHistory, Term
 from leaderlease.controller.seals.lease_object import record_of, sealed_lease, sealing_patch
 from leaderlease.controller.seals.pods import endpoints_of
 from leaderlease.controller.seals.values import DURATION_UNKNOWN_S, Endpoints, Verdict, unsealing_spec
-from leaderlease.parsing.endpoint import UNSEALER
+from leaderlease.conventions.endpoint import UNSEALER
 from support.observations import AT_MS, condition, done, ended, held, holder, observed, of, pod, reasons, status
 
 REPLACES = {"replaces": "shop/lock"}

@@ -29,7 +29,7 @@ from leaderlease.controller.seals.values import (
     Win,
     unsealing_spec,
 )
-from leaderlease.parsing.endpoint import UNSEALER
+from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.wire.session import Spec
 
 CLOSED = Spec(16_000, source="kubernetes")

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client.parser import text_string_to_metric_families
 
+from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.activity import OTHER_LEASES_MAX, WARNING_REPEAT_S
 from leaderlease.endpoint.api.answers import lease_response
 from leaderlease.endpoint.api.bodies import read_write
@@ -18,7 +19,6 @@ from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.api.status import StatusApi
 from leaderlease.endpoint.messages import STATUS, Record, Refusal, Standing, Write
 from leaderlease.http.messages import HttpError, Request, Response
-from leaderlease.parsing.endpoint import Code
 from support.lease_bodies import COLLECTION, PATH, PROTOBUF, SERVE_AS, request
 
 LEASE = "shop/billing"

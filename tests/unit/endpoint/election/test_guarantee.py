@@ -6,9 +6,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code
 from leaderlease.endpoint.election import effects, events, machine
 from leaderlease.endpoint.messages import Record, Refusal, Write
-from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
 from leaderlease.paxos.lease import validity_ms
 from support.elections import CLOSED, DURATION_MS, GRACE_MS, OPEN, Election
 

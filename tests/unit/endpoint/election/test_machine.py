@@ -5,12 +5,11 @@ import math
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration_s
 from leaderlease.endpoint.election import effects, events, machine, records
 from leaderlease.endpoint.election.checks import CLAIMANT_CHARS_MAX
 from leaderlease.endpoint.election.state import Phase
 from leaderlease.endpoint.messages import STATUS, Record, Refusal, Write
-from leaderlease.parsing.endpoint import ANSWER_MAX_MS, Code
-from leaderlease.wire.endpoint_duration import least_duration_s
 from leaderlease.wire.spec import Spec
 from support.elections import CLOSED, GRACE_MS, OPEN, SERVED, TERM, Election, claimed
 from support.refusals import names

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError, QuorumUnavailable, WrongDirectory
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.decision import Decision, Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
 from leaderlease.node.lifecycle.evidence import addresses_to_dial, hear, proof_against
 from leaderlease.node.lifecycle.facts import Answer, Disk, Facts, Memory
 from leaderlease.node.lifecycle.report import standing_of
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import Configuration, Member, first_configuration
 from leaderlease.storage.base import Boot
 from leaderlease.wire.standing import STOPPED, VOTING, WAITING, Permit, Standing, Start

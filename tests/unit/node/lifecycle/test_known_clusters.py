@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError
 from leaderlease.node.lifecycle.known_clusters import listed_era, record_eras
-from leaderlease.parsing.eras import cluster_of
 from leaderlease.paxos.membership import first_configuration
 from support.refusals import raises
 

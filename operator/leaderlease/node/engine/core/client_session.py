@@ -2,12 +2,12 @@
 
 from typing import Any, Final, Protocol
 
+from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE
-from leaderlease.wire.reasons import NO_MAJORITY
 from leaderlease.wire.session import RESUME_LEVEL, GoAway, lease_mark
 
 SPEC = "s/"

@@ -28,6 +28,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from leaderlease.errors import ConfigError
+from leaderlease.net.reasons import DISK_STALLED, NO_MAJORITY
 from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, LEASE, Session, answer_ms
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
@@ -38,7 +39,6 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed, RenewItem
 from leaderlease.paxos.register import Register
-from leaderlease.wire.reasons import DISK_STALLED, NO_MAJORITY
 from leaderlease.wire.session import RESUMED_MAX, KeepAlive, KeptAlive, Resumed, ResumeRequest, lease_mark
 
 RENEW_ITEMS_MAX: Final = 4_096

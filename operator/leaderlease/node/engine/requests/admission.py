@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.errors import ConfigError
+from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.node.engine.core.background import STEP_ITEMS
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
@@ -28,7 +29,6 @@ from leaderlease.parsing.names import parse_identity, parse_name
 from leaderlease.parsing.values import TEXT_CHARS_MAX, UID_CHARS_MAX, plain_line, refuse
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
 from leaderlease.paxos.messages import CandidateInfo
-from leaderlease.wire.reasons import NOT_DECLARED
 from leaderlease.wire.session import UNDECLARED_LEVEL, AcquireRequest, Failed, Spec
 
 WAITS_MAX: Final = 20_000

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from leaderlease.errors import ConfigError, RemoteProtocolError
+from leaderlease.net.reasons import DISK_STALLED
 from leaderlease.node.engine.core.client_session import Outbox, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
@@ -35,7 +36,6 @@ from leaderlease.node.engine.requests.openings import Openings
 from leaderlease.node.engine.requests.queries import Queries
 from leaderlease.node.engine.requests.status import node_status
 from leaderlease.parsing.names import parse_name
-from leaderlease.wire.reasons import DISK_STALLED
 from leaderlease.wire.session import (
     AcquireRequest,
     CancelRequest,

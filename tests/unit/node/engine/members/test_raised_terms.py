@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from leaderlease.bounds import TERM_MAX
 from leaderlease.client.core.greeting import unsendable
 from leaderlease.errors import ConfigError, LeaseRefused
 from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.members.changes import STEP_MS, WATCH_MS, Wanted, next_compaction
 from leaderlease.node.engine.members.floor import RAISE_MAX
-from leaderlease.parsing.bounds import TERM_MAX
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX, Configuration, first_configuration
 from leaderlease.paxos.messages import Prepare
 from leaderlease.wire.session import Hello

@@ -11,8 +11,8 @@ import ssl
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from leaderlease.wire import tls
-from leaderlease.wire.pems import Pems
+from leaderlease.net import tls
+from leaderlease.net.pems import Pems
 
 FLIGHTS: Final = 3
 """The number of exchanges needed to complete a handshake."""

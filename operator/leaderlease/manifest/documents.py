@@ -18,9 +18,9 @@ from itertools import pairwise
 from typing import Any, Final
 
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.yaml_edits import edit, join_bounded, write
-from leaderlease.parsing.yaml_scalars import INTEGER_CHARS_MAX, Verbatim, escape_unprintable
-from leaderlease.parsing.yaml_tree import DEPTH_MAX, TOO_DEEP, Node, Unreadable, read_tree
+from leaderlease.manifest.yaml_edits import edit, join_bounded, write
+from leaderlease.manifest.yaml_scalars import INTEGER_CHARS_MAX, Verbatim, escape_unprintable
+from leaderlease.manifest.yaml_tree import DEPTH_MAX, TOO_DEEP, Node, Unreadable, read_tree
 
 Json = dict[str, Any]
 Path = tuple[str | int, ...]

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final
 
 import yaml
 
-from leaderlease.parsing.yaml_scalars import TAG, Verbatim, read_scalar, spell
+from leaderlease.manifest.yaml_scalars import TAG, Verbatim, read_scalar, spell
 
 DEPTH_MAX: Final = 500
 """Maximum number of nested mappings and lists. Code that recurses once per level stays within Python's limit."""

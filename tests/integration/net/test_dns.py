@@ -1,4 +1,4 @@
-"""Tests for connecting by hostname when DNS is slow or returns wrong results (``wire/names.py``)."""
+"""Tests for connecting by hostname when DNS is slow or returns wrong results (``net/dns.py``)."""
 
 import asyncio
 import socket
@@ -7,11 +7,11 @@ from collections.abc import Iterator
 import pytest
 
 import leaderlease
+from leaderlease.net import dns
+from leaderlease.net.dns import GONE_MAX_S, REFRESH_S, Known, Names, after, refresh_in_s, resolve_any
 from leaderlease.sidecar import health
 from leaderlease.sidecar.config import GateConfig
-from leaderlease.wire import names
 from leaderlease.wire import session as wire
-from leaderlease.wire.names import GONE_MAX_S, REFRESH_S, Known, Names, after, refresh_in_s, resolve_any
 from support.durations import LONG_LEASE
 from support.fakenode import FakeQuorum
 from support.resolver import Resolver
@@ -84,14 +84,14 @@ async def test_cached_address_is_still_used_after_failed_lookup(resolver: Resolv
 async def test_connect_uses_the_newly_resolved_address_if_the_cached_one_is_unreachable(
     resolver: Resolver, port: int, old: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known, real = Names(), names.start_connection
+    known, real = Names(), dns.start_connection
 
-    async def connect(found: names.Addresses, **options: object) -> socket.socket:
+    async def connect(found: dns.Addresses, **options: object) -> socket.socket:
         if old == "is silent" and found[0][-1][0] == "127.0.0.2":
             await asyncio.Event().wait()
         return await real(found, **options)
 
-    monkeypatch.setattr(names, "start_connection", connect)
+    monkeypatch.setattr(dns, "start_connection", connect)
     resolver.answers[NAME] = "127.0.0.2"
     await known.addresses(NAME, port)
     resolver.answers.clear()
@@ -127,7 +127,7 @@ async def test_first_dns_lookup_does_not_count_toward_the_connect_timeout(
 ) -> None:
     resolver.delay_s = 0.6
     assert await reached(Names(), port, 0.5) == "127.0.0.1"
-    monkeypatch.setattr(names, "LOOKUP_MAX_S", 0.01)
+    monkeypatch.setattr(dns, "LOOKUP_MAX_S", 0.01)
     resolver.answering.clear()
     with pytest.raises(socket.gaierror, match="no name server answers"):
         await Names().connect("other.test", port, LIMIT_S)
@@ -136,7 +136,7 @@ async def test_first_dns_lookup_does_not_count_toward_the_connect_timeout(
 async def test_registered_hostnames_are_refreshed_periodically_until_cache_is_closed(
     resolver: Resolver, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(names, "REFRESH_S", 0.01)
+    monkeypatch.setattr(dns, "REFRESH_S", 0.01)
     known = Names()
     known.keep([(NAME, port)])
     await until_async(lambda: len(resolver.asked) > 2, 5)
@@ -152,11 +152,11 @@ async def test_new_client_falls_back_to_a_recently_cached_address_when_dns_is_sl
     resolver.answering.clear()
     assert await reached(Names(), port) == "127.0.0.1"
     with monkeypatch.context() as later:
-        later.setattr(names, "REFRESH_S", 0)
-        later.setattr(names, "LOOKUP_MAX_S", 0.2)
+        later.setattr(dns, "REFRESH_S", 0)
+        later.setattr(dns, "LOOKUP_MAX_S", 0.2)
         with pytest.raises(socket.gaierror):
             await reached(Names(), port)
-    monkeypatch.setattr(names, "PATIENCE_S", LIMIT_S)
+    monkeypatch.setattr(dns, "PATIENCE_S", LIMIT_S)
     resolver.answers[NAME] = "127.0.0.2"
     resolver.answering.set()
     with pytest.raises(ConnectionRefusedError):
@@ -165,10 +165,10 @@ async def test_new_client_falls_back_to_a_recently_cached_address_when_dns_is_sl
 
 async def test_dns_cache_size_is_bounded(resolver: Resolver) -> None:
     known = Names()
-    for port in range(1, names.OTHERS_MAX + 10):
+    for port in range(1, dns.OTHERS_MAX + 10):
         await known.addresses(NAME, port)
-    assert len(known._names) == names.OTHERS_MAX
-    assert len(Names._recent) <= names.OTHERS_MAX + 1
+    assert len(known._names) == dns.OTHERS_MAX
+    assert len(Names._recent) <= dns.OTHERS_MAX + 1
 
 
 async def test_holder_can_switch_to_another_node_while_dns_lookups_hang(resolver: Resolver) -> None:

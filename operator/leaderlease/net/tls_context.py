@@ -8,7 +8,7 @@ connections.
 import ssl
 from typing import Any, Final
 
-from leaderlease.wire.pems import Pems
+from leaderlease.net.pems import Pems
 
 NAMES_MAX: Final = 64
 """Maximum number of SNI server names that a context records."""

@@ -1,4 +1,4 @@
-"""Tests for validating renewed certificates (``wire/tls_trial.py``), and for hung reads of certificate files."""
+"""Tests for validating renewed certificates (``net/tls_trial.py``), and for hung reads of certificate files."""
 
 import asyncio
 import contextlib
@@ -15,12 +15,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from leaderlease.net import tls, tls_reload
+from leaderlease.net.tls_dial import dial_options
+from leaderlease.net.tls_reload import ClientTls, Reloader
 from leaderlease.node.addresses import own_names
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.listeners import Listeners
-from leaderlease.wire import reload, tls
-from leaderlease.wire.reload import ClientTls, Reloader
-from leaderlease.wire.tls_dial import dial_options
 from support.certificates import write
 from support.nodes import CLUSTER
 from support.tables import first_in_ci
@@ -248,8 +248,8 @@ async def test_hung_certificate_volume_is_reported_without_blocking_the_event_lo
 ) -> None:
     mounted, stamp = threading.Event(), tls.stamp
     monkeypatch.setattr(tls, "stamp", lambda files: mounted.wait(10) and stamp(files))
-    monkeypatch.setattr(reload, "STUCK_S", 0.01)
-    monkeypatch.setattr(reload, "PERIOD_S", 0.01)
+    monkeypatch.setattr(tls_reload, "STUCK_S", 0.01)
+    monkeypatch.setattr(tls_reload, "PERIOD_S", 0.01)
     renewed = node.issue(authority)
     running = asyncio.create_task(node.reloader.run())
     await until_async(lambda: node.reloader.is_refused, 5)

@@ -8,7 +8,7 @@ import ipaddress
 import ssl
 from typing import Any, Final, TypedDict
 
-from leaderlease.wire.tls_context import RenewableContext
+from leaderlease.net.tls_context import RenewableContext
 
 STAND_INS_MAX: Final = 8
 """Size of the cache of ``_WithoutName`` contexts, which avoids creating one per connection."""

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from leaderlease.parsing.yaml_scalars import spell
-from leaderlease.parsing.yaml_tree import Node, Tree, Unreadable
+from leaderlease.manifest.yaml_scalars import spell
+from leaderlease.manifest.yaml_tree import Node, Tree, Unreadable
 
 WRITTEN_CHARS_MAX: Final = 128 << 20
 """Maximum size of the new text in one document. Copies of aliases can be far larger than the input."""

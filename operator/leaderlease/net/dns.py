@@ -25,7 +25,7 @@ from aiohappyeyeballs import start_connection
 
 from leaderlease.background.threads import call_in_thread
 from leaderlease.backoff import doubled, jittered
-from leaderlease.wire.reasons import UNANSWERED
+from leaderlease.net.reasons import UNANSWERED
 
 LOOKUP_MAX_S: Final = 15.0
 """DNS lookup timeout for a host name with no cached addresses. Each unresponsive name server adds 5 s to a lookup."""

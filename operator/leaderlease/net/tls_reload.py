@@ -17,13 +17,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from leaderlease.background import hangup
+from leaderlease.background.blocking_call import STUCK_S, BlockingCall
 from leaderlease.errors import ConfigError
-from leaderlease.wire import tls
-from leaderlease.wire.errand import STUCK_S, Errand
-from leaderlease.wire.pems import Files, Pems
+from leaderlease.net import tls
+from leaderlease.net.pems import Files, Pems
 
 if TYPE_CHECKING:
-    from leaderlease.wire.tls_context import RenewableContext
+    from leaderlease.net.tls_context import RenewableContext
 
 PERIOD_S: Final = 5.0
 """Polling interval for the TLS files. The kubelet takes longer than this to update them."""
@@ -43,7 +43,7 @@ class Reloader:
         names: DNS names that clients use for this server, in addition to the names received through SNI.
 
     Attributes:
-        errand: Runs ``poll`` in a thread.
+        reader: Runs ``poll`` in a thread.
         reloads: The number of successful reloads.
         is_refused: Whether the files on disk are invalid, so that the previous certificates remain in use.
     """
@@ -64,7 +64,7 @@ class Reloader:
         self._bundles = [self._in_use.ca]
         self._told: tuple[tls.Stamp, str] | None = None
         self._loading = threading.Lock()
-        self.errand = Errand("check certificates", self.poll)
+        self.reader = BlockingCall("check certificates", self.poll)
         self.reloads = 0
         self.is_refused = False
 
@@ -75,7 +75,7 @@ class Reloader:
     async def check(self) -> bool:
         """Check the TLS files for changes in a background thread, so that the event loop is not blocked (rule 4)."""
         try:
-            return await self.errand.result(STUCK_S)
+            return await self.reader.result(STUCK_S)
         except OSError as error:
             paths = ", ".join(str(path) for path in self._files if path is not None)
             self._refuse(self._seen, f"could not read {paths}: {error.strerror or f'timed out after {STUCK_S:g} s'}")
@@ -118,7 +118,7 @@ class Reloader:
         Raises:
             ConfigError: The new certificates fail a check that the current certificates pass.
         """
-        from leaderlease.wire.tls_trial import plan_trials, why_worse
+        from leaderlease.net.tls_trial import plan_trials, why_worse
 
         if pems == self._in_use:
             return False

@@ -1,4 +1,4 @@
-"""Tests for reloading certificates that are renewed while a process is running (``wire/reload.py``)."""
+"""Tests for reloading certificates that are renewed while a process is running (``net/tls_reload.py``)."""
 
 import asyncio
 import logging
@@ -9,9 +9,9 @@ import pytest
 import trustme
 
 from leaderlease.errors import ConfigError
-from leaderlease.wire import tls
-from leaderlease.wire.reload import ClientTls, Reloader
-from leaderlease.wire.tls_dial import dial_options
+from leaderlease.net import tls
+from leaderlease.net.tls_dial import dial_options
+from leaderlease.net.tls_reload import ClientTls, Reloader
 from support.certificates import issue_files, write
 from support.refusals import names, raises
 

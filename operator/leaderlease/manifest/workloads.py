@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.manifests import Json, Path
-from leaderlease.parsing.yaml_scalars import Verbatim
+from leaderlease.manifest.documents import Json, Path
+from leaderlease.manifest.yaml_scalars import Verbatim
 
 TEMPLATES: Final[dict[str, tuple[str, ...]]] = {
     "Pod": (),

@@ -1,4 +1,4 @@
-"""Tests that manifests are parsed as kubectl parses them and edited without loss (``parsing/manifests.py``)."""
+"""Tests that manifests are parsed as kubectl parses them and edited without loss (``manifest/documents.py``)."""
 
 import copy
 import json
@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from leaderlease.errors import ConfigError
-from leaderlease.parsing.manifests import load, read_documents, rewrite, split_documents
+from leaderlease.manifest.documents import load, read_documents, rewrite, split_documents
 from support.refusals import raises
 
 SCALARS = (

@@ -19,13 +19,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from leaderlease.errors import ConfigError
+from leaderlease.net.pems import Files, Pems, certificates_in
 from leaderlease.parsing.files import decode, read_bytes
-from leaderlease.wire.pems import Files, Pems, certificates_in
 
 if TYPE_CHECKING:
     import ssl
 
-    from leaderlease.wire.tls_context import RenewableContext
+    from leaderlease.net.tls_context import RenewableContext
 
 CERT_FLAG: Final = "--tls-cert"
 KEY_FLAG: Final = "--tls-key"
@@ -55,7 +55,7 @@ def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bo
     """
     import ssl
 
-    from leaderlease.wire.tls_context import RenewableContext
+    from leaderlease.net.tls_context import RenewableContext
 
     if require_client and ca is None:
         raise ConfigError(f"{CA_FLAG} is required to verify client certificates")
@@ -84,7 +84,7 @@ def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableC
     """
     import ssl
 
-    from leaderlease.wire.tls_context import RenewableContext
+    from leaderlease.net.tls_context import RenewableContext
 
     context = RenewableContext(ssl.PROTOCOL_TLS_CLIENT, read((cert, key, ca)))
     _load(context, context.pems)

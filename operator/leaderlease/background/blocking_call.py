@@ -20,7 +20,7 @@ THREADS_MAX: Final = 8
 Result = TypeVar("Result")
 
 
-class Errand(Generic[Result]):
+class BlockingCall(Generic[Result]):
     """Runs a blocking function in daemon threads, and tracks the calls that have not returned.
 
     Args:

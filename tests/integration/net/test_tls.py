@@ -16,11 +16,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from leaderlease.errors import ConfigError, RemoteProtocolError
+from leaderlease.net import tls
+from leaderlease.net.tls_dial import dial_options
+from leaderlease.net.tls_reload import ClientTls
 from leaderlease.paxos.messages import Ping
-from leaderlease.wire import tls
 from leaderlease.wire.codec import PEER
-from leaderlease.wire.reload import ClientTls
-from leaderlease.wire.tls_dial import dial_options
 from support.refusals import raises
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH

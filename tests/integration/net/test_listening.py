@@ -1,4 +1,4 @@
-"""Tests of the address families on which each kind of server listens (``listening.py``)."""
+"""Tests of the address families on which each kind of server listens (``net/listening.py``)."""
 
 import asyncio
 import contextlib
