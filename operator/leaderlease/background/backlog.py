@@ -1,7 +1,7 @@
 """A bounded queue of log lines, drained by a background thread.
 
-Rule 1: when the queue is full, new lines are dropped, and the number of dropped lines is logged instead.
-Rule 2: an exiting process waits a limited time for its queues to drain.
+- When the queue is full, new lines are dropped, and the number of dropped lines is logged instead.
+- An exiting process waits a limited time for its queues to drain.
 """
 
 import atexit
@@ -18,7 +18,7 @@ LINES_MAX: Final = 1_000
 LINE_CHARS_MAX: Final = 1_024
 """Text longer than this counts as several lines, which limits a queue to about 1 MiB."""
 EXIT_TIMEOUT_S: Final = 2.0
-"""How long an exiting process waits for all queues to drain, in total (rule 2)."""
+"""How long an exiting process waits for all queues to drain, in total."""
 NOTICE: Final = "%d lines were dropped, because their reader did not keep up"
 DROPPED_HELP: Final = "Log lines that were dropped, because the log was not read or could not be written."
 

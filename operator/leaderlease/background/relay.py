@@ -1,8 +1,8 @@
 """Calls the application's log handlers in a thread, so that a blocked handler cannot stall lease renewals.
 
-Rule 1: records keep their order, fields and context variables. A fast handler receives the record before the
-        logging call returns.
-Rule 2: a message is always one line, even if it contains user-supplied text.
+- Records keep their order, fields and context variables. A fast handler receives the record before the logging call
+  returns.
+- A message is always one line, even if it contains user-supplied text.
 """
 
 import contextvars

@@ -1,10 +1,10 @@
 """A background thread that runs jobs in order.
 
-Rule 1: submitting a job never blocks. A new job replaces a pending job that has the same key.
-Rule 2: a caller may wait briefly for its job, which keeps events in order as long as the pipe or disk is responsive.
-        All such waits in a process share one time budget. After a wait times out, callers stop waiting for that worker
-        until its queue is empty.
-Rule 3: the thread is a daemon thread, so a hung job does not prevent the process from exiting.
+- Submitting a job never blocks. A new job replaces a pending job that has the same key.
+- A caller may wait briefly for its job, which keeps events in order as long as the pipe or disk is responsive. All such
+  waits in a process share one time budget. After a wait times out, callers stop waiting for that worker until its queue
+  is empty.
+- The thread is a daemon thread, so a hung job does not prevent the process from exiting.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ from typing import Final, TypeVar
 from leaderlease.background.threads import call_on_loop, name_thread
 
 BRIEF_S: Final = 0.1
-"""The time budget for brief waits (rule 2), which is also the longest single wait."""
+"""The time budget for brief waits, which is also the longest single wait."""
 BRIEF_SHARE: Final = 0.05
 """The rate at which the wait budget refills, and so the largest fraction of time spent waiting."""
 LINGER_S: Final = 60.0
@@ -36,7 +36,7 @@ Job = Callable[[], object]
 
 
 def allowance_s(repaid_at_s: float, now_s: float) -> float:
-    """Return how many seconds callers may still spend waiting for background jobs (rule 2).
+    """Return how many seconds callers may still spend waiting for background jobs.
 
     All waits in a process share a time budget that refills gradually. ``repaid_at_s`` is the time at which the budget
     will be full again.
@@ -98,7 +98,7 @@ class Worker:
         return threading.current_thread() is self._thread
 
     def submit(self, job: Job, key: Hashable = None) -> None:
-        """Queue a job without blocking. A pending job with the same ``key`` is replaced (rule 1)."""
+        """Queue a job without blocking. A pending job with the same ``key`` is replaced."""
         with self._lock:
             self._places += 1
             key = object() if key is None else key
@@ -113,7 +113,7 @@ class Worker:
                     self._thread = None
 
     def wait_briefly(self) -> None:
-        """Wait for all jobs to finish, but only until the process-wide wait budget is used up (rule 2)."""
+        """Wait for all jobs to finish, but only until the process-wide wait budget is used up."""
         if not self.backlog or self._is_behind or self.is_this_thread:
             return
         began_s = time.monotonic()

@@ -1,10 +1,10 @@
 """Reads manifest streams the way kubectl does, and edits them while preserving comments and layout.
 
-Rule 1: lines that start with ``---`` divide the stream into sections. A section holds a sequence of JSON objects, or
-        one YAML document. Any text after that document is marked as ignored, because kubectl ignores it.
-Rule 2: concatenating the texts of all documents reproduces the stream.
-Rule 3: line numbers in errors refer to the whole stream.
-Rule 4: an edited document is parsed again, and must yield exactly the new content.
+- Lines that start with ``---`` divide the stream into sections. A section holds a sequence of JSON objects, or one YAML
+  document. Any text after that document is marked as ignored, because kubectl ignores it.
+- Concatenating the texts of all documents reproduces the stream.
+- Line numbers in errors refer to the whole stream.
+- An edited document is parsed again, and must yield exactly the new content.
 """
 
 import contextlib
@@ -98,13 +98,13 @@ def split_documents(text: str) -> Iterator[str]:
 
 
 def read_documents(text: str, what: str) -> Iterator[Document]:
-    """Read a stream of YAML documents or JSON objects (rules 1 and 2).
+    """Read a stream of YAML documents or JSON objects.
 
     Args:
         what: Name of the stream in errors.
 
     Raises:
-        ConfigError: A document is not valid, or exceeds a limit (rule 3).
+        ConfigError: A document is not valid, or exceeds a limit.
     """
     line, position = 1, 0
     try:
@@ -221,7 +221,7 @@ def load(text: str, what: str) -> Any:
 
 
 def rewrite(text: str, before: Json, after: Json) -> tuple[str, bool]:
-    """Return the edited document (rule 4), and whether its comments and layout were preserved.
+    """Return the edited document, and whether its comments and layout were preserved.
 
     Args:
         text: The document's source text.

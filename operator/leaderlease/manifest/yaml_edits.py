@@ -1,8 +1,8 @@
 """Applies changes to the text of a YAML document.
 
-Rule 1: text that is unaffected by the change is preserved exactly.
-Rule 2: a value changes in one place only. If it has aliases, they become copies of the old value.
-Rule 3: new text matches the surrounding style: block or flow, and the indentation of lists.
+- Text that is unaffected by the change is preserved exactly.
+- A value changes in one place only. If it has aliases, they become copies of the old value.
+- New text matches the surrounding style: block or flow, and the indentation of lists.
 """
 
 import re
@@ -211,7 +211,7 @@ class _Editor:
             self._forget(part)
 
     def copy_aliases(self, aliases: list[Node]) -> None:
-        """Replace each alias of a changed value with a copy of the old value (rule 2). Must be the last edit."""
+        """Replace each alias of a changed value with a copy of the old value. Must be the last edit."""
         for alias in aliases:
             if alias.target in self._changed and alias not in self._changed:
                 self._edits.append((alias.start, alias.end, self._writer.join(self._writer.flow(alias.value))))

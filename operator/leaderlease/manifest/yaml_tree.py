@@ -3,10 +3,10 @@
 PyYAML's own builder is not used because it recurses without a limit, rejects redefined anchors, and applies merge keys
 in a different order than kubectl.
 
-Rule 1: if a key is duplicated, the last occurrence wins. A merge key is applied at its position, so it overrides
-        earlier keys.
-Rule 2: an alias refers to the most recent anchor with that name. The anchored value is shared rather than copied.
-Rule 3: nesting depth and alias expansion are limited, and recursive aliases are rejected.
+- If a key is duplicated, the last occurrence wins. A merge key is applied at its position, so it overrides earlier
+  keys.
+- An alias refers to the most recent anchor with that name. The anchored value is shared rather than copied.
+- Nesting depth and alias expansion are limited, and recursive aliases are rejected.
 """
 
 from dataclasses import dataclass, field
@@ -103,7 +103,7 @@ def read_tree(text: str, *, has_parts: bool = True) -> Tree:
         has_parts: Whether to store child nodes. If false, only the values are stored, which uses far less memory.
 
     Raises:
-        Unreadable: The text is not valid YAML or exceeds a limit (rule 3).
+        Unreadable: The text is not valid YAML or exceeds a limit.
     """
     if unprintable := yaml.reader.Reader.NON_PRINTABLE.search(text):
         raise Unreadable(unprintable.start(), f"not valid YAML: remove the character U+{ord(unprintable[0]):04X}")

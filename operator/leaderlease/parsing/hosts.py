@@ -1,10 +1,9 @@
 """Parses hosts and ports.
 
-Rule 1: a host name may not contain a separator, so that a list is never mistaken for one host. Further validation is
-        left to the resolver, because a name can be in any alphabet, or a placeholder such as ``$(NODE_IP)`` in a
-        manifest.
-Rule 2: an IPv6 address needs brackets, except where the port is mandatory.
-Rule 3: an error shows neither the credentials nor the query of a URL that was given as an address.
+- A host name may not contain a separator, so that a list is never mistaken for one host. Further validation is left to
+  the resolver, because a name can be in any alphabet, or a placeholder such as ``$(NODE_IP)`` in a manifest.
+- An IPv6 address needs brackets, except where the port is mandatory.
+- An error shows neither the credentials nor the query of a URL that was given as an address.
 """
 
 import ipaddress
@@ -23,7 +22,7 @@ _SCHEME: Final = re.compile(r"\s*[a-z]{1,10}://")
 
 
 def without_credentials(text: str) -> str:
-    """Redact the credentials and the query from an address, a URL or a list of them, for error messages (rule 3).
+    """Redact the credentials and the query from an address, a URL or a list of them, for error messages.
 
     A password can contain any separator, so this hides everything before the last ``@``.
     """
@@ -37,7 +36,7 @@ def without_credentials(text: str) -> str:
 
 
 def refuse_address(field: str, text: str, allowed: str) -> NoReturn:
-    """Raise ``ConfigError`` for an invalid address or URL, with credentials and query redacted (rule 3)."""
+    """Raise ``ConfigError`` for an invalid address or URL, with credentials and query redacted."""
     refuse(field, without_credentials(text), allowed)
 
 
@@ -85,7 +84,7 @@ def bracketed(host: str) -> str:
 
 
 def is_host(text: str) -> bool:
-    """Return whether ``text`` is a valid host name or IP address (rule 1)."""
+    """Return whether ``text`` is a valid host name or IP address."""
     if ":" in text:
         try:
             ipaddress.IPv6Address(text)

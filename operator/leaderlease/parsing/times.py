@@ -1,8 +1,8 @@
 """Parses and formats durations and timeouts.
 
-Rule 1: accepted forms include ``500ms``, ``3s``, ``1.5s``, ``1m30s``, ``1h`` and ``PT1M30S``. A number without a unit
-        is interpreted as seconds.
-Rule 2: each field has bounds, which error messages show in human-readable form.
+- Accepted forms include ``500ms``, ``3s``, ``1.5s``, ``1m30s``, ``1h`` and ``PT1M30S``. A number without a unit is
+  interpreted as seconds.
+- Each field has bounds, which error messages show in human-readable form.
 """
 
 import contextlib

@@ -1,8 +1,7 @@
 """Parses and validates strings, lists of strings, numbers and booleans.
 
-Rule 1: results have exactly the type ``str``, ``int``, ``float`` or ``bool``, because a subclass might not be
-        serializable.
-Rule 2: error messages include the invalid value, truncated if necessary, but never include a secret.
+- Results have exactly the type ``str``, ``int``, ``float`` or ``bool``, because a subclass might not be serializable.
+- Error messages include the invalid value, truncated if necessary, but never include a secret.
 """
 
 import json

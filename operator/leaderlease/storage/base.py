@@ -1,12 +1,12 @@
 """The storage interface and its durability guarantees (protocol, section 7; R4, R8, R9).
 
-Rule 1: appended records are committed in order, in atomic batches. After a batch is durable, its callbacks run in order
-        in the node's thread. If a batch fails, none of its callbacks run.
-Rule 2: nothing is written after a failure. ``on_failure`` is called once, and the process exits (R9).
-Rule 3: opening an initialized directory durably increments the incarnation number before returning (R3).
-Rule 4: opening fails unless all records can be read exactly as they were appended. Partially readable data is rejected.
-Rule 5: a read returns what the writes that were queued before it have left, or later writes. Its callback runs after
-        those of all these writes. A record that cannot be read exactly as it was appended is a failure (rule 2).
+- Appended records are committed in order, in atomic batches. After a batch is durable, its callbacks run in order in
+  the node's thread. If a batch fails, none of its callbacks run.
+- Nothing is written after a failure. ``on_failure`` is called once, and the process exits (R9).
+- Opening an initialized directory durably increments the incarnation number before returning (R3).
+- Opening fails unless all records can be read exactly as they were appended. Partially readable data is rejected.
+- A read returns what the writes that were queued before it have left, or later writes. Its callback runs after those of
+  all these writes. A record that cannot be read exactly as it was appended is a failure.
 """
 
 from collections.abc import Callable, Sequence
@@ -113,13 +113,13 @@ class Storage(Protocol):
         """
 
     def append(self, record: Record | Ceiling, on_durable: Durable) -> None:
-        """Queue a record without blocking, and call ``on_durable`` once it has been committed (rule 1)."""
+        """Queue a record without blocking, and call ``on_durable`` once it has been committed."""
 
     def has(self, key: str) -> bool:
         """Return whether a record exists, without waiting for the disk. Queued writes may or may not count."""
 
     def read(self, keys: Sequence[str], on_read: OnRead) -> None:
-        """Queue a read of one or more records, and pass those that exist to ``on_read`` (rule 5)."""
+        """Queue a read of one or more records, and pass those that exist to ``on_read``."""
 
     def scan(self, first: str, end: str, limit: int, on_read: OnRead) -> None:
         """Queue a read of the first ``limit`` records from the key ``first`` up to, but without, the key ``end``."""

@@ -1,8 +1,8 @@
 """Keeps the checksum of every database row in 16 bytes of memory, whatever the length of its key.
 
-Rule 1: rows are told apart by 110 bits of a cryptographic hash, so two of them are never confused.
-Rule 2: one thread makes changes. Another thread may ask whether a row exists, because each change is a single operation
-        on a ``bytearray``.
+- Rows are told apart by 110 bits of a cryptographic hash, so two of them are never confused.
+- One thread makes changes. Another thread may ask whether a row exists, because each change is a single operation on a
+  ``bytearray``.
 """
 
 from collections import defaultdict

@@ -1,11 +1,10 @@
 """Locks, initializes and validates the data directory, and converts storage failures into actionable errors.
 
-Rule 1: only one process at a time can use the directory. The kernel releases the lock when the process exits for any
-        reason.
-Rule 2: a new database is renamed into place only when it is complete, so an existing database is never reinitialized. A
-        node whose disk was wiped must rejoin as a new member (H24).
-Rule 3: a directory is rejected before its data is used if its format is unsupported, or if the previous process's
-        write-ahead log is missing (see ``opening``).
+- Only one process at a time can use the directory. The kernel releases the lock when the process exits for any reason.
+- A new database is renamed into place only when it is complete, so an existing database is never reinitialized. A node
+  whose disk was wiped must rejoin as a new member (H24).
+- A directory is rejected before its data is used if its format is unsupported, or if the previous process's write-ahead
+  log is missing (see ``opening``).
 """
 
 import contextlib
@@ -183,7 +182,7 @@ def check_sqlite() -> None:
 
 
 def check_format(directory: Path, connection: sqlite3.Connection) -> int:
-    """Validate and return the database's format version (rule 3).
+    """Validate and return the database's format version.
 
     Raises:
         WrongDirectory: The format is newer than this release supports.
@@ -201,7 +200,7 @@ def check_format(directory: Path, connection: sqlite3.Connection) -> int:
 
 
 def format_directory(directory: Path, member: str) -> None:
-    """Create a database that contains only the member's identity, then rename it into place (rule 2).
+    """Create a database that contains only the member's identity, then rename it into place.
 
     Raises:
         CorruptRecord: A write-ahead log exists, but its database is missing.

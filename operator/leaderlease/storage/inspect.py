@@ -1,7 +1,7 @@
 """Reads a stopped node's data directory for ``leaderlease node inspect``.
 
-Rule 1: nothing is written, not even the incarnation number, so a read-only copy can also be inspected.
-Rule 2: corruption is reported but never repaired. If the data is corrupt, the rest of the output may be incomplete.
+- Nothing is written, not even the incarnation number, so a read-only copy can also be inspected.
+- Corruption is reported but never repaired. If the data is corrupt, the rest of the output may be incomplete.
 """
 
 from pathlib import Path

@@ -1,9 +1,9 @@
 """Reads records while the node runs, in the writer thread (V1).
 
-Rule 1: each record must have the checksum that this process verified at its start, or has written since. So a disk that
-        loses a row, or returns an earlier version, stops the node instead of repeating a term (R9, H25).
-Rule 2: SQLite returns all records of a request in one row. ``sqlite3`` releases the GIL for each row, and must
-        reacquire it from a busy event loop.
+- Each record must have the checksum that this process verified at its start, or has written since. So a disk that loses
+  a row, or returns an earlier version, stops the node instead of repeating a term (R9, H25).
+- SQLite returns all records of a request in one row. ``sqlite3`` releases the GIL for each row, and must reacquire it
+  from a busy event loop.
 """
 
 import sqlite3

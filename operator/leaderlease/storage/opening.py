@@ -1,17 +1,16 @@
 """Maintains the marker file that shows a data directory is in use. The file is removed on a clean shutdown.
 
-Rule 1: the marker is synced before the process writes any data, and is removed once all writes have been checkpointed.
-        If the marker exists, the write-ahead log must also exist. Otherwise the database has lost promises (R9).
-Rule 2: another SQLite program that opens the database after a crash checkpoints and removes the log. To detect this
-        case, the marker stores the last checkpointed batch number, and at least one more batch is always written. The
-        log is considered lost only if the database contains no later batch.
-Rule 3: the marker stores the kernel's boot ID. If the ID is unchanged, acquiring the directory lock proves that the
-        previous process has exited. If it differs, that process may still be running on another machine, so the new
-        process waits (see ``proof``). The new process stores its own ID only after the wait, in case it crashes while
-        waiting.
-Rule 4: the database stores the previous process's disk timeout. For the same reason, the new process replaces the
-        timeout only after the wait, and before it responds to any request. A timeout without a marker is treated as
-        coming from an unknown machine.
+- The marker is synced before the process writes any data, and is removed once all writes have been checkpointed. If the
+  marker exists, the write-ahead log must also exist. Otherwise the database has lost promises (R9).
+- Another SQLite program that opens the database after a crash checkpoints and removes the log. To detect this case, the
+  marker stores the last checkpointed batch number, and at least one more batch is always written. The log is considered
+  lost only if the database contains no later batch.
+- The marker stores the kernel's boot ID. If the ID is unchanged, acquiring the directory lock proves that the previous
+  process has exited. If it differs, that process may still be running on another machine, so the new process waits (see
+  ``proof``). The new process stores its own ID only after the wait, in case it crashes while waiting.
+- The database stores the previous process's disk timeout. For the same reason, the new process replaces the timeout
+  only after the wait, and before it responds to any request. A timeout without a marker is treated as coming from an
+  unknown machine.
 
 Older releases ignore the marker file, and any batches that they write have higher numbers.
 """
@@ -66,7 +65,7 @@ def read_mark(directory: Path) -> Mark | None:
 
 
 class Hold:
-    """Marks a data directory as in use by this process. Must be created before the first write (rule 1).
+    """Marks a data directory as in use by this process. Must be created before the first write.
 
     Args:
         directory: The data directory, which this process must have locked.
@@ -74,7 +73,7 @@ class Hold:
         stored_s: The disk timeout that the previous process stored, if any.
 
     Attributes:
-        wait_s: How long this process must wait before responding to any request (rule 3).
+        wait_s: How long this process must wait before responding to any request.
 
     Raises:
         OSError: A disk error occurred.
@@ -95,7 +94,7 @@ class Hold:
         sync_directory(directory)
 
     def copied(self, number: int) -> None:
-        """Record that the log was checkpointed up to batch ``number``. Another batch must be written next (rule 2)."""
+        """Record that the log was checkpointed up to batch ``number``. Another batch must be written next."""
         self._change(copied=number)
 
     def settle(self) -> None:

@@ -3,12 +3,12 @@
 A volume can be moved to another machine while the original machine is partitioned but still running. Acknowledging
 renewals requires no disk access, so without this check two processes could vote as the same member.
 
-Rule 1: the process writes and syncs at least once per second. If no write succeeds within the disk timeout, it stops
-        sending messages and exits. It also exits if any clock shows that it was paused for longer than the timeout,
-        because a later write does not prove that it owned the disk during the pause.
-Rule 2: a write that takes longer than the timeout does not prove ownership. A new owner waits for twice the previous
-        owner's timeout. The previous owner's last write may have returned up to one timeout after reaching the disk,
-        and then allowed it to continue for a further timeout.
+- The process writes and syncs at least once per second. If no write succeeds within the disk timeout, it stops sending
+  messages and exits. It also exits if any clock shows that it was paused for longer than the timeout, because a later
+  write does not prove that it owned the disk during the pause.
+- A write that takes longer than the timeout does not prove ownership. A new owner waits for twice the previous owner's
+  timeout. The previous owner's last write may have returned up to one timeout after reaching the disk, and then allowed
+  it to continue for a further timeout.
 """
 
 import time
@@ -48,7 +48,7 @@ def unslewed_s() -> float:
 
 
 def heir_wait_s(stored_s: float | None) -> float:
-    """Return how long a disk's new owner must wait, given the timeout that the previous owner stored (rule 2)."""
+    """Return how long a disk's new owner must wait, given the timeout that the previous owner stored."""
     return 2 * (PROOF_UNSTORED_S if stored_s is None else stored_s) + CLOCK_MARGIN_S
 
 
@@ -73,7 +73,7 @@ class Proof:
         return _passed_s(self._at, self.clock())
 
     def holds(self) -> bool:
-        """Return whether the last disk write is recent enough for this process to keep acting as a member (rule 1)."""
+        """Return whether the last disk write is recent enough for this process to keep acting as a member."""
         # This runs before every socket write, so it does only two clock reads and two comparisons.
         reading = self.clock()
         ends = self._ends
@@ -83,7 +83,7 @@ class Proof:
         """Record that a disk write started at ``began`` has just completed.
 
         Raises:
-            DiskFailed: The write itself (rule 2), or the gap since the previous write (rule 1), exceeded the timeout.
+            DiskFailed: The write itself, or the gap since the previous write, exceeded the timeout.
         """
         for since, until in ((self._at, began), (began, self.clock())):
             took_s = _passed_s(since, until)

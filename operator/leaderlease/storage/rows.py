@@ -1,9 +1,9 @@
 """Defines the database rows and the checksums that verify their integrity.
 
-Rule 1: each row stores a CRC32C of its kind, key and body, so a misplaced row is detected as corrupt.
-Rule 2: every batch updates a row that stores an aggregate checksum of all other rows. This detects missing rows, and
-        outdated rows whose own CRC is valid (H25).
-Rule 3: corruption is reported when the database is read, and is never repaired.
+- Each row stores a CRC32C of its kind, key and body, so a misplaced row is detected as corrupt.
+- Every batch updates a row that stores an aggregate checksum of all other rows. This detects missing rows, and outdated
+  rows whose own CRC is valid (H25).
+- Corruption is reported when the database is read, and is never repaired.
 """
 
 import sqlite3
@@ -95,7 +95,7 @@ _decoders: dict[str, msgspec.msgpack.Decoder[Body]] = {
 
 
 class Ledger:
-    """Maintains the aggregate checksum of all database rows (rule 2).
+    """Maintains the aggregate checksum of all database rows.
 
     The checksum is the sum of the squared row CRCs. Because a CRC is linear, identical changes to two rows would cancel
     out too often in a plain sum.
@@ -311,7 +311,7 @@ class Contents:
 
 
 def read_contents(connection: sqlite3.Connection, unloaded: Unloaded | None = None) -> Contents:
-    """Read all database rows and verify their checksums (rule 3). See ``Contents`` for ``unloaded``.
+    """Read all database rows and verify their checksums. See ``Contents`` for ``unloaded``.
 
     Raises:
         sqlite3.DatabaseError: The database is too damaged for SQLite to read.

@@ -1,12 +1,12 @@
 """The production storage backend, a SQLite database with a single writer thread (protocol, section 7).
 
-Rule 1: at startup, all data is read and verified before anything is written. Corrupt data is left untouched (R9, H25).
-Rule 2: the write-ahead log is then checkpointed. After a failed fsync, the page cache can contain data that is not on
-        disk. The checkpoint writes and syncs that data again, so the node starts from durable state (H26).
-Rule 3: the incarnation number is then durably incremented, before the node announces its identity (R3, H24).
-Rule 4: the in-use marker file is written before the new incarnation, and is removed last at shutdown (see ``opening``).
-Rule 5: this process's disk timeout is stored with the new incarnation, or after waiting for the previous process. The
-        database then uses format 3 until a clean shutdown removes the timeout (R9).
+- At startup, all data is read and verified before anything is written. Corrupt data is left untouched (R9, H25).
+- The write-ahead log is then checkpointed. After a failed fsync, the page cache can contain data that is not on disk.
+  The checkpoint writes and syncs that data again, so the node starts from durable state (H26).
+- The incarnation number is then durably incremented, before the node announces its identity (R3, H24).
+- The in-use marker file is written before the new incarnation, and is removed last at shutdown (see ``opening``).
+- This process's disk timeout is stored with the new incarnation, or after waiting for the previous process. The
+  database then uses format 3 until a clean shutdown removes the timeout (R9).
 """
 
 import contextlib
@@ -92,7 +92,7 @@ class SqliteStorage:
     def wait_s(self) -> float:
         """How long to delay responses at startup, in case the process that last used the disk is still running.
 
-        See rule 2 in the ``proof`` module.
+        The ``proof`` module explains the wait.
         """
         return self._hold.wait_s
 
@@ -278,9 +278,9 @@ def _open_to_write(
 
 
 def _begin(connection: sqlite3.Connection, contents: Contents, boot: Boot, timeout_s: float | None) -> None:
-    """Persist the new startup record (rule 3).
+    """Persist the new startup record.
 
-    If ``timeout_s`` is given, the same transaction stores it and updates the format version (rule 5).
+    If ``timeout_s`` is given, the same transaction stores it and updates the format version.
     """
     rows = []
     if timeout_s is not None:
@@ -295,7 +295,7 @@ def _begin(connection: sqlite3.Connection, contents: Contents, boot: Boot, timeo
 
 
 def _close(connection: sqlite3.Connection, directory: Path) -> None:
-    """Close the database, and recreate an empty write-ahead log if the in-use marker file still exists (rule 4).
+    """Close the database, and recreate an empty write-ahead log if the in-use marker file still exists.
 
     SQLite deletes the log on close, and a marker file without a log would look like data loss at the next startup.
     """

@@ -3,10 +3,10 @@
 SQLite stops recovery at the first frame with a bad checksum, and treats the remaining frames as an unfinished write.
 After a bit flip in the middle of the log, SQLite would silently drop acknowledged writes (H25).
 
-Rule 1: a transaction is appended only after the previous transaction was fsynced, so a crash can tear only the last
-        transaction. If frames with this log's salts follow the commit frame of a damaged transaction, the disk has lost
-        durable data.
-Rule 2: nothing is written, so the files are preserved for diagnosis.
+- A transaction is appended only after the previous transaction was fsynced, so a crash can tear only the last
+  transaction. If frames with this log's salts follow the commit frame of a damaged transaction, the disk has lost
+  durable data.
+- Nothing is written, so the files are preserved for diagnosis.
 
 Three kinds of corruption cannot be detected:
 
@@ -88,7 +88,7 @@ def _was_written_as_commit(frame: bytes, order: str, before: tuple[int, int]) ->
 
 
 def _continues_behind_a_commit(data: bytes, starts: range, salts: bytes, damaged_commit: int | None) -> bool:
-    """Return whether the write-ahead log has frames after the transaction that recovery would discard (rule 1)."""
+    """Return whether the write-ahead log has frames after the transaction that recovery would discard."""
     is_behind_commit = False
     for start in starts:
         if start == damaged_commit:

@@ -3,10 +3,10 @@
     frame = u32 length of the body | u8 FRAME_VERSION | u32 CRC32C of the body | body      (big endian)
     body  = msgpack array of at most MESSAGES_PER_FRAME_MAX tagged messages
 
-Rule 1: for any input, the decoder returns the messages that were sent, waits for more data, or raises
-        ``RemoteProtocolError``. It never allocates memory based only on a length field.
-Rule 2: this module validates only types. Message handlers validate values such as ballots, names and durations.
-Rule 3: messages keep their order, but are not delivered atomically. A sender may split a list across frames anywhere.
+- For any input, the decoder returns the messages that were sent, waits for more data, or raises
+  ``RemoteProtocolError``. It never allocates memory based only on a length field.
+- This module validates only types. Message handlers validate values such as ballots, names and durations.
+- Messages keep their order, but are not delivered atomically. A sender may split a list across frames anywhere.
 """
 
 import struct

@@ -3,13 +3,13 @@
 Declarations, withdrawn declarations, permanent locks and token keys are preserved. Each recovery starts a new era
 (cluster generation).
 
-Rule 1: if several disks have the same register, the version with the highest era, then the highest ballot, is used.
-Rule 2: a permanent lock is preserved if any disk shows it as held, or if the newest declaration defines the lease as a
-        permanent lock. A release recorded on another disk is ignored, because the lost majority may have granted the
-        lock again.
-Rule 3: a preserved lock counts as held until an administrator confirms that its holder has stopped, so a second
-        recovery preserves the lock again.
-Rule 4: the administrator's confirmation is never preserved. Every era above 0 needs its own confirmation (F8).
+- If several disks have the same register, the version with the highest era, then the highest ballot, is used.
+- A permanent lock is preserved if any disk shows it as held, or if the newest declaration defines the lease as a
+  permanent lock. A release recorded on another disk is ignored, because the lost majority may have granted the lock
+  again.
+- A preserved lock counts as held until an administrator confirms that its holder has stopped, so a second recovery
+  preserves the lock again.
+- The administrator's confirmation is never preserved. Every era above 0 needs its own confirmation (F8).
 """
 
 from collections.abc import Iterable
