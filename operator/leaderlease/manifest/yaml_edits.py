@@ -3,6 +3,8 @@
 - Text that is unaffected by the change is preserved exactly.
 - A value changes in one place only. If it has aliases, they become copies of the old value.
 - New text matches the surrounding style: block or flow, and the indentation of lists.
+
+ruamel.yaml is not used: it loses comments, repeated keys and kubectl's order of merges, and rewrites untouched values.
 """
 
 import re

@@ -26,6 +26,7 @@ FORMAT = 3
 """The storage format version for a data directory that a process may still be using.
 
 Version 2 readers would not wait for that process's disk timeout. Data with a higher format version is rejected.
+A clean stop restores the lower version, because a permanent one would keep ``helm rollback`` from opening the disk.
 """
 BOOT_HISTORY_MAX = 16
 """Maximum number of boot nonces from earlier node startups to store on disk."""

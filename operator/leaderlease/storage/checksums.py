@@ -1,5 +1,8 @@
 """Keeps the checksum of every database row in 16 bytes of memory, whatever the length of its key.
 
+So a new name needs no read, and a read proves that the disk has not lost or reverted the row. A Bloom filter could not
+forget a name, and would verify nothing.
+
 - Rows are told apart by 110 bits of a cryptographic hash, so two of them are never confused.
 - One thread makes changes. Another thread may ask whether a row exists, because each change is a single operation on a
   ``bytearray``.

@@ -19,7 +19,7 @@ from typing import Final
 from leaderlease.errors import CorruptRecord, DiskFailed, StorageError, WrongDirectory
 from leaderlease.paxos.unloaded import Unloaded
 from leaderlease.storage.base import FORMAT, FORMAT_FIRST
-from leaderlease.storage.opening import read_mark, sync_directory
+from leaderlease.storage.opening import read_marker, sync_directory
 from leaderlease.storage.rows import MEMBER, SCHEMA, Contents, Ledger, Self, read_contents
 from leaderlease.storage.wal import Wal, read_wal
 
@@ -298,8 +298,8 @@ def read_image(directory: Path, unloaded: Unloaded | None = None) -> Contents:
         raise explain(directory, error) from error
     if wal.problem:
         contents.problems.append(wal.problem)
-    mark = read_mark(directory)
-    if mark is not None and not wal_of(path).exists() and contents.ledger.sequence <= mark.copied:
+    marker = read_marker(directory)
+    if marker is not None and not wal_of(path).exists() and contents.ledger.sequence <= marker.copied:
         contents.problems.append(f"{wal_of(path).name} is missing, although the previous process wrote it")
     return contents
 

@@ -24,12 +24,12 @@ import msgspec
 from leaderlease.storage.proof import heir_wait_s
 
 NAME: Final = "leaderlease.open"
-MARK_BYTES: Final = 256
+MARKER_BYTES: Final = 256
 """The fixed size of the marker file, which allows it to be updated atomically with a single write."""
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
-class Mark(msgspec.Struct, frozen=True):
+class OpenMarker(msgspec.Struct, frozen=True):
     """The contents of the marker file that shows a data directory is in use.
 
     Attributes:
@@ -41,7 +41,7 @@ class Mark(msgspec.Struct, frozen=True):
     kernel: str
 
 
-UNKNOWN: Final = Mark(1 << 62, "")
+UNKNOWN: Final = OpenMarker(1 << 62, "")
 """Placeholder for a corrupt marker file, indicating that an unknown process has used the directory."""
 
 
@@ -54,10 +54,10 @@ def kernel() -> str:
         return os.uname().nodename
 
 
-def read_mark(directory: Path) -> Mark | None:
+def read_marker(directory: Path) -> OpenMarker | None:
     """Read the directory's in-use marker file. Return None if it does not exist, as after a clean shutdown."""
     try:
-        return msgspec.json.decode((directory / NAME).read_bytes(), type=Mark)
+        return msgspec.json.decode((directory / NAME).read_bytes(), type=OpenMarker)
     except FileNotFoundError:
         return None
     except (msgspec.MsgspecError, UnicodeDecodeError):
@@ -81,14 +81,14 @@ class Hold:
 
     def __init__(self, directory: Path, copied: int, stored_s: float | None) -> None:
         self._directory = directory
-        last = read_mark(directory)
+        last = read_marker(directory)
         own = kernel()
         if last is None and stored_s is not None:
             last = UNKNOWN
         self.wait_s = heir_wait_s(stored_s) if last is not None and last.kernel != own else 0.0
-        self._mark = Mark(copied, last.kernel if last is not None else own)
+        self._marker = OpenMarker(copied, last.kernel if last is not None else own)
         scratch = directory / f"{NAME}.new"
-        self._write(scratch, self._mark)
+        self._write(scratch, self._marker)
         scratch.rename(directory / NAME)
         # This also syncs the directory entry of the log, which not every SQLite build does.
         sync_directory(directory)
@@ -109,13 +109,13 @@ class Hold:
         sync_directory(self._directory)
 
     def _change(self, **fields: int | str) -> None:
-        self._mark = msgspec.structs.replace(self._mark, **fields)
-        self._write(self._directory / NAME, self._mark)
+        self._marker = msgspec.structs.replace(self._marker, **fields)
+        self._write(self._directory / NAME, self._marker)
 
-    def _write(self, path: Path, mark: Mark) -> None:
+    def _write(self, path: Path, marker: OpenMarker) -> None:
         fd = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
         try:
-            os.pwrite(fd, msgspec.json.encode(mark).ljust(MARK_BYTES), 0)
+            os.pwrite(fd, msgspec.json.encode(marker).ljust(MARKER_BYTES), 0)
             os.fsync(fd)
         finally:
             os.close(fd)

@@ -36,7 +36,7 @@ from leaderlease.storage.directory import (
     wal_of,
 )
 from leaderlease.storage.lookups import Lookup, Scan
-from leaderlease.storage.opening import Hold, read_mark, sync_directory
+from leaderlease.storage.opening import Hold, read_marker, sync_directory
 from leaderlease.storage.proof import PROOF_S, Proof
 from leaderlease.storage.rows import (
     CEILING,
@@ -301,7 +301,7 @@ def _close(connection: sqlite3.Connection, directory: Path) -> None:
     """
     connection.close()
     with contextlib.suppress(OSError):
-        if read_mark(directory) is not None and not wal_of(directory / DATABASE).exists():
+        if read_marker(directory) is not None and not wal_of(directory / DATABASE).exists():
             wal_of(directory / DATABASE).touch(0o600)
             sync_directory(directory)
 

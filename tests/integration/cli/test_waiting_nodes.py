@@ -9,7 +9,7 @@ import pytest
 
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.lifecycle import files
-from leaderlease.node.lifecycle.facts import Memory
+from leaderlease.node.lifecycle.facts import ClusterHistory
 from leaderlease.storage.aside import BEFORE_ERA, set_aside
 from support.commands import Cli
 from support.refusals import names, refused
@@ -30,7 +30,7 @@ def data(_stopped: Path, tmp_path: Path) -> Path:
     """The data directory of a stopped node whose current recovery era is 2 and whose highest known era is 5."""
     copy = Path(shutil.copytree(_stopped, tmp_path / "data"))
     (origin,) = json.loads((copy / files.MARKS).read_text())
-    files.write_memory(copy, origin, Memory(mark=5))
+    files.write_history(copy, origin, ClusterHistory(mark=5))
     return copy
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.node.lifecycle.facts import Disk, Memory
+from leaderlease.node.lifecycle.facts import ClusterHistory, Disk
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import Member
 from leaderlease.wire.session import Spec
@@ -112,7 +112,7 @@ def cut(world: World, some: str = "", others: str = "") -> World:
 
 def wipe(world: World, names: str) -> World:
     """Erase the whole data directory. The ``--known-clusters`` file is stored elsewhere and survives."""
-    wiped = (host.stopped().formatted().with_facts(memory=Memory()) for host in world.named(names))
+    wiped = (host.stopped().formatted().with_facts(history=ClusterHistory()) for host in world.named(names))
     # A longer grant was known only to the disk, or to the operator.
     known_s = GRANT_S if world.kubernetes is None else LONG_GRANT_S
     return world.put(*(host.but(truth=Truth(), holder_s=min(host.holder_s, known_s)) for host in wiped))

@@ -77,7 +77,7 @@ def _think(me: Host, heard: tuple[Host, ...]) -> tuple[Host, Decision | None]:
 def _in_state(me: Host, state: str) -> Host:
     """Return ``me`` in the given lifecycle state, discarding the information that it collected while waiting."""
     old = me.facts
-    facts = Facts(settings=old.settings, disk=old.disk, memory=old.memory, listed=old.listed, answers=())
+    facts = Facts(settings=old.settings, disk=old.disk, history=old.history, listed=old.listed, answers=())
     return me.but(facts=facts, state=state, joined=me.joined if state == LEARNING else None, saw_quorum=False)
 
 
@@ -132,19 +132,19 @@ def _found(world: World, me: Host, decision: Found) -> World:
 
 def _join(me: Host, configuration: Configuration, heard: tuple[Host, ...]) -> Host:
     source = next(one for one in heard if one.configuration == configuration)
-    memory = replace(me.facts.memory, copied=(configuration.cluster, configuration.era))
-    me = _listing(me, configuration).with_disk(has_registers=True).with_facts(memory=memory)
+    history = replace(me.facts.history, copied=(configuration.cluster, configuration.era))
+    me = _listing(me, configuration).with_disk(has_registers=True).with_facts(history=history)
     return _in_state(checks.note_copy(me, source).but(joined=configuration, registers=source.registers), LEARNING)
 
 
 def _set_aside(me: Host, *, carries: bool) -> Host:
-    memory, configuration = me.facts.memory, me.configuration
+    history, configuration = me.facts.history, me.configuration
     if configuration is not None:
-        memory = replace(memory, addresses=tuple(member.address for member in configuration.members))
-    blank = me.formatted().with_facts(memory=memory)
+        history = replace(history, addresses=tuple(member.address for member in configuration.members))
+    blank = me.formatted().with_facts(history=history)
     if not carries:
         return blank.with_truth(has_lock=False, declared=Truth().declared)
-    era = configuration.era if configuration else memory.copied[1]
+    era = configuration.era if configuration else history.copied[1]
     return blank.but(carried=merge([me.carried, carry(me.registers, era)]))
 
 

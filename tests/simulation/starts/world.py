@@ -135,7 +135,7 @@ class Host(Struct, frozen=True, kw_only=True, cache_hash=True):
     def stopped(self) -> "Host":
         """Return the host with its process stopped and its in-memory state discarded."""
         old = self.facts
-        facts = Facts(settings=old.settings, disk=old.disk, memory=old.memory, listed=old.listed)
+        facts = Facts(settings=old.settings, disk=old.disk, history=old.history, listed=old.listed)
         return self.but(facts=facts, state=DOWN, joined=None, is_timed=False, saw_quorum=False)
 
     def formatted(self) -> "Host":

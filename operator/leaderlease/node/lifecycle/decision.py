@@ -1,6 +1,11 @@
 """Pure logic that decides at startup whether to resume voting, create or join a cluster, archive data, or wait.
 
 ``decide`` mirrors the table for rule F1 in ``docs/protocol.md``, in which the first matching row applies.
+
+- A damaged disk is set aside only while a majority works without it. Swapped volumes thus stay recoverable, and terms
+  never restart at 1.
+- A node that refuses to found a cluster keeps running, so that it can say why and pass its mark on. If it exited, its
+  supervisor would repeat the request until the other nodes were silent for a moment.
 """
 
 import msgspec
@@ -167,7 +172,7 @@ def _as_blank(facts: Facts) -> Decision:
     if latest is not None and latest.era < settings.era:
         return Wait(reasons.later_era(facts, latest), needs_person=True)
     if latest is not None and settings.join:
-        if facts.disk.has_registers and facts.memory.copied[0] != latest.cluster:
+        if facts.disk.has_registers and facts.history.copied[0] != latest.cluster:
             return SetAside(SET_ASIDE, reasons.OTHER_COPY)
         return Join(latest)
     if latest is not None and _works_without_it(facts):

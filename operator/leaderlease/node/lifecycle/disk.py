@@ -2,7 +2,9 @@
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 from leaderlease.errors import OtherMember, StorageError, WrongDirectory
 from leaderlease.node.config import NodeConfig
@@ -11,6 +13,7 @@ from leaderlease.node.lifecycle.facts import Disk
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.membership import MEMBER_KEY, SEAL_KEY, Configuration, configuration_value, read_configuration
 from leaderlease.storage.base import Loaded, Storage
+from leaderlease.storage.proof import unslewed_s
 from leaderlease.storage.sqlite import SqliteStorage, open_storage
 from leaderlease.wire.standing import Start
 
@@ -112,3 +115,25 @@ def _check_owner(config: NodeConfig, member: str, configuration: Configuration) 
             ", ".join(dict(config.peers)),
             ", ".join(sorted(names)),
         )
+
+
+def reason_to_wait(data: Path, wait_s: float, wall_s: float) -> str:
+    """Return a message explaining that startup is delayed by ``wait_s`` seconds after an unclean shutdown.
+
+    ``wall_s`` is the Unix time at which the delay starts.
+    """
+    end = time.strftime("%H:%M:%S", time.gmtime(wall_s + wait_s))
+    return (
+        f"{data} was not closed cleanly, before a reboot or on another machine: waiting {wait_s:g} s, until {end} UTC, "
+        "when its last process can no longer answer (twice its --disk-timeout). A restart begins this wait again"
+    )
+
+
+async def wait_for_last_owner(storage: SqliteStorage, clock: Callable[[], float] = unslewed_s) -> None:
+    """Wait until the disk's last process can no longer respond, then record this process as the owner (R9)."""
+    end_s = clock() + storage.wait_s
+    while (left_s := end_s - clock()) > 0:  # noqa: ASYNC110  (it waits for another clock)
+        await asyncio.sleep(left_s)
+    settled = asyncio.Event()
+    storage.settle(settled.set)
+    await settled.wait()

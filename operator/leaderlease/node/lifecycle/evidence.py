@@ -21,7 +21,7 @@ HEARD_MAX: Final = 64
 def addresses_to_dial(facts: Facts, heard: Sequence[Standing]) -> set[str]:
     """Return the addresses that a non-voting node probes, including those reported by the peers in ``heard`` (F3)."""
     stored = facts.disk.configuration.members if facts.disk.configuration else ()
-    own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.memory.addresses}
+    own = {*dict(facts.settings.peers).values(), *(one.address for one in stored), *facts.history.addresses}
     named = [peer.address for peer in heard]
     named += [one.address for peer in heard if (theirs := peer.configuration) for one in theirs.members]
     return {*own, *list(dict.fromkeys(named))[:HEARD_MAX]} - {facts.settings.address}
@@ -30,7 +30,7 @@ def addresses_to_dial(facts: Facts, heard: Sequence[Standing]) -> set[str]:
 def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> Facts:
     """Return ``facts`` updated with the state reported in a peer's hello message.
 
-    If ``memory`` has changed, the caller must persist it before acting on the result.
+    If ``history`` has changed, the caller must persist it before acting on the result.
 
     Args:
         expects: If the peer opened the connection, the member that the peer intended to reach.
@@ -43,13 +43,13 @@ def hear(facts: Facts, peer: Standing, expects: str = "", at_s: float = 0.0) -> 
     if not facts.origin:
         # Without --cluster, this node cannot store a mark, but another node could still use it as a founder.
         return _veto(facts, peer) if peer.mark > NO_ERA else facts
-    memory = facts.memory
+    history = facts.history
     # F4: the mark propagates between nodes. ``peer.era`` is ignored, because requesting an era does not prove that it
     # was founded.
-    memory = replace(memory, mark=max(facts.mark, peer.mark))
+    history = replace(history, mark=max(facts.mark, peer.mark))
     if peer.locks_flag_era is not None:
-        memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, peer.locks_flag_era))
-    facts = replace(facts, memory=memory)
+        history = replace(history, locks_flag_era=_first(history.locks_flag_era, peer.locks_flag_era))
+    facts = replace(facts, history=history)
     if facts.disk.configuration is None and peer.configuration and peer.configuration.member(facts.disk.member):
         facts = replace(facts, listed_by=(facts.disk.member, f"{peer.name} at {peer.address}"))
     if peer.state == VOTING:
@@ -75,7 +75,7 @@ def bar(facts: Facts, proof: str) -> Facts:
     """
     if facts.is_barred:
         return facts
-    return replace(facts, memory=replace(facts.memory, barred=facts.disk.member, proof=proof))
+    return replace(facts, history=replace(facts.history, barred=facts.disk.member, proof=proof))
 
 
 def proof_against(facts: Facts) -> str:
@@ -83,16 +83,16 @@ def proof_against(facts: Facts) -> str:
     configuration = facts.disk.configuration
     if configuration is not None and facts.latest_era > configuration.era:
         return f"this disk belongs to era {configuration.era}, which was given up for era {facts.latest_era}"
-    return facts.memory.proof if facts.is_barred else ""
+    return facts.history.proof if facts.is_barred else ""
 
 
 def note_own_disk(facts: Facts) -> Facts:
-    """Return ``facts`` with its persistent metadata (``memory``) updated from the local disk and settings (F4, F8)."""
-    memory = replace(facts.memory, mark=facts.mark)
+    """Return ``facts`` with its persistent metadata (``history``) updated from the local disk and settings (F4, F8)."""
+    history = replace(facts.history, mark=facts.mark)
     configuration = facts.disk.configuration
     if configuration is not None and facts.settings.locks_ended and facts.settings.era <= configuration.era:
-        memory = replace(memory, locks_flag_era=_first(memory.locks_flag_era, configuration.era))
-    return replace(facts, memory=memory)
+        history = replace(history, locks_flag_era=_first(history.locks_flag_era, configuration.era))
+    return replace(facts, history=history)
 
 
 def confirms_locks(facts: Facts, era: int) -> bool:
@@ -100,7 +100,7 @@ def confirms_locks(facts: Facts, era: int) -> bool:
 
     The flag is ignored if it was already set in an earlier generation.
     """
-    return facts.settings.locks_ended and _first(facts.memory.locks_flag_era, era) == era
+    return facts.settings.locks_ended and _first(facts.history.locks_flag_era, era) == era
 
 
 def is_related(facts: Facts, peer: Standing) -> bool:

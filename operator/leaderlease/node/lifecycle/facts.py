@@ -30,7 +30,7 @@ class Disk(msgspec.Struct, frozen=True, kw_only=True):
     is_damaged: bool = False
 
 
-class Memory(msgspec.Struct, frozen=True, kw_only=True):
+class ClusterHistory(msgspec.Struct, frozen=True, kw_only=True):
     """Per-cluster metadata that is stored in the data directory and preserved when the database is moved aside.
 
     Attributes:
@@ -77,7 +77,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     settings: NodeConfig
     disk: Disk
-    memory: Memory = Memory()
+    history: ClusterHistory = ClusterHistory()
     listed: int = NO_ERA
     permit: Permit | None = None
     answers: tuple[Answer, ...] | None = None
@@ -89,7 +89,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def origin(self) -> str:
-        """The cluster UUID under which this node stores its ``Memory``.
+        """The cluster UUID under which this node stores its ``ClusterHistory``.
 
         The UUID is empty if the node has neither a stored configuration nor ``--cluster``.
         """
@@ -100,7 +100,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     def mark(self) -> int:
         """The highest era (cluster generation) known to exist, according to this node's disk and its peers."""
         configuration = self.disk.configuration
-        return max(self.memory.mark, configuration.era if configuration else NO_ERA)
+        return max(self.history.mark, configuration.era if configuration else NO_ERA)
 
     @property
     def latest_era(self) -> int:
@@ -110,7 +110,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_barred(self) -> bool:
         """Whether a peer has proved that this disk was restored, copied or replaced."""
-        return bool(self.disk.member) and self.memory.barred == self.disk.member
+        return bool(self.disk.member) and self.history.barred == self.disk.member
 
     @property
     def has_data(self) -> bool:

@@ -1,21 +1,24 @@
 """Reads and writes the metadata files that are stored next to a node's database.
 
-The files hold the ``Memory`` records and the registers preserved through a disaster recovery. They stay in place when
-the database is moved aside. Each write is atomic, and is durable when the function returns. Earlier releases ignore
-these files.
+The files hold each ``ClusterHistory``, and the registers preserved through a disaster recovery. They are not rows of
+the database, because they must stay when it is moved aside, and a crash could interrupt a copy. Earlier releases ignore
+them. Each write is atomic, and is durable when the function returns.
 """
 
+import asyncio
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
 
-from leaderlease.errors import CorruptRecord, StorageError
+from leaderlease.background.worker import Worker
+from leaderlease.errors import CorruptRecord, DiskFailed, StorageError
 from leaderlease.node.lifecycle.carried import Carried
 from leaderlease.node.lifecycle.evidence import is_era_of
-from leaderlease.node.lifecycle.facts import Memory
+from leaderlease.node.lifecycle.facts import ClusterHistory
 from leaderlease.storage.aside import BEFORE_ERA, SET_ASIDE
 from leaderlease.storage.directory import explain
 from leaderlease.storage.inspect import inspect
@@ -23,7 +26,7 @@ from leaderlease.storage.opening import sync_directory
 from leaderlease.wire.standing import NO_ERA
 
 MARKS: Final = "marks.json"
-"""Name of the file that stores a ``Memory`` record for each ``--cluster`` value."""
+"""Name of the file that stores a ``ClusterHistory`` record for each ``--cluster`` value."""
 OWN_COPY: Final = "carried.msgpack"
 """Name of the file with the registers that this node preserved from its own previous database (F9)."""
 MERGED_COPY: Final = "founded.msgpack"
@@ -32,8 +35,8 @@ MERGED_COPY: Final = "founded.msgpack"
 T = TypeVar("T")
 
 
-def read_memory(data: Path, origin: str) -> Memory:
-    """Read a cluster's ``Memory`` record from the data directory.
+def read_history(data: Path, origin: str) -> ClusterHistory:
+    """Read a cluster's ``ClusterHistory`` record from the data directory.
 
     If there is no record, as in a directory written by an earlier release, derive the highest known era (cluster
     generation) from the databases that were moved aside.
@@ -42,7 +45,7 @@ def read_memory(data: Path, origin: str) -> Memory:
         StorageError: The metadata file cannot be read.
     """
     found = _read_marks(data).get(origin)
-    return found if found is not None else Memory(mark=_era_set_aside(data, origin))
+    return found if found is not None else ClusterHistory(mark=_era_set_aside(data, origin))
 
 
 def highest_mark(data: Path) -> int:
@@ -53,19 +56,71 @@ def highest_mark(data: Path) -> int:
     Raises:
         StorageError: The metadata file cannot be read.
     """
-    return max([_era_set_aside(data, None), *(memory.mark for memory in _read_marks(data).values())])
+    return max([_era_set_aside(data, None), *(history.mark for history in _read_marks(data).values())])
 
 
-def write_memory(data: Path, origin: str, memory: Memory) -> None:
-    """Durably write a cluster's ``Memory`` record, without lowering the highest cluster generation already stored.
+def write_history(data: Path, origin: str, history: ClusterHistory) -> None:
+    """Durably write a cluster's history, without lowering the highest era already stored.
 
     Raises:
         StorageError: The file cannot be read or written.
     """
     marks = _read_marks(data)
     # A node without --cluster learns its cluster when it joins, and has not read that mark.
-    marks[origin] = msgspec.structs.replace(memory, mark=max(memory.mark, marks.get(origin, memory).mark))
+    marks[origin] = msgspec.structs.replace(history, mark=max(history.mark, marks.get(origin, history).mark))
     _replace(data / MARKS, msgspec.json.encode(marks) + b"\n")
+
+
+class HistoryWriter:
+    """Calls ``write_history`` in a ``Worker``, so that a stalled disk delays no renewal of a voting node.
+
+    A new record replaces any record for the same cluster that is still waiting to be written.
+    """
+
+    def __init__(self, data: Path, on_failure: Callable[[StorageError], None]) -> None:
+        self._data = data
+        self._on_failure = on_failure
+        self._worker = Worker("files", linger_s=0.0)
+        self._waiting: dict[str, ClusterHistory] = {}
+        self._task: asyncio.Task[None] | None = None
+        self._failure: StorageError | None = None
+
+    def write(self, origin: str, history: ClusterHistory) -> None:
+        """Start writing a cluster's metadata to disk in the background, without blocking."""
+        self._waiting[origin] = history
+        if self._failure is None and (self._task is None or self._task.done()):
+            self._task = asyncio.get_running_loop().create_task(self._run())
+
+    async def finish(self, timeout_s: float) -> None:
+        """Wait until all pending writes are durable.
+
+        Raises:
+            StorageError: A write failed or did not complete within ``timeout_s``.
+        """
+        if self._task is not None:
+            _, pending = await asyncio.wait({self._task}, timeout=timeout_s)
+            if pending:
+                self._task.cancel()
+                self._failure = DiskFailed(
+                    f"{self._data / MARKS}: the write did not finish within {timeout_s:g} s. Restart the node"
+                )
+            self._task = None
+        if self._failure is not None:
+            raise self._failure
+
+    async def _run(self) -> None:
+        try:
+            while self._waiting:
+                await self._worker.call(partial(write_history, self._data, *self._waiting.popitem()))
+        except StorageError as error:
+            self._fail(error)
+        except OSError as error:
+            text = f"could not start the write: {error.strerror}. Raise the limit of process IDs, and restart the node"
+            self._fail(DiskFailed(f"{self._data / MARKS}: {text}"))
+
+    def _fail(self, error: StorageError) -> None:
+        self._failure = error
+        self._on_failure(error)
 
 
 def check_marks(data: Path) -> None:
@@ -73,9 +128,9 @@ def check_marks(data: Path) -> None:
     _read_marks(data)
 
 
-def replace_marks(data: Path, origin: str, memory: Memory) -> None:
-    """Overwrite a corrupt ``marks.json`` with the given ``Memory`` record."""
-    _replace(data / MARKS, msgspec.json.encode({origin: memory}) + b"\n")
+def replace_marks(data: Path, origin: str, history: ClusterHistory) -> None:
+    """Overwrite a corrupt ``marks.json`` with the given ``ClusterHistory`` record."""
+    _replace(data / MARKS, msgspec.json.encode({origin: history}) + b"\n")
 
 
 def read_copy(data: Path, name: str, origin: str) -> tuple[Carried, ...]:
@@ -103,8 +158,8 @@ def remove_copy(data: Path, name: str) -> None:
         raise explain(data, error) from error
 
 
-def _read_marks(data: Path) -> dict[str, Memory]:
-    return _read(data / MARKS, msgspec.json.Decoder(dict[str, Memory])) or {}
+def _read_marks(data: Path) -> dict[str, ClusterHistory]:
+    return _read(data / MARKS, msgspec.json.Decoder(dict[str, ClusterHistory])) or {}
 
 
 def _era_set_aside(data: Path, origin: str | None) -> int:

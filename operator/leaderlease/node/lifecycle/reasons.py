@@ -112,7 +112,7 @@ def has_run_before(facts: Facts) -> str:
     known = f"cluster {facts.origin} has run before (era {facts.latest_era})"
     state = f"{', '.join(blank)} of its {len(settings.peers)} members have a blank disk now{''.join(others)}"
     command = f"`{recover_command(facts.origin)}` (see `leaderlease help disks`)"
-    if 2 * len(blank) >= len(settings.peers) > 1 or (len(settings.peers) == 1 and not facts.memory.addresses):
+    if 2 * len(blank) >= len(settings.peers) > 1 or (len(settings.peers) == 1 and not facts.history.addresses):
         return f"{DISKS_LOST}: {known}, and {state}. The nodes do not start it again, because terms would repeat. " + (
             f"If other members are still running, list them in --peers. If the disks do not come back: {command}"
         )

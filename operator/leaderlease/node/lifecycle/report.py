@@ -35,7 +35,7 @@ def standing_of(facts: Facts, state: str = WAITING) -> Standing:
         is_ready=state == WAITING and is_ready(facts),
         needs_permit=settings.await_permit,
         could_found_again=settings.bootstrap and not settings.await_permit and facts.listed < settings.era,
-        locks_flag_era=facts.memory.locks_flag_era,
+        locks_flag_era=facts.history.locks_flag_era,
         starts=disk.starts,
         veto=facts.veto if asks_to_found(facts) else "",
     )

@@ -3,7 +3,7 @@
 This module collects the inputs for the ``decision`` module and carries out its decisions. After startup it continues to
 inspect every hello message, because a peer can reveal at any time that this node must stop voting (F5).
 
-During startup, changes to ``Memory`` are persisted before the node acts on them or reports them. After startup, the
+During startup, a new ``ClusterHistory`` is persisted before the node acts on it or reports it. After startup, the
 event loop does no file I/O. The node then stops voting immediately when required, and the reason is persisted in the
 background before the next startup decision.
 """
@@ -19,12 +19,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.background.worker import Worker
 from leaderlease.errors import CorruptRecord, LeaderLeaseError, OtherMember, QuorumUnavailable, StorageError
 from leaderlease.net.reasons import reason_of
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.dialer import Dialer
 from leaderlease.node.lifecycle import files, probe, reasons, report
-from leaderlease.node.lifecycle.background import MemoryWriter, in_thread
 from leaderlease.node.lifecycle.carried import Carried, carry, first_records, merge
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
 from leaderlease.node.lifecycle.disk import describe, open_disk, source_of_copy, starts_met, store_configuration
@@ -93,7 +93,7 @@ class Lifecycle:
         """
         self._heard: dict[tuple[str, str], Standing] = {}
         self._entered: Configuration | None = None
-        self._memory_writer: MemoryWriter | None = None
+        self._history_writer: files.HistoryWriter | None = None
         """Set once the node is a voting member or a learner."""
         self._copies: dict[str, tuple[Carried, ...] | StorageError] = {}
         """The contents of the carried-register files, cached at the end of startup."""
@@ -122,7 +122,7 @@ class Lifecycle:
             disk = Disk(is_damaged=True)
         facts = replace(self.facts, disk=disk)
         try:
-            self.facts = replace(facts, memory=files.read_memory(config.data, facts.origin))
+            self.facts = replace(facts, history=files.read_history(config.data, facts.origin))
         except CorruptRecord:
             self.facts = facts
             self._has_damaged_marks = True
@@ -187,7 +187,7 @@ class Lifecycle:
     async def probe_addresses(self) -> None:
         """Probe every known address once, then any new addresses found in the replies."""
         try:
-            listed = await in_thread(partial(self._listed_era, self.facts))
+            listed = await Worker("files", linger_s=0.0).call(partial(self._listed_era, self.facts))
         except OSError:
             # No thread is available, and an outdated era could permit a second cluster. This node does not vote yet,
             # so a read on the event loop delays no renewal.
@@ -241,7 +241,7 @@ class Lifecycle:
         data = self._config.data
         configuration = facts.disk.configuration
         if decision.carries and self.storage is not None:
-            era = configuration.era if configuration else facts.memory.copied[1]
+            era = configuration.era if configuration else facts.history.copied[1]
             # A member has stored its earlier copy among its registers, where it may have changed since.
             earlier = () if configuration else files.read_copy(data, files.OWN_COPY, facts.origin)
             carried = merge([earlier, carry(self.storage.load().records, era)])
@@ -250,12 +250,12 @@ class Lifecycle:
             files.remove_copy(data, files.OWN_COPY)
         if configuration is not None:
             addresses = tuple(member.address for member in configuration.members)
-            self._remember(replace(facts, memory=replace(facts.memory, addresses=addresses)))
+            self._remember(replace(facts, history=replace(facts.history, addresses=addresses)))
         await self.close()
         await asyncio.to_thread(set_aside, data, decision.folder)
         files.remove_copy(data, files.MERGED_COPY)
         if self._has_damaged_marks:
-            files.replace_marks(data, facts.origin, self.facts.memory)
+            files.replace_marks(data, facts.origin, self.facts.history)
             self._has_damaged_marks = False
         reason = str(self._damage).partition(". ")[0] if self._damage else f"{data}: {decision.reason}"
         logger.warning("%s. The data is now in %s, and the node starts empty", reason, data / decision.folder)
@@ -265,13 +265,13 @@ class Lifecycle:
         """Finish pending metadata writes and close the storage, if it is open.
 
         Raises:
-            StorageError: The ``Memory`` record could not be persisted. The node must not be restarted in this process.
+            StorageError: The history could not be persisted. The node must not be restarted in this process.
         """
         storage, self.storage = self.storage, None
         try:
-            if self._memory_writer is not None:
-                await self._memory_writer.finish(self._config.disk_timeout_s)
-                self._memory_writer = None
+            if self._history_writer is not None:
+                await self._history_writer.finish(self._config.disk_timeout_s)
+                self._history_writer = None
         finally:
             if storage is not None:
                 await asyncio.to_thread(storage.close)
@@ -282,16 +282,16 @@ class Lifecycle:
         record_eras(self._config.known_clusters, self.facts.origin, configuration)
         self._read_known_clusters()
         self._copies = {name: self._read_copy(name) for name in (files.OWN_COPY, files.MERGED_COPY)}
-        self._memory_writer = MemoryWriter(self._config.data, self._on_failure)
+        self._history_writer = files.HistoryWriter(self._config.data, self._on_failure)
         self.state = state
         self.reason = ""
         self._entered = configuration
         return configuration
 
     def _note_copy(self, source: Configuration) -> None:
-        memory = self.facts.memory
-        mark = max(memory.mark, source.era) if self.facts.origin else memory.mark
-        self._remember(replace(self.facts, memory=replace(memory, mark=mark, copied=(source.cluster, source.era))))
+        history = self.facts.history
+        mark = max(history.mark, source.era) if self.facts.origin else history.mark
+        self._remember(replace(self.facts, history=replace(history, mark=mark, copied=(source.cluster, source.era))))
 
     def _error_of(self, decision: Exit) -> LeaderLeaseError:
         if decision.error is not None:
@@ -390,9 +390,9 @@ class Lifecycle:
             self._on_proof(f"{self._config.data}: {proof}")
 
     def _remember(self, facts: Facts) -> None:
-        if facts.memory != self.facts.memory and not self._has_damaged_marks:
-            if self._memory_writer is not None:
-                self._memory_writer.write(facts.origin, facts.memory)
+        if facts.history != self.facts.history and not self._has_damaged_marks:
+            if self._history_writer is not None:
+                self._history_writer.write(facts.origin, facts.history)
             else:
-                files.write_memory(self._config.data, facts.origin, facts.memory)
+                files.write_history(self._config.data, facts.origin, facts.history)
         self.facts = facts

@@ -19,9 +19,9 @@ from leaderlease.client.transport.standing import ask_standing
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import DiskFailed, Excluded, StorageError
 from leaderlease.node.lifecycle import files
-from leaderlease.node.lifecycle.background import MemoryWriter
-from leaderlease.node.lifecycle.facts import Memory
-from leaderlease.node.lifecycle.last_owner import reason_to_wait, wait_for_last_owner
+from leaderlease.node.lifecycle.disk import reason_to_wait, wait_for_last_owner
+from leaderlease.node.lifecycle.facts import ClusterHistory
+from leaderlease.node.lifecycle.files import HistoryWriter
 from leaderlease.node.lifecycle.start import Lifecycle
 from leaderlease.storage import opening
 from leaderlease.wire.standing import WAITING, Inquiry
@@ -62,7 +62,7 @@ async def test_member_keeps_serving_while_a_metadata_write_is_stalled(
         async with leaderlease.connect(three.endpoints[0], wait=WAIT_S) as client:
             assert (await client.status()).is_quorum_available
     await three.stop(0)
-    assert files.read_memory(three.data[0], CLUSTER).locks_flag_era == 0
+    assert files.read_history(three.data[0], CLUSTER).locks_flag_era == 0
 
 
 @running
@@ -78,7 +78,7 @@ async def test_excluded_node_stops_voting_immediately_even_if_its_disk_is_stalle
         assert not done
     with pytest.raises(Excluded):
         await three.ended(0)
-    assert files.read_memory(three.data[0], CLUSTER).proof == "it was copied"
+    assert files.read_history(three.data[0], CLUSTER).proof == "it was copied"
 
 
 @running
@@ -93,18 +93,18 @@ async def test_member_serves_recovery_data_to_a_peer_even_if_its_disk_is_stalled
 async def test_stalled_metadata_write_times_out_with_a_disk_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    writer = MemoryWriter(tmp_path, lambda error: None)
+    writer = HistoryWriter(tmp_path, lambda error: None)
     with _stalled_files(monkeypatch):
-        writer.write(CLUSTER, Memory(mark=1))
+        writer.write(CLUSTER, ClusterHistory(mark=1))
         with pytest.raises(DiskFailed, match=files.MARKS):
             await writer.finish(0.01)
 
 
 async def test_metadata_write_fails_if_no_thread_can_start(tmp_path: Path) -> None:
     failures: list[StorageError] = []
-    writer = MemoryWriter(tmp_path, failures.append)
+    writer = HistoryWriter(tmp_path, failures.append)
     with no_new_threads():
-        writer.write(CLUSTER, Memory(mark=1))
+        writer.write(CLUSTER, ClusterHistory(mark=1))
         with pytest.raises(DiskFailed, match=files.MARKS) as caught:
             await writer.finish(WAIT_S)
     assert failures == [caught.value]

@@ -80,7 +80,7 @@ async def test_corrupt_metadata_file_is_not_treated_as_empty(three: Three) -> No
     await three.start(1)
     await three.start(2, replace_damaged=True)
     assert await three.is_learner(2)
-    assert files.read_memory(three.data[2], CLUSTER).mark == 0
+    assert files.read_history(three.data[2], CLUSTER).mark == 0
 
 
 @running
@@ -186,7 +186,7 @@ async def test_old_member_stops_voting_when_recovered_cluster_rejects_it(
     await three.start(2, peers=((name, address),))
     with pytest.raises(Excluded, match="given up for era 1"):
         await three.ended(1)
-    assert files.read_memory(three.data[1], CLUSTER).mark == 1
+    assert files.read_history(three.data[1], CLUSTER).mark == 1
 
 
 @running

@@ -14,7 +14,7 @@ from leaderlease.errors import ConfigError, QuorumUnavailable, WrongDirectory
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.lifecycle.decision import Decision, Exit, Found, Join, Resume, SetAside, Stop, Wait, decide
 from leaderlease.node.lifecycle.evidence import addresses_to_dial, hear, proof_against
-from leaderlease.node.lifecycle.facts import Answer, Disk, Facts, Memory
+from leaderlease.node.lifecycle.facts import Answer, ClusterHistory, Disk, Facts
 from leaderlease.node.lifecycle.report import standing_of
 from leaderlease.paxos.membership import Configuration, Member, first_configuration
 from leaderlease.storage.base import Boot
@@ -39,7 +39,7 @@ DAMAGED = Disk(is_damaged=True)
 def node(disk: Disk = BLANK, *, mark: int = -1, **settings: Any) -> Facts:
     """Return the ``Facts`` that node "a" knows at startup."""
     usual = {"name": "a", "data": Path("data"), "peers": PEERS, "cluster": CLUSTER, "longest_grant_s": GRANT_S}
-    return Facts(settings=NodeConfig(**(usual | settings)), disk=disk, memory=Memory(mark=mark))
+    return Facts(settings=NodeConfig(**(usual | settings)), disk=disk, history=ClusterHistory(mark=mark))
 
 
 def founder(member: str, era: int = 0, **fields: Any) -> Standing:
@@ -206,11 +206,11 @@ def test_empty_node_without_cluster_uid_does_not_bootstrap_once_it_has_found_a_c
     facts = after(after(facts, voter("d1", members("d1", "e1"), state=state)))
     assert not standing_of(facts).is_ready
     assert not waits(decide(facts), "missing").is_timed
-    assert facts.memory == Memory()
+    assert facts.history == ClusterHistory()
 
 
 def test_starting_node_dials_former_members_and_addresses_learned_from_peers() -> None:
-    facts = replace(node(peers=PEERS[:1]), memory=Memory(addresses=("a:7401", "b:7401")))
+    facts = replace(node(peers=PEERS[:1]), history=ClusterHistory(addresses=("a:7401", "b:7401")))
     assert addresses_to_dial(facts, [voter("d1", members("e1"))]) == {"b:7401", "d:7401", "e:7401"}
 
 
@@ -225,7 +225,7 @@ def test_first_bootstrap_does_not_reuse_leftover_registers() -> None:
 def test_learner_keeps_copied_data_only_if_it_came_from_same_cluster() -> None:
     facts = node(replace(BLANK, has_registers=True), join=True)
     assert isinstance(decision(facts, voter("b1")), SetAside)
-    assert decision(replace(facts, memory=Memory(copied=(CLUSTER, 0))), voter("b1")) == Join(ERA_0)
+    assert decision(replace(facts, history=ClusterHistory(copied=(CLUSTER, 0))), voter("b1")) == Join(ERA_0)
 
 
 def test_corrupt_disk_is_kept_until_other_nodes_form_majority() -> None:
