@@ -13,7 +13,7 @@ import msgspec
 
 from leaderlease.cli.bench import RUNS_MAX, machine
 from leaderlease.local.quorum import die_with_parent
-from peers import report
+from peers import chart, report
 from peers.profiles import PROBE, PROFILES
 from peers.report import Outcome, Results
 from peers.systems import BUILT, RIVALS, SYSTEMS, LeaderLease
@@ -74,7 +74,7 @@ def measure(profile: str, system: str, scale: int) -> Iterator[Outcome]:
     "path",
     type=click.Path(dir_okay=False, path_type=Path),
     required=True,
-    help="The file for all figures. The tables are written beside it, with the suffix .md.",
+    help="The file for all figures. The tables (.md) and the chart (.svg) are written beside it.",
 )
 def main(systems: tuple[str, ...], profiles: tuple[str, ...], runs: int, scale: int, path: Path) -> None:
     """Compare the named systems, or all. The exit code is 1 if a scenario failed."""
@@ -85,6 +85,7 @@ def main(systems: tuple[str, ...], profiles: tuple[str, ...], runs: int, scale: 
         systems=[name for name in SYSTEMS if name in systems or not systems],
         profiles=[name for name in PROFILES if name in profiles or not profiles],
     )
+    tables, picture = path.with_suffix(".md"), path.with_suffix(".svg")
     BUILT.mkdir(parents=True, exist_ok=True)
     start = time.monotonic()
     for run in range(runs):
@@ -92,9 +93,10 @@ def main(systems: tuple[str, ...], profiles: tuple[str, ...], runs: int, scale: 
             for outcome in measure(profile, system, scale):
                 results.outcomes.append(outcome)
                 path.write_bytes(msgspec.json.format(msgspec.json.encode(results)) + b"\n")
-                path.with_suffix(".md").write_text(report.markdown(results))
+                tables.write_text(report.markdown(results))
+                picture.write_text(chart.svg(results), encoding="utf-8")
                 click.echo(f"{time.monotonic() - start:4.0f} s, run {run + 1}: {report.describe(outcome)}", err=True)
-    click.echo(f"\nThe tables are also in {path.with_suffix('.md')}, and all figures in {path}.\n", err=True)
+    click.echo(f"\nThe tables are also in {tables}, the chart in {picture}, and all figures in {path}.\n", err=True)
     click.echo(report.markdown(results), nl=False)
     if failed := [report.describe(outcome) for outcome in results.outcomes if isinstance(outcome.result, str)]:
         raise click.ClickException("\n".join(["these scenarios failed:", *failed]))

@@ -55,7 +55,7 @@ ROWS: Final = (
     Row("Handover, p50", "ms", "handover", "p50"),
     Row("Handover, p90", "ms", "handover", "p90"),
     Row("Acquire and release, {clients:,} clients", RATE, "library", "per_second", own="protocol"),
-    Row("The same through the SDK", RATE, "library", "per_second"),
+    Row("Acquire and release, {clients:,} clients, SDK", RATE, "library", "per_second"),
     Row("Acquire under that load, p99", "ms", "library", "p99"),
     Row("Peak memory of the largest server under that load", "MiB", "library", "peak_mib"),
     Row("Renewals, {renewers} clients with one lease each", RATE, "renewals", "per_second"),
@@ -96,10 +96,9 @@ def markdown(results: Results) -> str:
     """Return the conditions, and a section with a table for each profile."""
     machine = results.machine
     versions = {outcome.system: outcome.version for outcome in results.outcomes if outcome.version}
-    runs = "One run" if results.runs == 1 else f"Medians of {results.runs} runs (lowest to highest)"
     python = f"Python {machine['python']}, {'' if machine['python_is_optimized'] else 'not '}optimized"
     named = ", ".join([*(f"{name} {versions[name]}" for name in results.systems if name in versions), python])
-    parts = [f"{runs} on {machine['cores']} cores ({machine['cpu']}): {named}."]
+    parts = [f"{runs_text(results)}: {named}."]
     for profile in results.profiles:
         parts += [f"### {PROFILES[profile].title}", _conditions(results, profile), _table(results, profile)]
     return "\n\n".join(parts) + "\n"
@@ -114,25 +113,41 @@ def describe(outcome: Outcome) -> str:
 
 def _conditions(results: Results, profile: str) -> str:
     def measured(figure: str) -> str:
-        cells = (_cell(results, profile, system, Row("", "ms", PROBE, figure)) for system in results.systems)
+        cells = (cell_of(results, profile, system, Row("", "ms", PROBE, figure)) for system in results.systems)
         values = [value for cell in cells for value in cell.values]
-        return _text(Cell(values, "" if values else "not measured"))
+        return cell_text(Cell(values, "" if values else "not measured"))
 
     return f"Measured before each system, in ms: round trip {measured('round_trip_ms')}, fsync {measured('fsync_ms')}."
 
 
 def _table(results: Results, profile: str) -> str:
     lines = [["", *results.systems, "Ratio"], ["---"] * (len(results.systems) + 2)]
-    for row in ROWS:
-        if SCENARIOS[row.scenario].is_delayed or not PROFILES[profile].is_delayed:
-            cells = {system: _cell(results, profile, system, row) for system in results.systems}
-            found = ratio(row.unit, cells)
-            text = f"{row.text.format_map(amounts(results.scale)._asdict())} ({row.unit})"
-            lines.append([text, *map(_text, cells.values()), f"{_number(found[0], 2)} × {found[1]}" if found else ""])
+    for row in rows_of(profile):
+        cells = {system: cell_of(results, profile, system, row) for system in results.systems}
+        found = ratio(row.unit, cells)
+        compared = f"{_number(found[0], 2)} × {found[1]}" if found else ""
+        lines.append([row_text(results, row), *map(cell_text, cells.values()), compared])
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
-def _cell(results: Results, profile: str, system: str, row: Row) -> Cell:
+def runs_text(results: Results) -> str:
+    """Return the number of runs and the hardware."""
+    runs = "One run" if results.runs == 1 else f"Medians of {results.runs} runs (lowest to highest)"
+    return f"{runs} on {results.machine['cores']} cores ({results.machine['cpu']})"
+
+
+def rows_of(profile: str) -> list[Row]:
+    """Return the rows that are measured under a profile."""
+    return [row for row in ROWS if SCENARIOS[row.scenario].is_delayed or not PROFILES[profile].is_delayed]
+
+
+def row_text(results: Results, row: Row) -> str:
+    """Return the title of a row, with its unit."""
+    return f"{row.text.format_map(amounts(results.scale)._asdict())} ({row.unit})"
+
+
+def cell_of(results: Results, profile: str, system: str, row: Row) -> Cell:
+    """Collect the figures of one system in one row."""
     scenario = row.scenario_of(system)
     if scenario != PROBE and system in SCENARIOS[scenario].without:
         return Cell([], "n/a")
@@ -143,7 +158,8 @@ def _cell(results: Results, profile: str, system: str, row: Row) -> Cell:
     return Cell(values, f"{len(found) - len(values)} failed" if len(values) < len(found) else "")
 
 
-def _text(cell: Cell) -> str:
+def cell_text(cell: Cell) -> str:
+    """Return the median and the range, and the reason for any missing figure."""
     if not cell.values:
         return cell.gap
     spread = f" ({_number(min(cell.values))}–{_number(max(cell.values))})" if len(cell.values) > 1 else ""

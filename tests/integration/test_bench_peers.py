@@ -1,15 +1,17 @@
-"""Tests for ``make bench-peers``: percentiles, ratios, tables, the order of turns, and failures."""
+"""Tests for ``make bench-peers``: percentiles, ratios, tables, the chart, the order of turns, and failures."""
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
+from xml.etree import ElementTree as ET
 
 import pytest
 
 from peers import __main__ as command
-from peers import profiles
+from peers import chart, profiles
 from peers.profiles import PROBE, PROFILES
 from peers.report import ROWS, Cell, Outcome, Results, markdown, ratio
 from peers.systems import SYSTEMS
@@ -17,17 +19,41 @@ from peers.work import SCENARIOS, Figures, percentiles
 
 ROOT = Path(__file__).parents[2]
 CELLS = {"LeaderLease": Cell([1.0, 2.0, 90.0]), "etcd": Cell([4.0]), "ZooKeeper": Cell([8.0])}
-MACHINE = {"cpu": "Z80", "cores": 2, "python": "3.13.0", "python_is_optimized": True}
+MACHINE = {"cpu": "Z80 <A&B>", "cores": 2, "python": "3.13.0", "python_is_optimized": True}
 
 
-def report_of(*outcomes: tuple[str, str, Figures | str], profile: str = "loopback") -> str:
-    """Return the report of outcomes, each with its system, scenario and result."""
+def results_of(*outcomes: tuple[str, str, Figures | str], profile: str = "loopback") -> Results:
+    """Return the results of outcomes, each with its system, scenario and result."""
     measured = [
         Outcome(profile=profile, system=system, scenario=scenario, result=result, version="1.2")
         for system, scenario, result in outcomes
     ]
     systems = ["LeaderLease", "etcd", "Redis"]
-    return markdown(Results(machine=MACHINE, runs=3, scale=1, systems=systems, profiles=[profile], outcomes=measured))
+    return Results(machine=MACHINE, runs=3, scale=1, systems=systems, profiles=[profile], outcomes=measured)
+
+
+def report_of(*outcomes: tuple[str, str, Figures | str], profile: str = "loopback") -> str:
+    return markdown(results_of(*outcomes, profile=profile))
+
+
+def bars_of(svg: str) -> dict[tuple[str, str, str], ET.Element]:
+    """Return the bars of a chart by profile title, row and system."""
+    bars = {}
+    for panel in ET.fromstring(svg).findall("{*}g"):
+        row, subtitle = texts_of(panel)
+        for bar in panel.findall("{*}g"):
+            bars[subtitle.partition(";")[0], row, texts_of(bar)[0]] = bar
+    return bars
+
+
+def texts_of(group: ET.Element) -> list[str]:
+    return [text.text or "" for text in group.findall("{*}text")]
+
+
+def lengths_of(bar: ET.Element) -> list[float]:
+    """Return where a bar draws its median, its lowest and its highest value."""
+    _, median, spread, _ = bar
+    return [float(length) for length in (median.attrib["width"], *re.findall(r"[MH]([\d.]+)", spread.attrib["d"]))]
 
 
 def cells_of(report: str, row: str) -> list[str]:
@@ -83,7 +109,7 @@ def test_only_leaderlease_has_different_figures_with_and_without_its_sdk() -> No
         ("etcd", "library", {"per_second": 10.0, **rest}),
     )
     assert cells_of(report, "Acquire and release, 100 clients") == ["30", "10", "not measured", "3 × etcd"]
-    assert cells_of(report, "The same through the SDK") == ["20", "10", "not measured", "2 × etcd"]
+    assert cells_of(report, "Acquire and release, 100 clients, SDK") == ["20", "10", "not measured", "2 × etcd"]
 
 
 def test_report_states_the_measured_delays_and_omits_rows_that_do_not_run_with_them() -> None:
@@ -95,6 +121,36 @@ def test_report_states_the_measured_delays_and_omits_rows_that_do_not_run_with_t
     assert "round trip 1.2 (1.1–1.3), fsync 2.4 (2.2–2.6)" in report
     assert "Handover" in report
     assert "TLS" not in report
+
+
+def test_chart_draws_the_medians_and_ranges_of_a_panel_to_one_scale() -> None:
+    runs = [("LeaderLease", "new", {"p50": value}) for value in (1.0, 2.0, 10.0)]
+    bars = bars_of(chart.svg(results_of(*runs, ("etcd", "new", {"p50": 5.0}))))
+    own, rival = (bars["On loopback", "Acquire a new name, p50 (ms)", name] for name in ("LeaderLease", "etcd"))
+    assert texts_of(own) == ["LeaderLease", "2 (1–10)"]
+    assert lengths_of(own) == pytest.approx([share * chart.BAR_MAX_PX for share in (0.2, 0.1, 1)])
+    assert lengths_of(rival) == pytest.approx([chart.BAR_MAX_PX / 2] * 3)
+
+
+def test_chart_tells_failed_and_unmeasured_from_zero() -> None:
+    bars = bars_of(chart.svg(results_of(("LeaderLease", "new", {"p50": 0.0}), ("etcd", "new", "why"))))
+    is_drawn = {texts_of(bar)[1]: bar.find("{*}rect") is not None for bar in bars.values()}
+    assert is_drawn == {"0": True, "failed": False, "not measured": False}
+
+
+def test_chart_and_tables_of_the_manual_agree() -> None:
+    page = (ROOT / "docs" / "performance.md").read_text()
+    svg = (ROOT / "docs" / "peers.svg").read_text()
+    empty = Results(machine=MACHINE, runs=3, scale=1, systems=list(SYSTEMS), profiles=list(PROFILES))
+    assert "](peers.svg)" in page
+    assert texts_of(ET.fromstring(svg))[0] in page
+    bars = bars_of(svg)
+    assert bars
+    assert bars.keys() == bars_of(chart.svg(empty)).keys()
+    for (profile, row, system), bar in bars.items():
+        table = page.partition(f"### {profile}\n")[2].partition("\n#")[0]
+        cells = cells_of(table, row.rpartition(" (")[0])
+        assert texts_of(bar)[1] == cells[list(SYSTEMS).index(system)], (profile, row, system)
 
 
 def test_every_scenario_has_a_row() -> None:
@@ -141,4 +197,5 @@ def test_leaderlease_fills_every_row_on_loopback(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     assert done.stdout == path.with_suffix(".md").read_text()
     assert "not measured" not in done.stdout
+    assert "not measured" not in path.with_suffix(".svg").read_text()
     assert [outcome["scenario"] for outcome in json.loads(path.read_text())["outcomes"]] == [PROBE, *SCENARIOS]
