@@ -32,6 +32,14 @@ def test_relative_links_are_rewritten_as_help_commands(cli) -> None:
     assert "(`leaderlease help disks`)" in cli("help", "MemberDown").out
 
 
+def test_link_whose_text_is_a_topic_is_an_alert_only_if_it_leads_to_one(tmp_path: Path) -> None:
+    page, docs = tmp_path / "page.md", manual.pages()["cli"].parent
+    page.write_text(f"[sidecar]({docs}/sidecar.md), [runbooks]({docs}/runbooks/README.md)\n")
+    assert manual.text_of(page) == "sidecar (`leaderlease help sidecar`), runbooks (`leaderlease help runbooks`)\n"
+    page.write_text(f"[NoLeader]({docs}/runbooks/NoLeader.md)\n")
+    assert manual.text_of(page) == "NoLeader\n\nEach alert that is named here has a page: `leaderlease help NoLeader`\n"
+
+
 def test_runbook_page_includes_initial_troubleshooting_commands(cli) -> None:
     """The reader should not have to open a second page to start troubleshooting."""
     shown = cli("help", "LeaderLeaseQuorumLost").out
