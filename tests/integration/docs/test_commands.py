@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import sys
-import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,22 +12,21 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
-from leaderlease.cli.dev import REPLACES
 from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate
 from support.documented import printed, type_in
 from support.manual import DOCS, block
 from support.prerequisites import require
 from support.program import Program, free_ports
-from support.waiting import PATIENCE_S, until
+from support.waiting import until
 
 LEADERLEASE = (sys.executable, "-m", "leaderlease")
 
 
 @pytest.fixture
-def quorum(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalQuorum]:
+def quorum(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalQuorum]:
     """Three nodes in the directory ``d``. Commands find them through LEADERLEASE_ENDPOINTS."""
-    with LocalQuorum(tmp_path / "d", options=getattr(request, "param", ("--join",))) as found:
+    with LocalQuorum(tmp_path / "d", options=("--join",)) as found:
         monkeypatch.setenv("LEADERLEASE_ENDPOINTS", ",".join(found.endpoints))
         yield found
 
@@ -58,11 +56,11 @@ def test_lease_commands_print_documented_output(quorum: LocalQuorum) -> None:
 
 def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum) -> None:
     def wait_for_learner() -> None:
-        command = printed("cli.md", "quorum members")
+        command = printed("hosts.md", "quorum members")
         until("a learner has the data", lambda: any("copied 100 %" in line for line in output(command)))
 
     def members_after(change: str) -> int:
-        return sum(line.split()[1:2] == ["member"] for line in output(printed("cli.md", change)))
+        return sum(line.split()[1:2] == ["member"] for line in output(printed("hosts.md", change)))
 
     lost = quorum.nodes[2]
     quorum.kill(lost)
@@ -72,23 +70,10 @@ def test_documented_commands_replace_add_and_remove_members(quorum: LocalQuorum)
     assert members_after("quorum replace") == 3
     quorum.start_learner()
     wait_for_learner()
-    checked = output(printed("cli.md", "quorum add") + " --dry-run")
+    checked = output(printed("hosts.md", "quorum add") + " --dry-run")
     assert [line.partition(" ")[0] for line in checked[:3]] == ["ok:"] * 3
     assert members_after("quorum add") == 4
     assert members_after("quorum remove") == 3
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("quorum", [REPLACES], ids=["dev"], indirect=True)
-def test_member_is_replaced_after_its_data_directory_is_removed(quorum: LocalQuorum, tmp_path: Path) -> None:
-    """The test configures the nodes and restarts the failed node in the same way as ``leaderlease dev``."""
-    lost = quorum.nodes[2]
-    assert lost.process is not None
-    output(printed("cli.md", "rm -rf"), tmp_path)
-    lost.process.wait(PATIENCE_S)
-    quorum.start_node(lost)
-    healed = block("cli.md", "console", "rm -rf").splitlines()[-1]
-    until(healed, lambda: healed in output(printed("cli.md", "quorum status")))
 
 
 @pytest.mark.slow
@@ -120,24 +105,3 @@ def test_sidecar_response_has_documented_fields(quorum: LocalQuorum, tmp_path: P
         ask = printed("sidecar.md", "localhost:4040").replace("4040", str(port))
         (answer,) = until("it leads", lambda: [line for line in output(f"{ask}; true") if '"is_leader":true' in line])
     assert json.loads(answer).keys() == json.loads(block("sidecar.md", "json", "is_leader")).keys()
-
-
-@pytest.mark.slow
-def test_nodes_form_quorum_with_documented_config_file(tmp_path: Path) -> None:
-    """The test changes only the names, addresses and data directory in the documented file."""
-    ports, cluster = free_ports(6), str(uuid.uuid4())
-    text = re.sub(r"10\.0\.0\.1(\d):7401", lambda n: f"127.0.0.1:{ports[int(n[1])]}", block("cli.md", "toml", "peers"))
-    endpoints = [f"127.0.0.1:{port}" for port in ports[3:]]
-    with ExitStack() as stack:
-        for number, endpoint in enumerate(endpoints):
-            data = tmp_path / f"node-{number}"
-            own = text.replace('"node-0"', f'"{data.name}"').replace("/var/lib/leaderlease", str(data))
-            file = data.with_suffix(".toml")
-            file.write_text(own.replace("0.0.0.0:7400", endpoint).replace("0.0.0.0:7401", f"127.0.0.1:{ports[number]}"))
-            node = Program(data.name, data.with_suffix(".log"))
-            stack.callback(node.kill)
-            node.launch(
-                [*LEADERLEASE, "node", f"--config={file}", "--bootstrap", f"--cluster={cluster}", "--listen-http="]
-            )
-        status = f"leaderlease status --endpoints {','.join(endpoints)}; true"
-        until("all work together", lambda: any(line.startswith("3 of 3") for line in output(status)))

@@ -1,4 +1,4 @@
-"""Tests of the recovery procedures in ``docs/disks.md`` on real nodes.
+"""Tests of the recovery procedures in ``docs/disks.md`` and ``docs/hosts.md`` on real nodes.
 
 Holders must never overlap, and terms must increase (F1 to F9).
 """
@@ -108,7 +108,7 @@ def found(site: Quorum, nodes: Sequence[Node], *flags: str, duration: str = DURA
 
 def recover(site: Quorum, nodes: Sequence[Node]) -> list[str]:
     """Run the documented ``quorum recover`` command, and return the node options for the recovered cluster."""
-    line = block("disks.md", "console", "quorum recover").splitlines()[0].removeprefix("$ ").partition("#")[0]
+    line = block("hosts.md", "console", "quorum recover").splitlines()[0].removeprefix("$ ").partition("#")[0]
     settings = json.loads(succeed(f"{PAGE_UUID.sub(site.cluster, line)} -o json", nodes).out)["settings"]
     return [*settings, "--longest-grant", DURATION]
 
@@ -134,7 +134,7 @@ def test_documented_recovery_works_after_losing_two_of_three_disks(site: Quorum,
     assert [row.split()[2] for row in status.out.splitlines()[1:4]] == ["reachable", state, state]
     (command,) = re.findall(r"`(.*?)`", status.out.splitlines()[-1])
     printed = succeed(command, nodes).out.splitlines()
-    assert set(block("disks.md", "console", "quorum recover").splitlines()[1:]) <= set(printed)
+    assert set(block("hosts.md", "console", "quorum recover").splitlines()[1:]) <= set(printed)
 
     power_off(nodes)
     serve(site, nodes, "--bootstrap", "--era", "1", "--longest-grant", DURATION)

@@ -1,0 +1,102 @@
+"""Follows docs/hosts.md with real nodes. Only addresses and paths differ, and the test stands in for systemd."""
+
+import re
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from support.documented import printed, type_in
+from support.manual import block
+from support.prerequisites import require
+from support.program import Program, free_ports
+from support.waiting import until
+
+PAGE = "hosts.md"
+ALL = (0, 1, 2)
+
+
+class Hosts:
+    """The three hosts of the page, as folders and ports on 127.0.0.1."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.nodes = [Program(f"node-{number}", folder / f"node-{number}.log") for number in ALL]
+        addresses = [f"10.0.0.1{number}:{port}" for number in ALL for port in (7400, 7401)]
+        self._ports = dict(zip(addresses, free_ports(len(addresses)), strict=True))
+
+    def _local(self, text: str) -> str:
+        for address, port in self._ports.items():
+            text = text.replace(address, f"127.0.0.1:{port}")
+        text = re.sub(r"10\.0\.0\.\d+", "127.0.0.1", text).replace("/opt/leaderlease", sys.prefix)
+        return re.sub(r"/(etc|var/lib)/leaderlease", str(self.folder), text)
+
+    def run(self, script: str) -> str:
+        """Run commands with the variables of the page, and return their output."""
+        variables = [printed(PAGE, name) for name in ("LEADERLEASE_ENDPOINTS", "LEADERLEASE_TLS_CA")]
+        return type_in(self._local("\n".join([*variables, script])), self.folder)
+
+    def wait_for(self, words: str, command: str = "leaderlease status") -> None:
+        """Repeat a command until it prints these words."""
+        until(words, lambda: words in self.run(f"{command} || true"))
+
+    def start(self, settings: str, *numbers: int) -> None:
+        """Start these nodes with the command of the systemd unit, and stop each first if it runs."""
+        (command,) = re.findall(r"ExecStart=(.*)", self._local(block(PAGE, "ini")))
+        for number in numbers:
+            node = self.nodes[number]
+            node.stop()
+            own = settings.replace('"node-0"', f'"{node.name}"').replace('"0.0.0.0', f'"10.0.0.1{number}')
+            own = own.replace("/var/lib/leaderlease", f"/var/lib/leaderlease/{node.name}")
+            (self.folder / f"{node.name}.toml").write_text(self._local(own))
+            node.launch([*command.replace("node.toml", f"{node.name}.toml").split(), "--listen-http="])
+
+    def lose_disks(self, *numbers: int) -> None:
+        """Kill these nodes, and delete their data."""
+        for number in numbers:
+            self.nodes[number].kill()
+            shutil.rmtree(self.folder / self.nodes[number].name)
+
+
+@pytest.fixture
+def hosts(tmp_path: Path) -> Iterator[Hosts]:
+    found = Hosts(tmp_path)
+    yield found
+    for node in found.nodes:
+        node.kill()
+        print(node.tail())
+
+
+@pytest.mark.slow
+def test_documented_quorum_recovers_from_one_and_then_two_lost_disks(hosts: Hosts) -> None:
+    require(shutil.which("openssl"), "no openssl")
+    healthy = "3 of 3 nodes work together"
+    first = block(PAGE, "toml", "[peers]")
+    usual = first.replace("bootstrap = true\n", "")
+    hosts.run(block(PAGE, "sh", "openssl"))
+    hosts.start(first, *ALL)
+    hosts.wait_for(healthy)
+    hosts.run(printed(PAGE, "leaderlease declare"))
+    hosts.run(printed("cli.md", "declarations -o yaml"))
+
+    hosts.lose_disks(2)
+    hosts.start(usual, 2)
+    hosts.wait_for("copied 100 %", printed(PAGE, "quorum members"))
+    hosts.run(printed(PAGE, "quorum replace"))
+    hosts.wait_for(healthy)
+
+    hosts.lose_disks(1, 2)
+    recover = printed(PAGE, "quorum recover")
+    hosts.wait_for(recover)
+    assert re.search(r"^--era +1$", hosts.run(recover), re.MULTILINE)
+    hosts.start(block(PAGE, "toml", "era = 1") + usual, *ALL)
+    hosts.wait_for(healthy)
+    hosts.run(printed("cli.md", "declarations --apply"))
+    hosts.run(printed("disks.md", "confirm-locks"))
+
+    for number in ALL:
+        hosts.start(usual, number)
+        hosts.wait_for(healthy)
+    assert f"LEASE_TERM={2**40 + 1}" in hosts.run("leaderlease run --lease shop/billing -- env | grep LEASE_TERM")
