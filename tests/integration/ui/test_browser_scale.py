@@ -1,4 +1,4 @@
-"""The page with 10,000 leases at real nodes. With ``-s``, the test prints the figures of docs/ui.md."""
+"""The page with 10,000 leases at real nodes. With ``-s``, the test prints its timings."""
 
 import asyncio
 import itertools
