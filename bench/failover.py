@@ -1,4 +1,4 @@
-"""Measures each failover time of the README on the test cluster, and fails if a median exceeds its bound.
+"""Measures each failover time of the manual on the test cluster, and fails if a median exceeds its bound.
 
     make bench-failover
 
@@ -26,7 +26,7 @@ from e2e.harness.work import COMMAND, WITH_LOCK, Job, Work
 
 RESULTS = kube.ROOT / "build" / "failover.json"
 
-# The README's words as numbers. "Within" is exact. "About" allows what rounds to that number of seconds.
+# The words of docs/failures.md as numbers. "Within" is exact. "About" allows what rounds to that number of seconds.
 # "As soon as the lease has expired" allows a tenth of a second for the election.
 AT_EXPIRY_S = 3.1
 ABOUT_3_S = 3.5
@@ -103,10 +103,10 @@ def api_server_stopped() -> Iterator[None]:
 
 @dataclass(frozen=True)
 class Case:
-    """One time in the README's table.
+    """One time in the manual's table.
 
     Attributes:
-        bound_s: None if the README gives no time.
+        bound_s: None if the manual gives no time.
         template: The arguments of ``Work.template``. By default, the application has a probe with a port.
         during: The state of the cluster during the trials.
     """

@@ -51,7 +51,7 @@ class Upgrade:
     def try_change(self, line: str, *, by: Code, at: Node) -> bool:
         """Run a ``leaderlease quorum`` command, and return whether it succeeded.
 
-        The only tolerated failure is that a member of 0.1.1 is too old for the change (see docs/cli.md).
+        The only tolerated failure is that a member of 0.1.1 is too old for the change (see docs/upgrade.md).
         """
         ran = self.shell.run("quorum", *line.split(), "--endpoints", at.endpoint, code=by)
         is_too_old = self.release == V0_1_1 and ran.code == 77 and "version" in ran.err

@@ -274,7 +274,7 @@ class Holder(Process):
 class Quorum:
     """Real nodes, and the holders that use them. A ``with`` block starts the nodes, and kills every process at its end.
 
-    Each node starts from a settings file, as in docs/cli.md, and admits undeclared leases.
+    Each node starts from a settings file, as in docs/hosts.md, and admits undeclared leases.
 
     Attributes:
         folder: The directory for data and logs.

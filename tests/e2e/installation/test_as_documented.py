@@ -177,7 +177,7 @@ def test_ca_added_by_rotation_stays_trusted_after_helm_rollback(first_steps: int
     kube.until("the next pod leads", lambda: lease()["term"] > first_steps)
     before = kube.until("a ready pod leads", settled)
     type_in(kubernetes_command("certificates.md", "annotate secret"))
-    type_in(kubernetes_command("upgrade.md", "helm upgrade"))
+    type_in(kubernetes_command("upgrade.md", "leaderlease-system --wait --timeout"))
     assert trusted() == 2
     kube.kubectl("annotate", "secret", "leaderlease-node-ca", "-n", kube.NAMESPACE, "leaderlease.dev/rotate-")
     type_in(kubernetes_command("upgrade.md", "helm rollback"))

@@ -93,7 +93,7 @@ def example_ids() -> list[tuple[str, int, str]]:
     ]
 
 
-@pytest.mark.parametrize("page", PAGES, ids=named)
+@pytest.mark.parametrize("page", sorted({*PAGES, *ROOT.glob("*.md"), *ROOT.glob("tests/**/README.md")}), ids=named)
 def test_relative_links_resolve(page: Path) -> None:
     """Each link must point to an existing file, and each anchor to a heading in that file."""
     broken = []

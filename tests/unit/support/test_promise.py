@@ -1,4 +1,4 @@
-"""The availability checker reports exactly those lease losses that violate the guarantee in docs/failures.md."""
+"""The availability checker reports exactly those lease losses that violate the guarantee in docs/protocol.md."""
 
 import pytest
 
