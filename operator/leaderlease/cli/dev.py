@@ -1,6 +1,6 @@
 """``leaderlease dev``: runs a local development quorum in the foreground.
 
-Rule 1: all nodes stop when the command exits, for any reason. Without ``--data``, their files are removed too.
+All nodes stop when the command exits, for any reason. Without ``--data``, their files are removed too.
 """
 
 import asyncio

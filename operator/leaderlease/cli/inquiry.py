@@ -1,8 +1,8 @@
 """Asks the nodes for the facts about one lease.
 
-Rule 1: every endpoint is asked, because a node knows only its own candidates.
-Rule 2: once a majority has confirmed the lease, a silent node delays the answer by at most ``STRAGGLERS_S``.
-Rule 3: a node before 0.8.0 reports no details. The answer then has a note, and lacks only what that node cannot tell.
+- Every endpoint is asked, because a node knows only its own candidates.
+- Once a majority has confirmed the lease, a silent node delays the answer by at most ``STRAGGLERS_S``.
+- A node before 0.8.0 reports no details. The answer then has a note, and lacks only what that node cannot tell.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
 """Validation of SDK arguments. An invalid argument raises ``ConfigError`` before any request is sent.
 
-Rule 1: values of other types are converted when their meaning is unambiguous. For example, a UUID or an enum is
-        accepted as a string, and any numeric type is accepted as a duration.
-Rule 2: empty items are never removed from a list, because an empty allowlist can allow every client.
-Rule 3: error messages never include tokens or keys.
+- Values of other types are converted when their meaning is unambiguous. For example, a UUID or an enum is accepted as a
+  string, and any numeric type is accepted as a duration.
+- Empty items are never removed from a list, because an empty allowlist can allow every client.
+- Error messages never include tokens or keys.
 """
 
 import contextlib
@@ -69,7 +69,7 @@ def line(value: object, field: str, most: int = ARGUMENT_CHARS_MAX) -> str:
 
 
 def lines(values: object, field: str) -> tuple[str, ...]:
-    """Validate each string in a list and remove its control characters. Empty strings are preserved (rule 2)."""
+    """Validate each string in a list and remove its control characters. Empty strings are preserved."""
     return tuple(line(value, field) for value in parse_items(values, field))
 
 
@@ -85,7 +85,7 @@ def identity(value: object) -> str:
 
 
 def identities(values: object) -> tuple[str, ...]:
-    """Validate and normalize a list of permitted holder names. An empty name is rejected (rule 2)."""
+    """Validate and normalize a list of permitted holder names. An empty name is rejected."""
     return tuple(plain_identity(_as_text(value), "identities") for value in parse_items(values, "identities"))
 
 
@@ -98,7 +98,7 @@ def successor(value: object) -> str:
 def token(value: object) -> str:
     """Validate a bearer token and strip surrounding whitespace. None becomes an empty string.
 
-    Error messages never include the token (rule 3).
+    Error messages never include the token.
     """
     found = "" if value is None else value
     if not isinstance(found, str) or len(found) > ARGUMENT_CHARS_MAX or not is_encodable(found):
@@ -163,7 +163,7 @@ def patience(value: object, field: str = "timeout") -> float | None:
 
 
 def keys(value: object) -> bytes:
-    """Validate a JSON Web Key Set. Error messages never include the keys (rule 3)."""
+    """Validate a JSON Web Key Set. Error messages never include the keys."""
     if not isinstance(value, bytes | bytearray | memoryview) or len(value) > KEYS_BYTES_MAX:
         refuse_secret("jwks", value, f"at most {KEYS_BYTES_MAX} bytes")
     return bytes(value)
@@ -177,7 +177,7 @@ def functions(**values: object) -> None:
 
 
 def _as_text(value: object) -> object:
-    """Convert an object that serializes as a string, such as a UUID. Return other values unchanged (rule 1)."""
+    """Convert an object that serializes as a string, such as a UUID. Return other values unchanged."""
     if not isinstance(value, str | bytes | bytearray | memoryview):
         with contextlib.suppress(TypeError, ValueError, RecursionError):
             if isinstance(found := msgspec.to_builtins(value), str):
@@ -186,7 +186,7 @@ def _as_text(value: object) -> object:
 
 
 def _as_number(value: object) -> object:
-    """Convert a number such as a bool or a Fraction to float. Return other values unchanged (rule 1)."""
+    """Convert a number such as a bool or a Fraction to float. Return other values unchanged."""
     if type(value) not in (int, float, str) and isinstance(value, SupportsFloat):
         with contextlib.suppress(TypeError, ValueError, OverflowError):
             return float(value)

@@ -1,8 +1,8 @@
 """The ``leaderlease bench`` scenarios, which run load generators as subprocesses and return measurements.
 
-Rule 1: the load generator never runs in the process being measured. The nodes' CPU time and memory usage are read from
-        the kernel.
-Rule 2: scenarios report their failure counts, because performance figures are meaningless without them.
+- The load generator never runs in the process being measured. The nodes' CPU time and memory usage are read from the
+  kernel.
+- Scenarios report their failure counts, because performance figures are meaningless without them.
 """
 
 import json

@@ -1,7 +1,4 @@
-"""Keeps the nodes of a local quorum running.
-
-Rule 1: a node that exits is restarted after a delay, which doubles if the node keeps exiting.
-"""
+"""Restarts the nodes of a local quorum after a delay, which doubles if a node keeps exiting."""
 
 import asyncio
 import signal

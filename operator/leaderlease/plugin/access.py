@@ -1,6 +1,7 @@
 """Opens a connection to a quorum with the rights of a kubeconfig: a short token, the nodes' CA and forwarded ports.
 
-No Secret is read, and the token stays in the memory of this process.
+No Secret is read, and the token stays in the memory of this process. RBAC decides who gets a token, and the nodes
+verify it offline. With TokenReview they would depend on the API server, and a client certificate cannot be revoked.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
 """Decides which Lease a workload holds, and which LeaderLease replaces it. Performs no I/O.
 
-Rule 1: a Lease counts only if it has not expired, and its holder's identity has the whole name of a pod.
-Rule 2: of several such pods, the holder is the one with the longest name, and then the one in the Lease's namespace.
-        A Lease that may be another workload's is never chosen, because its seal would stop that workload.
-Rule 3: a LeaderLease that already replaces the Lease keeps its name and settings. No other one is overwritten.
+- A Lease counts only if it has not expired, and its holder's identity has the whole name of a pod.
+- Of several such pods, the holder is the one with the longest name, and then the one in the Lease's namespace. A Lease
+  that may be another workload's is never chosen, because its seal would stop that workload.
+- A LeaderLease that already replaces the Lease keeps its name and settings. No other one is overwritten.
 """
 
 import hashlib
@@ -152,7 +152,7 @@ def _check_template(found: Found) -> None:
 
 
 def _held_lease(found: Found) -> tuple[Json, list[str]]:
-    """Return the only Lease that the workload holds, and notes about Leases that were left out (rules 1 and 2)."""
+    """Return the only Lease that the workload holds, and notes about Leases that were left out."""
     selector = msgspec.convert(found.workload["spec"]["selector"], Selector)
     selected = (pod for pod in found.pods if selector.matches(pod.labels) and not pod.is_over)
     own = {(pod.namespace, pod.name) for pod in selected if pod.workload in ("", found.target)}
@@ -186,7 +186,7 @@ def _held_lease(found: Found) -> tuple[Json, list[str]]:
 
 
 def _holders(lease: Json, pods: set[tuple[str, str]]) -> set[tuple[str, str]]:
-    """Return the pods that the identity of a Lease's holder can mean (rule 2)."""
+    """Return the pods that the identity of a Lease's holder can mean."""
     identity = lease["spec"].get("holderIdentity", "")
     ranks = {
         (namespace, name): (len(name), namespace == lease["metadata"]["namespace"])
@@ -197,7 +197,7 @@ def _holders(lease: Json, pods: set[tuple[str, str]]) -> set[tuple[str, str]]:
 
 
 def _leader_lease(found: Found, lease: Json, quorum: str) -> Json:
-    """Return the manifest of the LeaderLease that replaces a Lease (rule 3)."""
+    """Return the manifest of the LeaderLease that replaces a Lease."""
     asked_s = lease["spec"].get("leaseDurationSeconds", 0)
     least_s = least_duration_s(asked_s, RHO_PPM_DEFAULT) if asked_s else None
     if least_s is None:

@@ -1,9 +1,9 @@
 """A loopback port that leads to one node's pod for as long as a command runs.
 
-Rule 1: ``kubectl port-forward`` exits when one of its connections is refused or reset, and when its pod is deleted. So
-        it is started again, and clients connect to a port of this process, which stays the same.
-Rule 2: a connection to kubectl is always closed in good order, because a reset would end its other connections, too.
-Rule 3: kubectl does not notice a dead host. So it is also started again if it leaves a connection without an answer.
+- ``kubectl port-forward`` exits when one of its connections is refused or reset, and when its pod is deleted. So it is
+  started again, and clients connect to a port of this process, which stays the same.
+- A connection to kubectl is always closed in good order, because a reset would end its other connections, too.
+- kubectl does not notice a dead host. So it is also started again if it leaves a connection without an answer.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ class Forward:
 
     Args:
         port: The port in the pod.
-        timeout_s: How long a connection may stay without an answer (rule 3).
+        timeout_s: How long a connection may stay without an answer.
 
     Attributes:
         address: The loopback address that clients connect to. Set by :meth:`opened`.
@@ -145,7 +145,7 @@ class Forward:
             async with asyncio.timeout(None) as draining:
                 sending = asyncio.create_task(_send(from_client, to_node, tunnel, draining))
                 try:
-                    # Read until the node closes the connection, even if the client has left (rule 2).
+                    # Read until the node closes the connection, even if the client has left.
                     while data := await from_node.read(READ_BYTES):
                         has_answered = tunnel.has_answered = True
                         tunnel.stop_expecting()

@@ -1,6 +1,7 @@
 """Runs kubectl, and turns its messages into errors that say what to do.
 
-kubectl is a subprocess, so every authentication method and proxy of a kubeconfig works.
+kubectl is a subprocess, so every authentication method and proxy of a kubeconfig works. The Kubernetes client for
+Python differs from kubectl in both, and is a large dependency that is slow to import.
 """
 
 import asyncio

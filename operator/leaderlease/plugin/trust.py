@@ -3,9 +3,9 @@
 Whoever may write the status of a LeaderQuorum chooses a ServiceAccount, an audience and the pods that get the token.
 The user may be a cluster administrator, who can request any token.
 
-Rule 1: the accounts have the names that the chart gives them beside the nodes' StatefulSet.
-Rule 2: no pod gets a token that the API server accepts.
-Rule 3: only the pods of that StatefulSet get a token. They are in the namespace of the accounts.
+- The accounts have the names that the chart gives them beside the nodes' StatefulSet.
+- No pod gets a token that the API server accepts.
+- Only the pods of that StatefulSet get a token. They are in the namespace of the accounts.
 """
 
 import base64
@@ -34,12 +34,12 @@ def account_name(access: Access, role: str) -> str:
 
 
 def is_node_pod(access: Access, name: str) -> bool:
-    """Return whether a pod has a name that the nodes' StatefulSet gives (rule 3)."""
+    """Return whether a pod has a name that the nodes' StatefulSet gives."""
     return re.fullmatch(rf"{re.escape(access.stateful_set)}-[0-9]+", name) is not None
 
 
 async def check_token(kubectl: Kubectl, quorum: Quorum, account: str) -> None:
-    """Check that a token of ``account`` may be sent to the nodes of a quorum (rules 1 and 2).
+    """Check that a token of ``account`` may be sent to the nodes of a quorum.
 
     Raises:
         Unavailable: It may not.

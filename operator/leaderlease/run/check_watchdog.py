@@ -1,8 +1,8 @@
 """Runs a health check command under a watchdog, so that none of its processes outlives the command or its timeout.
 
-Rule 1: one watchdog runs all checks, one at a time. It exits with the sidecar, and is replaced if it dies.
-Rule 2: a check does not start while a process of the previous one remains, so processes cannot pile up.
-Rule 3: the watchdog starts the command and enforces the timeout, so neither blocks the event loop.
+- One watchdog runs all checks, one at a time. It exits with the sidecar, and is replaced if it dies.
+- A check does not start while a process of the previous one remains, so processes cannot pile up.
+- The watchdog starts the command and enforces the timeout, so neither blocks the event loop.
 """
 
 import asyncio

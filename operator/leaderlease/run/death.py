@@ -2,12 +2,12 @@
 
 The wrapper sends the lease details to the watchdog in advance, in a ``will`` message.
 
-Rule 1: the watchdog never releases a permanent lock, or a lease whose lock delay is nonzero or unknown.
-Rule 2: the watchdog delays the release until ``--hold-at-least`` has elapsed. The lease is not renewed during this
-        delay, so it may expire first.
-Rule 3: the status file is removed before the release, because the next holder starts before the deadline in the file.
-Rule 4: the ``will`` message lists the members that the wrapper has discovered, because the configured endpoints may no
-        longer exist (F11).
+- The watchdog never releases a permanent lock, or a lease whose lock delay is nonzero or unknown.
+- The watchdog delays the release until ``--hold-at-least`` has elapsed. The lease is not renewed during this delay, so
+  it may expire first.
+- The status file is removed before the release, because the next holder starts before the deadline in the file.
+- The ``will`` message lists the members that the wrapper has discovered, because the configured endpoints may no longer
+  exist (F11).
 """
 
 import asyncio
@@ -34,7 +34,7 @@ EXIT_LIMIT_S: Final = 5
 
 
 def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> str:
-    """Return the reason why ``--release-on-death`` cannot release a lease, or an empty string if it can (rule 1)."""
+    """Return the reason why ``--release-on-death`` cannot release a lease, or an empty string if it can."""
     if duration_s is None:
         return "it is a permanent lock"
     if lock_delay_s is None:
@@ -45,7 +45,7 @@ def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> st
 def leave_will(watchdog: WatchdogLink, client: Client, lease: Lease, hold_until_ms: float) -> None:
     """Send the watchdog the lease details that :class:`ReleaseOnDeath` needs.
 
-    The details are sent again whenever the membership changes (rule 4).
+    The details are sent again whenever the membership changes.
 
     Args:
         hold_until_ms: The earliest time at which to release the lease, in CLOCK_BOOTTIME milliseconds.

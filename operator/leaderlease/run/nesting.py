@@ -1,10 +1,9 @@
 """Detects whether a lease is held by an enclosing ``leaderlease run`` whose command started this process.
 
-Rule 1: the holder is identified by its nonce. Unlike names, terms and identities, a nonce is unique across quorums.
-Rule 2: CMD receives only a hash of the nonce. Environment variables often end up in logs, and the nonce itself could be
-        used to release the lease.
-Rule 3: nesting causes a warning rather than an error, because the outer command may exit without waiting for this
-        process.
+- The holder is identified by its nonce. Unlike names, terms and identities, a nonce is unique across quorums.
+- CMD receives only a hash of the nonce. Environment variables often end up in logs, and the nonce itself could be used
+  to release the lease.
+- Nesting causes a warning rather than an error, because the outer command may exit without waiting for this process.
 """
 
 import contextlib

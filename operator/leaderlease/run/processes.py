@@ -1,7 +1,8 @@
 """Uses ``/proc`` to find and kill the descendants of a process, including daemons.
 
-Rule 1: a scan can miss processes that start while it runs, so the caller must repeat the scan until no descendants
-        remain.
+A scan can miss processes that start while it runs, so the caller must repeat the scan until no descendants remain.
+
+psutil could scan too, but the watchdog of a health check runs without site packages, to save memory.
 """
 
 import contextlib

@@ -1,10 +1,10 @@
 """The ``leaderlease run`` watchdog, a small process between the wrapper and CMD that enforces the lease deadlines.
 
-Rule 1: a deadline applies until it is replaced. The watchdog can kill CMD in time even if the wrapper is blocked,
-        paused or dead.
-Rule 2: no process that CMD started outlives CMD, the lease or the wrapper.
-Rule 3: CMD's exit is reported only when none of its processes remains, so the release always comes later.
-Rule 4: the watchdog contacts no node while any process of CMD remains, so no connection can delay a signal.
+- A deadline applies until it is replaced. The watchdog can kill CMD in time even if the wrapper is blocked, paused or
+  dead.
+- No process that CMD started outlives CMD, the lease or the wrapper.
+- CMD's exit is reported only when none of its processes remains, so the release always comes later.
+- The watchdog contacts no node while any process of CMD remains, so no connection can delay a signal.
 
 All times are CLOCK_BOOTTIME milliseconds: they are comparable across the processes of a machine, and keep advancing
 during a suspend.
@@ -100,7 +100,7 @@ class WatchdogLink:
     def send(self, *fields: object) -> None:
         """Send a message to the watchdog, followed by SIGCONT in case the watchdog is stopped.
 
-        If the message cannot be delivered, the previous deadlines remain in effect (rule 1).
+        If the message cannot be delivered, the previous deadlines remain in effect.
         """
         with contextlib.suppress(BlockingIOError, BrokenPipeError, ConnectionResetError):
             self.socket.send("\0".join(map(str, fields)).encode(errors="surrogateescape"))
@@ -440,7 +440,7 @@ class _Watchdog:
         self._forward_signal(signal.SIGCONT)
 
     def _end_all(self) -> None:
-        """Kill CMD and all its descendants, including daemons, then report the exit to the wrapper (rules 2 and 3)."""
+        """Kill CMD and all its descendants, including daemons, then report the exit to the wrapper."""
         if not self._child:
             return
         code = None

@@ -1,8 +1,8 @@
 """``leaderlease demo``: runs and verifies an election, two crashes and a handover, using real processes.
 
-Rule 1: the demo shows only observed results. The timings are reported by the processes, and the final table is built
-        from a watch on the lease.
-Rule 2: the demo leaves no process or file behind, regardless of how it exits.
+- The demo shows only observed results. The timings are reported by the processes, and the final table is built from a
+  watch on the lease.
+- The demo leaves no process or file behind, regardless of how it exits.
 """
 
 import asyncio

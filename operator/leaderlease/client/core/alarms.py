@@ -1,6 +1,6 @@
 """Timers that schedule each lease's next deadline check. Updating a timer does not scan the other leases.
 
-Rule: an alarm may fire early, but never late. It fires as soon as either of the client's two clocks reaches the
+An alarm may fire early, but never late. It fires as soon as either of the client's two clocks reaches the
 deadline (see ``clock``). After an early check the alarm is set again, so renewals do not need to update it.
 """
 

@@ -2,13 +2,15 @@
 
 A call is a request, a candidate, a watch, or a holder that waits for a request to step down or a revocation. No call
 is ever sent on two connections at once: the session moves, and then repeats it. So no duplicate is cancelled (S5).
+Sending each slow call to a second node would double the load, and cancelling the second acquire would release the
+lease.
 
-Rule 1: a slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
-        answers when a majority has answered it. One check serves all calls, and one is pending at a time.
-Rule 2: a check is due when a call has waited for ``patience_ms``, and then every ``CHECK_PERIOD_MS``.
-Rule 3: the session asks other nodes while a check is late, or its node reports an obstacle.
-Rule 4: the patience is twice the time of recent keepalives. So a quorum that is slow as a whole gets fewer questions.
-Rule 5: an answer that lacks a majority is held back while the session looks for a node that has one.
+- A slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
+  answers when a majority has answered it. One check serves all calls, and one is pending at a time.
+- A check is due when a call has waited for ``patience_ms``, and then every ``CHECK_PERIOD_MS``.
+- The session asks other nodes while a check is late, or its node reports an obstacle.
+- The patience is twice the time of recent keepalives. So a quorum that is slow as a whole gets fewer questions.
+- An answer that lacks a majority is held back while the session looks for a node that has one.
 """
 
 import math
@@ -38,7 +40,7 @@ class Calls:
         may_move: Whether the session is connected, and may leave its node for the sake of a call.
         obstacle: Why the node cannot serve calls, according to its latest answer. Empty if it can.
         waiting: The calls, each with the time of its first answer that lacked a majority, if any.
-        held: The answers that are held back (rule 5).
+        held: The answers that are held back.
     """
 
     def __init__(self, keepalives: KeepAlives) -> None:
@@ -81,7 +83,7 @@ class Calls:
         self.obstacle = NO_MAJORITY
 
     def hold(self, call: Call, answer: Any, now: Instant) -> bool:
-        """Hold back an answer that lacks a majority. Return False if the caller must get it now (rule 5)."""
+        """Hold back an answer that lacks a majority. Return False if the caller must get it now."""
         if not self.may_move or call not in self.waiting:
             return False
         first = self.waiting[call] or now
@@ -97,7 +99,7 @@ class Calls:
         return HOLD_MAX_MS - elapsed_ms(self.waiting[call] or now, now)
 
     def measure(self, took_ms: float) -> None:
-        """Record how long the node took to answer a keepalive (rule 4)."""
+        """Record how long the node took to answer a keepalive."""
         self.patience_ms = min(PATIENCE_MAX_MS, max(PATIENCE_MIN_MS, 2 * took_ms, self.patience_ms / 2))
 
     def take_checked(self, seq: int) -> list[Call]:
@@ -123,7 +125,7 @@ class Calls:
         return min(due_ms, self.hold_ms(next(iter(self.held)), now)) if self.held else due_ms
 
     def check_ms(self, now: Instant) -> float:
-        """Return the milliseconds until the next check is due, or infinity if none is needed (rules 1 and 2)."""
+        """Return the milliseconds until the next check is due, or infinity if none is needed."""
         if not (self.may_move and self.waiting):
             return math.inf
         if self.obstacle or not self._unchecked:
@@ -132,7 +134,7 @@ class Calls:
         return max(self.patience_ms - elapsed_ms(since, now), self._keepalives.retry_ms(0, now))
 
     def doubt_ms(self, now: Instant, *, timeout_ms: float, is_holder: bool) -> float:
-        """Return the milliseconds until the session should look for a better node (rule 3).
+        """Return the milliseconds until the session should look for a better node.
 
         A holder without calls leaves that to ``Trust``, because a stalled disk does not stop renewals. ``timeout_ms``
         is how long the shortest lease of the session can wait for an answer.

@@ -1,17 +1,16 @@
 """The client-side state machine for acquiring and holding one lease.
 
-Rule 1: the time left on the lease is computed from the clocks on every query. A reported loss is final (H18).
-Rule 2: once a lease is lost, the client never holds it again under the same nonce, regardless of later messages (H18,
-        H19).
-Rule 3: a lease is given up in one of three ways (H23). It is *released* when the holder has finished its work. It is
-        *dropped* when the client stops renewing it and lets it expire. It is *cancelled* if the client never held it,
-        in which case any late grant is released.
-Rule 4: a lease inherited from another process is dropped instead of cancelled, because work started by that process may
-        still be running.
-Rule 5: if a grant is already overdue for renewal when it arrives, the application does not start working. The client
-        first asks the node to confirm the same term, which needs no disk write. To support slow networks, the second
-        grant is accepted as long as any time is left (S14). A step-down request received in the meantime is reported
-        after the confirmation.
+- The time left on the lease is computed from the clocks on every query. A reported loss is final (H18).
+- Once a lease is lost, the client never holds it again under the same nonce, regardless of later messages (H18, H19).
+- A lease is given up in one of three ways (H23). It is *released* when the holder has finished its work. It is
+  *dropped* when the client stops renewing it and lets it expire. It is *cancelled* if the client never held it, in
+  which case any late grant is released.
+- A lease inherited from another process is dropped instead of cancelled, because work started by that process may still
+  be running.
+- If a grant is already overdue for renewal when it arrives, the application does not start working. The client first
+  asks the node to confirm the same term, which needs no disk write. To support slow networks, the second grant is
+  accepted as long as any time is left (S14). A step-down request received in the meantime is reported after the
+  confirmation.
 
 Each state transition is a ``Campaign`` method that returns the actions for the session to perform.
 """
@@ -104,7 +103,7 @@ class Campaign:
         duration_ms: The requested duration, replaced by the actual duration once the lease is granted. If 0, the
             declared duration is requested. None means a permanent lock.
         request: The ID of the pending AcquireRequest on this connection, or 0.
-        unused_term: The term of a grant that arrived late and must be confirmed before use (rule 5), or 0.
+        unused_term: The term of a grant that arrived late and must be confirmed before use, or 0.
         early_step_down: The term and successor from a step-down request received before the grant was confirmed.
         may_be_granted: Whether a node may have granted the lease, or may yet grant it, without the client knowing.
         is_inherited: Whether another process previously held the lease under this nonce.
@@ -238,7 +237,7 @@ class Campaign:
         """
         if self.phase is Phase.ENDING:
             if self.belief is None:
-                # Rule 4: the other process counted from an earlier time, so its work ends before this validity.
+                # The other process counted from an earlier time, so its work ends before this validity.
                 self.belief = Belief(grant.seq, now, _validity_ms(grant.duration_ms, self.rho_ppm))
             return (Do.DROP,)
         if self.phase is Phase.HELD:
@@ -285,7 +284,7 @@ class Campaign:
         if self.phase is not Phase.HELD:
             return ()
         if self.remaining_ms(now) <= 0:
-            # The acknowledgement arrived after the validity ended, so the loss is final (rule 2).
+            # The acknowledgement arrived after the validity ended, so the loss is final.
             return self._lose(LATE)
         self.believe(seq, basis)
         return ()

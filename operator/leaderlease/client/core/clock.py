@@ -1,9 +1,9 @@
 """The clocks that a lease holder uses to measure the time since it sent a message (protocol, section 4).
 
-Rule 1: elapsed time is the larger of the CLOCK_BOOTTIME and CLOCK_MONOTONIC_RAW intervals. It is never measured with
-        ``loop.time()``, which stops while the system is suspended, or with the wall clock alone (H31, H32).
-Rule 2: a lease's validity period starts at a clock reading taken *before* the request was sent. Reusing an older
-        reading is safe, because that can only shorten the period (R6).
+- Elapsed time is the larger of the CLOCK_BOOTTIME and CLOCK_MONOTONIC_RAW intervals. It is never measured with
+  ``loop.time()``, which stops while the system is suspended, or with the wall clock alone (H31, H32).
+- A lease's validity period starts at a clock reading taken *before* the request was sent. Reusing an older reading is
+  safe, because that can only shorten the period (R6).
 """
 
 import time
@@ -31,7 +31,7 @@ Clock = Callable[[], Instant]
 
 
 def elapsed_ms(since: Instant, now: Instant) -> float:
-    """Return an upper bound on the milliseconds elapsed between two clock readings (rule 1)."""
+    """Return an upper bound on the milliseconds elapsed between two clock readings."""
     boot_ms = now.boot_ms - since.boot_ms
     raw_ms = now.raw_ms - since.raw_ms
     return boot_ms if boot_ms > raw_ms else raw_ms

@@ -1,10 +1,10 @@
 """Pure logic for calls that wait until a majority confirms a held lease again (``Client.renew``).
 
-Rule 1: only a message that the client built after the call began can confirm the lease. Its sequence number shows that.
-        The answer may come through any of the session's connections.
-Rule 2: a call is answered negatively as soon as the lease is no longer held.
-Rule 3: while a call waits, the client hurries, whatever the lease duration. It renews at once on every connection in
-        use, repeats a renewal that failed after ``HURRY_MS``, and also asks other nodes if its own is silent that long.
+- Only a message that the client built after the call began can confirm the lease. Its sequence number shows that. The
+  answer may come through any of the session's connections.
+- A call is answered negatively as soon as the lease is no longer held.
+- While a call waits, the client hurries, whatever the lease duration. It renews at once on every connection in use,
+  repeats a renewal that failed after ``HURRY_MS``, and also asks other nodes if its own is silent that long.
 """
 
 from typing import Any, Final
@@ -34,7 +34,7 @@ class Confirmation:
 
     @property
     def outcome(self) -> bool | None:
-        """Whether the lease was confirmed (rules 1 and 2), or None if that is not decided yet."""
+        """Whether the lease was confirmed, or None if that is not decided yet."""
         belief = self.campaign.belief
         if self.campaign.phase is not Phase.HELD or belief is None:
             return False

@@ -1,9 +1,9 @@
 """The part of ``SessionCore`` that sends requests, starts watches, and matches responses to requests.
 
-Rule 1: after a move, each request that has no answer is repeated, if ``repeats`` allows it.
-Rule 2: a holder's release is repeated until a majority has it (S9). A node answers before that, so the caller gets the
-        answer, and the request stays until a majority has answered a later message of that node.
-Rule 3: a later call for the same lease waits until a repeated release is answered, so that it finds the lease free.
+- After a move, each request that has no answer is repeated, if ``repeats`` allows it.
+- A holder's release is repeated until a majority has it (S9). A node answers before that, so the caller gets the
+  answer, and the request stays until a majority has answered a later message of that node.
+- A later call for the same lease waits until a repeated release is answered, so that it finds the lease free.
 """
 
 from typing import Any, Final
@@ -49,7 +49,7 @@ class Exchange:
         self._releases: dict[str, Request] = {}
         """Releases that no majority has confirmed yet, by nonce."""
         self._behind_release: dict[str, list[Call]] = {}
-        """For each lease with a repeated release that has no answer yet, the calls that wait for it (rule 3)."""
+        """For each lease with a repeated release that has no answer yet, the calls that wait for it."""
         self._to_send: list[Call] = []
         """The calls that have waited, and may be sent now."""
         self._watches: dict[int, Watch] = {}
@@ -190,7 +190,7 @@ class Exchange:
                 self._forget(call)
 
     def _interrupt_requests(self) -> None:
-        """Prepare the requests for the next connection (rules 1 and 3)."""
+        """Prepare the requests for the next connection."""
         for request in list(self._requests.values()):
             if request.is_sent and request.repeat is Repeat.NEVER:
                 self._fail(request, self._outcome_unknown())

@@ -19,7 +19,10 @@ from leaderlease.wire.session import (
 WATCH_BUFFER_MAX: Final = 4_096
 """After this many unread transitions, a watch keeps only the latest one of each lease."""
 WATCH_PAGE: Final = 1_024
-"""Number of initial states that a prefix watch requests at once. A node may send a few hundred more."""
+"""Number of initial states that a prefix watch requests at once. A node may send a few hundred more.
+
+Pages bound the memory of a slow reader. Reading more slowly from the connection would also delay the renewals.
+"""
 WATCH_NAMES_MAX: Final = 65_536
 """Maximum number of leases for which a watch remembers the last transition, or keeps an unread one."""
 
@@ -101,10 +104,10 @@ class Request:
 class Watch:
     """A stream of lease transitions that survives reconnects and reports when transitions may have been missed.
 
-    Rule 1: duplicate transitions and transitions from older terms are discarded. If the term has increased by more than
-        one after a reconnect, the transition is delivered as a ``resync`` event.
-    Rule 2: a slow reader still gets the latest state of each lease, as a ``resync`` if earlier transitions are dropped.
-        Only if more than ``WATCH_NAMES_MAX`` leases are unread does a single ``resync`` replace them all.
+    - Duplicate transitions and transitions from older terms are discarded. If the term has increased by more than one
+      after a reconnect, the transition is delivered as a ``resync`` event.
+    - A slow reader still gets the latest state of each lease, as a ``resync`` if earlier transitions are dropped. Only
+      if more than ``WATCH_NAMES_MAX`` leases are unread does a single ``resync`` replace them all.
 
     Attributes:
         paused_after: The name after which the node has paused the initial state, or an empty string.
@@ -187,7 +190,7 @@ class Watch:
         return True
 
     def _condense(self) -> None:
-        """Keep only the latest unread transition of each lease (rule 2)."""
+        """Keep only the latest unread transition of each lease."""
         latest: dict[str, Transition] = {}
         for transition in self.buffer:
             earlier = latest.pop(transition.name, None)

@@ -1,10 +1,13 @@
 """Sends resume requests, which renew leases on a new connection until regular keepalives take over (S11).
 
-Rule 1: the client extends every lease named in a resume request, except the leases that the response lists as failed.
-        The new validity period starts just before the request was sent (R6).
-Rule 2: nodes store no state for resume requests. The client may therefore send them to any number of nodes, and must
-        repeat them every keepalive interval.
-Rule 3: a request without leases only asks whether the node reaches a majority (S17).
+- The client extends every lease named in a resume request, except the leases that the response lists as failed. The new
+  validity period starts just before the request was sent (R6).
+- Nodes store no state for resume requests. The client may therefore send them to any number of nodes, and must repeat
+  them every keepalive interval.
+- A request without leases only asks whether the node reaches a majority (S17).
+
+A request costs as little as a keepalive. If it also registered the leases with the node, each would need a step of its
+state machine, which is too slow for thousands.
 """
 
 import math
@@ -93,7 +96,7 @@ class Resumes:
     def requests(
         self, campaigns: Sequence[Campaign], seq: int, now: Instant, next_request: Callable[[], int]
     ) -> list[ResumeRequest]:
-        """Build the requests that renew the given leases, or ask for a majority if there are none (rule 3)."""
+        """Build the requests that renew the given leases, or ask for a majority if there are none."""
         self._sent = now
         self._seq = seq
         self.renewed = None
@@ -106,7 +109,7 @@ class Resumes:
         return requests
 
     def answered(self, answer: Resumed) -> tuple[Asked, list[Campaign]]:
-        """Match a response to its resume request, and split the leases into renewed and failed (rule 1).
+        """Match a response to its resume request, and split the leases into renewed and failed.
 
         Returns:
             A copy of the request that lists only the renewed leases, and the leases that were not renewed.

@@ -2,22 +2,21 @@
 
 The session consumes messages and clock readings, and produces outgoing messages and events.
 
-Rule 1: a lease's validity period starts just before the client sent the message that the node acknowledged (R6, H16,
-        H17).
-Rule 2: giving up a lease is final. Later messages for its nonce are ignored (H18).
-Rule 3: after reconnecting, the client requests each lease again with the same nonce and ``is_waiting`` set. If a
-        different term is granted, the lease is lost (H18, H35). These requests are not urgent, because a single resume
-        request renews all held leases in the meantime (see ``resumes``).
-Rule 4: the client marks a lease invalid before releasing it, and retries the release until a majority responds. A lost
-        lease is never released. Instead, the next keepalive asks the node to stop renewing it, and it expires (H23).
-Rule 5: a keepalive extends only the leases confirmed by its response (see ``tenures``). Older nodes report only a
-        change counter (the ordinal), and keep renewing a lost lease until it is released.
-Rule 6: the nonce of a cancelled request is never reused. If a node may already have granted the lease, the client also
-        sends a release.
-Rule 7: the session asks other nodes when it doubts its own, for the sake of its leases (see ``trust``) or of its calls
-        (see ``calls``).
+- A lease's validity period starts just before the client sent the message that the node acknowledged (R6, H16, H17).
+- Giving up a lease is final. Later messages for its nonce are ignored (H18).
+- After reconnecting, the client requests each lease again with the same nonce and ``is_waiting`` set. If a different
+  term is granted, the lease is lost (H18, H35). These requests are not urgent, because a single resume request renews
+  all held leases in the meantime (see ``resumes``).
+- The client marks a lease invalid before releasing it, and retries the release until a majority responds. A lost lease
+  is never released. Instead, the next keepalive asks the node to stop renewing it, and it expires (H23).
+- A keepalive extends only the leases confirmed by its response (see ``tenures``). Older nodes report only a change
+  counter (the ordinal), and keep renewing a lost lease until it is released.
+- The nonce of a cancelled request is never reused. If a node may already have granted the lease, the client also sends
+  a release.
+- The session asks other nodes when it doubts its own, for the sake of its leases (see ``trust``) or of its calls (see
+  ``calls``).
 
-The ``campaign`` module decides what to do for each lease, and this module performs those actions. The ``links`` module
+The ``campaign`` module decides what to do for each lease, and this module performs those actions. ``client.transport``
 chooses the connection. After each method call, the caller must drain ``outgoing`` and ``events``, and schedule ``tick``
 to run after ``due_ms``.
 """
@@ -323,7 +322,7 @@ class SessionCore(Exchange):
         return HOLDER_HELLO_TIMEOUT_MS if self.is_holder or self.is_ready else self.idle_hello_timeout_ms
 
     def doubt_ms(self, now: Instant) -> float:
-        """Return the milliseconds until the client should ask other nodes as well (rule 7)."""
+        """Return the milliseconds until the client should ask other nodes as well."""
         if not self.is_ready:
             return 0.0
         doubt_ms = self.calls_doubt_ms(now)
@@ -487,7 +486,7 @@ class SessionCore(Exchange):
                 self._send_acquire(campaign, now)
 
     def _move_more(self, now: Instant) -> None:
-        """Register the next batch of held leases with a newly connected node (rule 3).
+        """Register the next batch of held leases with a newly connected node.
 
         Keepalives renew a lease only after it has been registered.
         """
@@ -593,7 +592,7 @@ class SessionCore(Exchange):
         is_at_node = campaign.request != 0 or campaign.holder.nonce in self._tenures
         self._carry_out(campaign, campaign.give_up("its holder lets it expire"), now)
         if is_at_node and not self._is_vouching:
-            # Rule 5: such a node renews the lease until it is released, or until the connection ends.
+            # An older node renews the lease until it is released, or until the connection ends.
             self.close("a new connection ends the renewals of a lease that is left to expire", now)
 
     def owns_nonce(self, nonce: str, now: Instant) -> bool:
@@ -702,7 +701,7 @@ class SessionCore(Exchange):
             self.trust.is_confirmed = False
 
     def _confirmed_nonces(self, message: wire.KeptAlive, now: Instant) -> list[str]:
-        """Return the nonces of the leases that a keepalive response confirms as renewed (rule 5)."""
+        """Return the nonces of the leases that a keepalive response confirms as renewed."""
         tenures = self._tenures
         if message.mark is None:
             tenures.forget_changes()

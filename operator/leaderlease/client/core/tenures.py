@@ -1,11 +1,11 @@
 """The client's record of which leases the connected node is renewing. Keepalives extend only these leases.
 
-Rule 1: the record changes only in response to messages from the node, even when the client itself releases a lease.
-Rule 2: each keepalive response contains a change counter (``ordinal``) and a checksum of the renewed leases (``mark``).
-        The checksum must match the client's record as of that change. Otherwise, the client extends no leases and
-        requests the full list from the node.
-Rule 3: if the node renews a lease that is unknown to the client, the client disconnects, because it could never release
-        that lease.
+- The record changes only in response to messages from the node, even when the client itself releases a lease.
+- Each keepalive response contains a change counter (``ordinal``) and a checksum of the renewed leases (``mark``). The
+  checksum must match the client's record as of that change. Otherwise, the client extends no leases and requests the
+  full list from the node.
+- If the node renews a lease that is unknown to the client, the client disconnects, because it could never release that
+  lease.
 """
 
 from collections import deque
@@ -57,7 +57,7 @@ class Tenures:
         return [nonce for nonce, number in self._ordinals.items() if number <= ordinal]
 
     def agrees(self, ordinal: int, mark: int) -> bool:
-        """Return whether the node's checksum of renewed leases, ``mark``, matches the client's record (rule 2).
+        """Return whether the node's checksum of renewed leases, ``mark``, matches the client's record.
 
         The comparison is made as of change number ``ordinal``. The change history up to that point is discarded.
         """
@@ -71,7 +71,7 @@ class Tenures:
         """Reconcile the client's record with the node's list of renewed leases.
 
         Returns: The nonces of the leases that the node did not renew, or None if the node renewed a lease that is
-        unknown to the client (rule 3).
+        unknown to the client.
         """
         marks = {int.from_bytes(listed[at : at + MARK_BYTES]) for at in range(0, len(listed), MARK_BYTES)}
         known = {lease_mark(nonce): nonce for nonce in self._ordinals}

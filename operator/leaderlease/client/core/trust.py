@@ -1,10 +1,10 @@
 """Pure logic that decides whether a lease holder can still rely on the node that it is connected to (S11).
 
-Rule 1: a node is suspect if it has not renewed a lease yet, has failed to renew a lease, or is late in responding.
-        While the node is suspect, the client also tries other nodes.
-Rule 2: a response is late once half of its timeout has elapsed, or sooner if the request itself was sent late.
-Rule 3: the client switches nodes when a response times out or the node asks it to disconnect. A successful renewal
-        cancels the switch, unless the node is shutting down or was removed from the quorum.
+- A node is suspect if it has not renewed a lease yet, has failed to renew a lease, or is late in responding. While the
+  node is suspect, the client also tries other nodes.
+- A response is late once half of its timeout has elapsed, or sooner if the request itself was sent late.
+- The client switches nodes when a response times out or the node asks it to disconnect. A successful renewal cancels
+  the switch, unless the node is shutting down or was removed from the quorum.
 """
 
 import math
@@ -50,7 +50,7 @@ class Trust:
         self._basis = max(self._basis, basis)
 
     def confirmed(self) -> None:
-        """Record that the connected node successfully granted or renewed a lease for this client (rule 3)."""
+        """Record that the connected node successfully granted or renewed a lease for this client."""
         self.is_confirmed = True
         if self.sent_away in (NO_MAJORITY, DISK_STALLED):
             self.sent_away = ""
@@ -60,7 +60,7 @@ class Trust:
         return pace.period_ms + pace.answer_ms * SPARE_TIMEOUTS - elapsed_ms(self._basis, now)
 
     def doubt_ms(self, waited_ms: float | None, pace: Pace, now: Instant) -> float:
-        """Return the milliseconds until the client should start trying other nodes as well (rules 1 and 2).
+        """Return the milliseconds until the client should start trying other nodes as well.
 
         Args:
             waited_ms: The age of the oldest unanswered renewal; None if there is none.
@@ -70,12 +70,12 @@ class Trust:
         return math.inf if waited_ms is None else self.late_ms(waited_ms, pace, now)
 
     def late_ms(self, waited_ms: float, pace: Pace, now: Instant) -> float:
-        """Return the milliseconds until the response to a renewal sent ``waited_ms`` ago counts as late (rule 2)."""
+        """Return the milliseconds until the response to a renewal sent ``waited_ms`` ago counts as late."""
         overdue_ms = max(waited_ms, elapsed_ms(self._basis, now) - pace.period_ms)
         return max(0.0, pace.answer_ms / 2 - overdue_ms, LATE_MIN_MS - waited_ms)
 
     def reason_to_leave(self, waited_ms: float | None, pace: Pace) -> str:
-        """Return why the client should switch to another node, or an empty string if it should stay (rule 3)."""
+        """Return why the client should switch to another node, or an empty string if it should stay."""
         if self.sent_away:
             return f"{SENT_AWAY}: {self.sent_away}"
         if waited_ms is not None and waited_ms >= pace.answer_ms:
