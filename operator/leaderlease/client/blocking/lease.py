@@ -20,7 +20,7 @@ THREAD_RETRY_S: Final = 0.1
 logger = logging.getLogger("leaderlease.lease")
 
 
-class Releases(Protocol):
+class LeaseClient(Protocol):
     """The client interface that ``Lease`` delegates to."""
 
     def renew(self, lease: "Lease", *, timeout: float | None = None) -> bool:
@@ -39,7 +39,7 @@ class Lease:
     def __init__(
         self,
         inner: AsyncLease,
-        client: Releases,
+        client: LeaseClient,
         on_lost: Callable[[], None] | None = None,
         ticket: Ticket | None = None,
     ) -> None:

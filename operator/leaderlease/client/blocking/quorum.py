@@ -10,7 +10,7 @@ from leaderlease.wire.session.members import Members
 T = TypeVar("T")
 
 
-class Call(Protocol):
+class Runner(Protocol):
     """A function that runs a coroutine in the client's background thread and waits for the result."""
 
     def __call__(self, work: Coroutine[Any, Any, T], /) -> T:
@@ -25,7 +25,7 @@ class Quorum:
         call: A function that runs a coroutine in the client's background thread and returns the result.
     """
 
-    def __init__(self, inner: quorum.Quorum, call: Call) -> None:
+    def __init__(self, inner: quorum.Quorum, call: Runner) -> None:
         self._inner = inner
         self._call = call
 

@@ -2,8 +2,7 @@
 
 A call is a request, a candidate, a watch, or a holder that waits for a request to step down or a revocation. No call
 is ever sent on two connections at once: the session moves, and then repeats it. So no duplicate is cancelled (S5).
-Sending each slow call to a second node would double the load, and cancelling the second acquire would release the
-lease.
+Sending slow calls to a second node would double the load, and cancelling the second acquire would release the lease.
 
 - A slow call does not prove that its node is bad. So the session first sends a *check*: a keepalive that the node
   answers when a majority has answered it. One check serves all calls, and one is pending at a time.

@@ -17,7 +17,7 @@ Each state transition is a ``Campaign`` method that returns the actions for the 
 
 from enum import Enum
 from functools import lru_cache
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -26,6 +26,9 @@ from leaderlease.client.core.clock import Instant, elapsed_ms
 from leaderlease.client.core.keepalive import PACES_KEPT, Pace, pace_of
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Holder, validity_ms
 from leaderlease.wire.session import AcquireRequest, Granted
+
+if TYPE_CHECKING:
+    from asyncio import Future
 
 GIVE_UP_SHARE: Final = 5
 GIVE_UP_MIN_MS: Final = 50
@@ -115,7 +118,8 @@ class Campaign:
         retry_period_ms: The renewal interval declared at the time of the grant, or 0 if unset.
         retry: The start time and length of the current retry delay, or None if no retry is scheduled.
         obstacle: Why the request is blocked until an administrator acts, or empty if it is not blocked.
-        owner: Arbitrary data attached by the caller.
+        owner: The future on which the SDK waits for the outcome. The core never uses it.
+        lease: The SDK's ``Lease``, which takes the place of that future after the grant.
     """
 
     __slots__ = (
@@ -129,6 +133,7 @@ class Campaign:
         "is_released",
         "is_unready",
         "is_waiting",
+        "lease",
         "lock_delay_ms",
         "may_be_granted",
         "name",
@@ -164,7 +169,8 @@ class Campaign:
         self.lock_delay_ms: int | None = None
         self.renew_deadline_ms = self.retry_period_ms = 0
         self.retry: tuple[Instant, float] | None = None
-        self.owner: Any = None
+        self.owner: Future[Any] | None = None
+        self.lease: object = None
 
     # --- queries ---------------------------------------------------------------------------------------------
 
@@ -237,7 +243,7 @@ class Campaign:
         """
         if self.phase is Phase.ENDING:
             if self.belief is None:
-                # The other process counted from an earlier time, so its work ends before this validity.
+                # The lease is inherited. The other process counted from an earlier time, so its work ends sooner.
                 self.belief = Belief(grant.seq, now, _validity_ms(grant.duration_ms, self.rho_ppm))
             return (Do.DROP,)
         if self.phase is Phase.HELD:

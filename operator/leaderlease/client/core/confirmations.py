@@ -7,9 +7,12 @@
   repeats a renewal that failed after ``HURRY_MS``, and also asks other nodes if its own is silent that long.
 """
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from leaderlease.client.core.campaign import Campaign, Phase
+
+if TYPE_CHECKING:
+    from asyncio import Future
 
 HURRY_MS: Final = 100
 """How long a waiting call relies on a silent node, and the shortest interval between two attempts that failed."""
@@ -22,7 +25,7 @@ class Confirmation:
 
     Attributes:
         after: The sequence number of the last message that was built before the call began.
-        owner: Arbitrary data attached by the caller.
+        owner: The future on which the SDK waits for the outcome. The core never uses it.
     """
 
     __slots__ = ("after", "campaign", "owner")
@@ -30,7 +33,7 @@ class Confirmation:
     def __init__(self, campaign: Campaign, after: int) -> None:
         self.campaign = campaign
         self.after = after
-        self.owner: Any = None
+        self.owner: Future[bool] | None = None
 
     @property
     def outcome(self) -> bool | None:

@@ -1,7 +1,7 @@
 """The state of a session's requests and watches, which is preserved across reconnects."""
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -15,6 +15,9 @@ from leaderlease.wire.session import (
     Transition,
     WatchRequest,
 )
+
+if TYPE_CHECKING:
+    from asyncio import Future
 
 WATCH_BUFFER_MAX: Final = 4_096
 """After this many unread transitions, a watch keeps only the latest one of each lease."""
@@ -54,7 +57,7 @@ class Request:
         is_answered: Whether the node has confirmed such a request, which a majority may still lack.
         is_awaited: Whether the caller is waiting for the response.
         failures: The number of attempts that failed to get a response from a majority.
-        owner: Arbitrary data attached by the caller.
+        owner: The future on which the SDK waits for the outcome. The core never uses it.
     """
 
     __slots__ = (
@@ -83,7 +86,7 @@ class Request:
         self.is_awaited = True
         self.is_sent = False
         self.failures = 0
-        self.owner: Any = None
+        self.owner: Future[Any] | None = None
 
     def has_next(self, answer: Any) -> bool:
         """Advance a two-step declare request to its write step, and return whether there is another message to send.
@@ -139,7 +142,7 @@ class Watch:
         self.is_resumed = False
         self.buffer: list[Transition] = []
         self.error: LeaderLeaseError | None = None
-        self.owner: Any = None
+        self.owner: Future[Any] | None = None
         self.paused_after = ""
         self._condensed = 0
         """The length of the buffer when it was last condensed."""

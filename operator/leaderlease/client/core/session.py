@@ -24,6 +24,7 @@ to run after ``due_ms``.
 import math
 from collections import deque
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import msgspec
@@ -74,8 +75,35 @@ REDECLARE_WAIT_MS: Final = 900_000
 """How long candidates wait for lost lease declarations to be restored after a disaster recovery."""
 
 
+@dataclass(eq=False, slots=True)
+class ConnectionState:
+    """What a session knows about its leases at one node. It is replaced when a connection opens or closes."""
+
+    opened: Instant | None = None
+    tenures: Tenures = field(default_factory=Tenures)
+    resumes: Resumes = field(default_factory=Resumes)
+    asks: dict[int, Campaign] = field(default_factory=dict)
+    """The pending acquire requests, by request ID."""
+    to_move: deque[Campaign] = field(default_factory=deque)
+    """Held leases that have not yet been requested from this node."""
+    moving: set[int] = field(default_factory=set)
+    """The pending requests that move held leases to this node."""
+    cancels: deque[tuple[int, str, str]] = field(default_factory=deque)
+    """Cancellations that the node may not have read yet, as (preceding sequence number, lease name, nonce)."""
+    is_vouching: bool = False
+    """Whether the node's keepalive responses include a checksum of the leases that it renews."""
+    counted_seq: int = 0
+    listing_seq: int = 0
+    """The sequence numbers of the last keepalive applied and the last keepalive that requested the lease list."""
+
+    def is_unasked(self, campaign: Campaign) -> bool:
+        """Return whether a held lease still has to be requested from this node."""
+        is_known = campaign.request or campaign.retry is not None or campaign.holder.nonce in self.tenures
+        return campaign.phase is Phase.HELD and not is_known
+
+
 class SessionCore(Exchange):
-    """The state of a client session, which persists across reconnects.
+    """The state of a client session, which persists across reconnects. ``Exchange`` has the requests and watches.
 
     Args:
         name: The client name shown in the node's log.
@@ -114,28 +142,14 @@ class SessionCore(Exchange):
         self._hello = wire.own_hello("client", name=name, token=token, software=software)
         self._known: wire.Hello | None = None
         """The latest hello message from this session's cluster. The cluster UUID changes after a disaster recovery."""
-        self._opened: Instant | None = None
         self._era_changed: Instant | None = None
         self._campaigns: dict[str, Campaign] = {}
         self._held: dict[str, Campaign] = {}
         """The currently held leases by nonce, excluding permanent locks."""
-        self._asks: dict[int, Campaign] = {}
         self._paces = Paces()
         self._confirmations = Confirmations()
         self._cancelled: dict[str, None] = {}
-        # State of the current connection.
-        self._tenures = Tenures()
-        self._resumes = Resumes()
-        self._to_move: deque[Campaign] = deque()
-        """Held leases that have not yet been requested from this node."""
-        self._moving: set[int] = set()
-        """The pending requests that move held leases to this node."""
-        self._is_vouching = False
-        """Whether the node's keepalive responses include a checksum of the leases that it renews."""
-        self._counted = self._listing = 0
-        """The sequence numbers of the last keepalive applied and the last keepalive that requested the lease list."""
-        self._cancels: deque[tuple[int, str, str]] = deque()
-        """Cancellations that the node may not have read yet, as (preceding sequence number, lease name, nonce)."""
+        self._connection = ConnectionState()
 
     # --- the connection --------------------------------------------------------------------------------------
 
@@ -173,14 +187,40 @@ class SessionCore(Exchange):
         self.is_open = True
         self.is_ready = False
         self.is_greeted = False
-        self._opened = now
+        self._connection = ConnectionState(opened=now, resumes=resumes)
         self._keepalives.reset()
         self.trust.begin()
-        self._tenures = Tenures()
-        self._resumes = resumes
-        self._is_vouching = False
-        self._counted = self._listing = 0
         self.outgoing = []
+
+    def _on_hello(self, hello: wire.Hello, now: Instant) -> None:
+        if self.is_ready:
+            return
+        if text := self.why_unusable(hello):
+            self.close(text, now)
+            return
+        if self._known is not None and hello.era > self._known.era:
+            self._era_changed = now
+        self._known = remembered(hello, self._known)
+        self.hello = hello
+        self.is_ready = self.is_greeted = True
+        # An older node cannot say whether it reaches a majority.
+        self.calls.may_move = not self.is_pinned and hello.level >= wire.RESUME_LEVEL
+        self.events.append(Ready(hello))
+        can_wait = self._held if hello.level >= wire.RESUME_LEVEL else {}
+        if can_wait and (not self._connection.resumes.is_repeating or self._connection.resumes.renewed == 0):
+            self._resume(now)
+        self._connection.to_move.extend(can_wait.values())
+        self._move_more(now)
+        for phase in (Phase.HELD, Phase.WANTED):
+            for nonce, campaign in self._campaigns.items():
+                if campaign.phase is phase and nonce not in can_wait:
+                    self._send_acquire(campaign, now)
+        for request in list(self._requests.values()):
+            self._send(request, now)
+        for watch in self._watches.values():
+            self._start_watch(watch, now)
+            watch.is_resumed = True
+        self._keep_alive(now)
 
     def close(self, reason: str, now: Instant) -> None:
         """Handle a lost connection. In-flight requests that are unsafe to retry fail with ``OutcomeUnknown``."""
@@ -189,15 +229,13 @@ class SessionCore(Exchange):
         self.is_open = self.is_ready = False
         self.reason = reason
         self.outgoing.clear()
-        self._asks.clear()
-        self._to_move.clear()
-        self._moving.clear()
-        self._tenures = Tenures()
+        closed = self._connection
+        # Like keepalives, unanswered resume requests count in ``patience_ms`` until the next connection.
+        self._connection = ConnectionState(resumes=closed.resumes)
         for campaign in self._campaigns.values():
             campaign.disconnected()
-        for _, name, nonce in self._cancels:
+        for _, name, nonce in closed.cancels:
             self._release_at_node(name, nonce, now)
-        self._cancels.clear()
         self.calls.disconnected()
         self._interrupt_requests()
 
@@ -220,21 +258,21 @@ class SessionCore(Exchange):
             case wire.Granted():
                 self._on_granted(message, now)
             case wire.Lost():
-                self._tenures.lost(message.nonce, message.ordinal)
+                self._connection.tenures.lost(message.nonce, message.ordinal)
                 if (campaign := self._campaigns.get(message.nonce)) is not None:
                     self._carry_out(campaign, campaign.taken(message.reason), now)
             case wire.Done():
                 self._replied(message, now)
             case wire.Resumed():
                 self._on_resumed(message, now)
-            case wire.Failed() if message.request in self._resumes:
-                self._on_resumed(self._resumes.refusal(message.request), now)
+            case wire.Failed() if message.request in self._connection.resumes:
+                self._on_resumed(self._connection.resumes.refusal(message.request), now)
             case wire.LeaseConfirmed():
                 self._on_kept(message, now)
-            case wire.Denied() | wire.Failed() if message.request in self._asks:
+            case wire.Denied() | wire.Failed() if message.request in self._connection.asks:
                 self._on_refused(message, now)
             case wire.Waits():
-                if (campaign := self._asks.get(message.request)) is not None:
+                if (campaign := self._connection.asks.get(message.request)) is not None:
                     self._block(campaign, message.text)
             case wire.StepDownRequested():
                 self._on_step_down(message, now)
@@ -246,7 +284,7 @@ class SessionCore(Exchange):
                 self._leave_node(message.reason, now)
             case _:
                 self._replied(message, now)
-        if self._to_move:
+        if self._connection.to_move:
             self._move_more(now)
         if self._to_send:
             self._send_waiting(now)
@@ -271,14 +309,14 @@ class SessionCore(Exchange):
         if not self.is_open:
             return
         if not self.is_ready:
-            if self._opened is not None and elapsed_ms(self._opened, now) >= self.hello_timeout_ms:
+            if (opened := self._connection.opened) is not None and elapsed_ms(opened, now) >= self.hello_timeout_ms:
                 self.close(f"no hello within {self.hello_timeout_ms} ms", now)
             return
         if not self.is_holder and (text := self.reason_to_leave(now)):
             self.close(text, now)
             return
         pace = self.pace
-        if self._resumes.due_ms(pace.period_ms, now) <= 0:
+        if self._connection.resumes.due_ms(pace.period_ms, now) <= 0:
             self._resume(now)
         if self._keepalives.due_ms(pace, now) <= 0:
             spare_ms = 0 if self._confirmations.waiting else self._keepalives.spare_ms(pace, now)
@@ -293,15 +331,15 @@ class SessionCore(Exchange):
         due = min(self._alarms.due_ms(now), self.calls.due_ms(now))
         if self.is_ready:
             pace = self.pace
-            due = min(due, self._keepalives.due_ms(pace, now), self._resumes.due_ms(pace.period_ms, now))
+            due = min(due, self._keepalives.due_ms(pace, now), self._connection.resumes.due_ms(pace.period_ms, now))
             if self._confirmations.waiting:
                 due = min(due, self._keepalives.retry_ms(HURRY_MS, now), self._hurried_resume_ms(now))
             if not self.is_holder and self.trust.sent_away:
                 return 0.0
             if not self.is_holder and (waited_ms := self._waited_ms(now)) is not None:
                 due = min(due, self._leaving_pace.answer_ms - waited_ms)
-        elif self.is_open and self._opened is not None:
-            due = min(due, self.hello_timeout_ms - elapsed_ms(self._opened, now))
+        elif self.is_open and self._connection.opened is not None:
+            due = min(due, self.hello_timeout_ms - elapsed_ms(self._connection.opened, now))
         return max(0.0, due)
 
     @property
@@ -359,7 +397,7 @@ class SessionCore(Exchange):
     @property
     def has_gaps(self) -> bool:
         """Whether the connected node failed to renew some leases. Another node may still be able to renew them."""
-        return self.trust.has_gaps or self._resumes.failed > 0
+        return self.trust.has_gaps or self._connection.resumes.failed > 0
 
     def is_late(self, now: Instant) -> bool:
         """Return whether the connected node's response to a keepalive is overdue."""
@@ -430,17 +468,18 @@ class SessionCore(Exchange):
             self.close(self.reason_to_leave(now), now)
 
     def _waited_ms(self, now: Instant) -> float | None:
-        resumed = self._resumes.waiting_since if self.is_holder else None
+        resumed = self._connection.resumes.waiting_since if self.is_holder else None
         since = min(filter(None, (self._keepalives.waiting_since, resumed)), default=None)
         return None if since is None else elapsed_ms(since, now)
 
     def _resume(self, now: Instant) -> None:
         """Renew the held leases that this connection's keepalives do not cover."""
-        others = [campaign for nonce, campaign in self._held.items() if nonce not in self._tenures]
+        connection = self._connection
+        others = [campaign for nonce, campaign in self._held.items() if nonce not in connection.tenures]
         if others:
-            self.outgoing += self._resumes.requests(others, self._keepalives.number(now), now, self._next_request)
+            self.outgoing += connection.resumes.requests(others, self._keepalives.number(now), now, self._next_request)
         else:
-            self._resumes.stop()
+            connection.resumes.stop()
 
     def _keep_alive(self, now: Instant, *, wants_list: bool = False, spare_ms: int = 0) -> None:
         calls = self.calls
@@ -466,23 +505,25 @@ class SessionCore(Exchange):
 
     def _hurried_resume_ms(self, now: Instant) -> float:
         """Return the milliseconds until a waiting call needs a resume request, because its lease is still moving."""
-        is_moving = any(campaign.holder.nonce not in self._tenures for campaign in self._confirmations.waiting)
+        tenures = self._connection.tenures
+        is_moving = any(campaign.holder.nonce not in tenures for campaign in self._confirmations.waiting)
         if not is_moving or self.hello is None or self.hello.level < wire.RESUME_LEVEL:
             return math.inf
-        return self._resumes.hurried_ms(self._confirmations.newest, HURRY_MS, now)
+        return self._connection.resumes.hurried_ms(self._confirmations.newest, HURRY_MS, now)
 
     def _on_resumed(self, message: wire.Resumed, now: Instant) -> None:
-        if message.request not in self._resumes:
+        resumes = self._connection.resumes
+        if message.request not in resumes:
             return
-        failed = self.count(self._resumes, message, now)
+        failed = self.count(resumes, message, now)
         if not message.has_majority:
             self.trust.sent_away = self.trust.sent_away or NO_MAJORITY
             return
-        if self._resumes.renewed:
+        if resumes.renewed:
             self.trust.confirmed()
         for campaign in failed:
             # This lease needs a new ballot, so request it now, ahead of the other leases to move.
-            if self._is_unasked(campaign):
+            if self._connection.is_unasked(campaign):
                 self._send_acquire(campaign, now)
 
     def _move_more(self, now: Instant) -> None:
@@ -490,14 +531,11 @@ class SessionCore(Exchange):
 
         Keepalives renew a lease only after it has been registered.
         """
-        while self._to_move and len(self._moving) < MOVING_MAX:
-            if self._is_unasked(campaign := self._to_move.popleft()):
+        connection = self._connection
+        while connection.to_move and len(connection.moving) < MOVING_MAX:
+            if connection.is_unasked(campaign := connection.to_move.popleft()):
                 self._send_acquire(campaign, now)
-                self._moving.add(campaign.request)
-
-    def _is_unasked(self, campaign: Campaign) -> bool:
-        is_known = campaign.request or campaign.retry is not None or campaign.holder.nonce in self._tenures
-        return campaign.phase is Phase.HELD and not is_known
+                connection.moving.add(campaign.request)
 
     # --- leases: calls from the application ------------------------------------------------------------------
 
@@ -589,9 +627,9 @@ class SessionCore(Exchange):
 
     def let_expire(self, campaign: Campaign, now: Instant) -> None:
         """Stop renewing a lease and let it expire instead of releasing it. Not applicable to permanent locks."""
-        is_at_node = campaign.request != 0 or campaign.holder.nonce in self._tenures
+        is_at_node = campaign.request != 0 or campaign.holder.nonce in self._connection.tenures
         self._carry_out(campaign, campaign.give_up("its holder lets it expire"), now)
-        if is_at_node and not self._is_vouching:
+        if is_at_node and not self._connection.is_vouching:
             # An older node renews the lease until it is released, or until the connection ends.
             self.close("a new connection ends the renewals of a lease that is left to expire", now)
 
@@ -610,10 +648,11 @@ class SessionCore(Exchange):
     # --- leases: messages from the node ----------------------------------------------------------------------
 
     def _on_granted(self, message: wire.Granted, now: Instant) -> None:
-        self._asks.pop(message.request, None)
-        self._moving.discard(message.request)
+        connection = self._connection
+        connection.asks.pop(message.request, None)
+        connection.moving.discard(message.request)
         self.trust.confirmed()
-        self._tenures.granted(message.nonce, message.ordinal)
+        connection.tenures.granted(message.nonce, message.ordinal)
         self._on_majority(message.seq)
         campaign = self._campaigns.get(message.nonce)
         if campaign is not None:
@@ -622,15 +661,15 @@ class SessionCore(Exchange):
             if message.nonce in self._held and campaign.belief is not None:
                 # Keepalives that the node read during the ballot have not renewed this lease (S14).
                 self._keepalives.renew_from(campaign.belief.basis)
-        elif self._is_vouching and message.nonce not in self._cancelled and message.duration_ms is not None:
+        elif connection.is_vouching and message.nonce not in self._cancelled and message.duration_ms is not None:
             # The client gave up this lease before the grant arrived.
             self._keepalives.drop(message.nonce)
         else:
             self._release_once(message.name, message.nonce)
 
     def _on_refused(self, answer: wire.Denied | wire.Failed, now: Instant) -> None:
-        campaign = self._asks.pop(answer.request)
-        self._moving.discard(answer.request)
+        campaign = self._connection.asks.pop(answer.request)
+        self._connection.moving.discard(answer.request)
         campaign.request = 0
         if lacks_majority(answer) and campaign.phase is Phase.WANTED:
             self.calls.lacks_majority()
@@ -671,8 +710,8 @@ class SessionCore(Exchange):
         if message.asks:
             self._keep_alive(now)
         self._keepalives.answered(message.seq)
-        while self._cancels and self._cancels[0][0] < message.seq:
-            self._cancels.popleft()
+        while self._connection.cancels and self._connection.cancels[0][0] < message.seq:
+            self._connection.cancels.popleft()
         basis = self._keepalives.basis(message.seq)
         if basis is None:
             return
@@ -686,8 +725,8 @@ class SessionCore(Exchange):
         for nonce in self._confirmed_nonces(message, now):
             campaign = self._campaigns.get(nonce)
             if campaign is None:
-                if not self._is_vouching:
-                    self._tenures.forget(nonce)
+                if not self._connection.is_vouching:
+                    self._connection.tenures.forget(nonce)
             elif campaign.name not in failed:
                 is_renewed = is_renewed or nonce in self._held
                 self._extend(campaign, message.seq, basis, now)
@@ -697,19 +736,20 @@ class SessionCore(Exchange):
                 self.trust.renewed(basis)
             self.trust.confirmed()
         elif failed or (message.mark and not message.ordinal):
-            # A mark without an ordinal means that more leases failed than a response can list.
+            # A checksum without an ordinal means that more leases failed than a response can list.
             self.trust.is_confirmed = False
 
     def _confirmed_nonces(self, message: wire.KeptAlive, now: Instant) -> list[str]:
         """Return the nonces of the leases that a keepalive response confirms as renewed."""
-        tenures = self._tenures
+        connection = self._connection
+        tenures = connection.tenures
         if message.mark is None:
             tenures.forget_changes()
             return tenures.up_to(message.ordinal)
-        self._is_vouching = True
-        if message.seq < self._counted or not message.ordinal:
+        connection.is_vouching = True
+        if message.seq < connection.counted_seq or not message.ordinal:
             return []
-        self._counted = message.seq
+        connection.counted_seq = message.seq
         is_equal = tenures.agrees(message.ordinal, message.mark)
         if message.listed is not None:
             missing = tenures.correct(message.ordinal, message.listed)
@@ -721,16 +761,16 @@ class SessionCore(Exchange):
                 if campaign is not None and campaign.phase is Phase.HELD and not campaign.request:
                     self._send_acquire(campaign, now)
         elif not is_equal:
-            if message.seq >= self._listing:
+            if message.seq >= connection.listing_seq:
                 self._keep_alive(now, wants_list=True)
-                self._listing = self._keepalives.last
+                connection.listing_seq = self._keepalives.last
             return []
         return tenures.up_to(message.ordinal)
 
     def _on_kept(self, message: wire.LeaseConfirmed, now: Instant) -> None:
         campaign = self._campaigns.get(message.nonce)
         basis = self._keepalives.basis(message.seq)
-        if campaign is not None and message.nonce in self._tenures and basis is not None:
+        if campaign is not None and message.nonce in self._connection.tenures and basis is not None:
             self.trust.confirmed()
             self._extend(campaign, message.seq, basis, now)
 
@@ -750,14 +790,14 @@ class SessionCore(Exchange):
                 case Do.ASK if self.is_ready:
                     self._send_acquire(campaign, now)
                 case Do.CANCEL if campaign.request:
-                    self._cancels.append((self._keepalives.last, name, nonce))
+                    self._connection.cancels.append((self._keepalives.last, name, nonce))
                     self._leave(campaign, is_final=True)
                 case Do.RELEASE:
                     self._release_at_node(name, nonce, now)
-                case Do.DROP if campaign.request or nonce in self._tenures:
+                case Do.DROP if campaign.request or nonce in self._connection.tenures:
                     self._leave(campaign, is_final=False)
                     self._keepalives.drop(nonce)
-                case Do.OVER if not self._is_vouching and nonce in self._tenures:
+                case Do.OVER if not self._connection.is_vouching and nonce in self._connection.tenures:
                     self._release_once(name, nonce)
                 case Do.WON:
                     self._record_grant(campaign)
@@ -790,46 +830,14 @@ class SessionCore(Exchange):
         if is_call and self._waits_for_release(campaign, campaign.name):
             return
         campaign.request = self._next_request()
-        self._asks[campaign.request] = campaign
+        self._connection.asks[campaign.request] = campaign
         self.outgoing.append(campaign.message(self._keepalives.number(now), self._priority, self._since_ms))
         if is_call:
             self.calls.wait(campaign, now)
 
     def _leave(self, campaign: Campaign, is_final: bool) -> None:
         if campaign.request:
-            self._asks.pop(campaign.request, None)
-            self._moving.discard(campaign.request)
+            self._connection.asks.pop(campaign.request, None)
+            self._connection.moving.discard(campaign.request)
             self.outgoing.append(wire.CancelRequest(campaign.request, is_final))
             campaign.request = 0
-
-    # --- the rest --------------------------------------------------------------------------------------------
-
-    def _on_hello(self, hello: wire.Hello, now: Instant) -> None:
-        if self.is_ready:
-            return
-        if text := self.why_unusable(hello):
-            self.close(text, now)
-            return
-        if self._known is not None and hello.era > self._known.era:
-            self._era_changed = now
-        self._known = remembered(hello, self._known)
-        self.hello = hello
-        self.is_ready = self.is_greeted = True
-        # An older node cannot say whether it reaches a majority.
-        self.calls.may_move = not self.is_pinned and hello.level >= wire.RESUME_LEVEL
-        self.events.append(Ready(hello))
-        can_wait = self._held if hello.level >= wire.RESUME_LEVEL else {}
-        if can_wait and (not self._resumes.is_repeating or self._resumes.renewed == 0):
-            self._resume(now)
-        self._to_move.extend(can_wait.values())
-        self._move_more(now)
-        for phase in (Phase.HELD, Phase.WANTED):
-            for nonce, campaign in self._campaigns.items():
-                if campaign.phase is phase and nonce not in can_wait:
-                    self._send_acquire(campaign, now)
-        for request in list(self._requests.values()):
-            self._send(request, now)
-        for watch in self._watches.values():
-            self._start_watch(watch, now)
-            watch.is_resumed = True
-        self._keep_alive(now)

@@ -1,7 +1,7 @@
 """The client's record of which leases the connected node is renewing. Keepalives extend only these leases.
 
 - The record changes only in response to messages from the node, even when the client itself releases a lease.
-- Each keepalive response contains a change counter (``ordinal``) and a checksum of the renewed leases (``mark``). The
+- Each keepalive response contains a change counter (``ordinal``) and a checksum of the renewed leases. The
   checksum must match the client's record as of that change. Otherwise, the client extends no leases and requests the
   full list from the node.
 - If the node renews a lease that is unknown to the client, the client disconnects, because it could never release that
@@ -14,7 +14,7 @@ from typing import Final
 
 from leaderlease.wire.session import lease_mark
 
-MARK_BYTES: Final = 8
+HASH_BYTES: Final = 8
 
 
 class Tenures:
@@ -22,9 +22,9 @@ class Tenures:
 
     def __init__(self) -> None:
         self._ordinals: dict[str, int] = {}
-        self._mark = 0
+        self._checksum = 0
         self._changes: deque[tuple[int, int]] = deque()
-        """The (change number, lease checksum) pairs for changes not yet reflected in a keepalive response."""
+        """The (change number, nonce hash) pairs for changes not yet reflected in a keepalive response."""
 
     def __contains__(self, nonce: str) -> bool:
         return nonce in self._ordinals
@@ -45,9 +45,9 @@ class Tenures:
             self._change(nonce, ordinal)
 
     def _change(self, nonce: str, ordinal: int) -> None:
-        mark = lease_mark(nonce)
-        self._mark ^= mark
-        self._changes.append((ordinal, mark))
+        change = lease_mark(nonce)
+        self._checksum ^= change
+        self._changes.append((ordinal, change))
 
     def up_to(self, ordinal: int) -> list[str]:
         """Return the nonces of the leases that the node is renewing, excluding leases added after ``ordinal``.
@@ -56,16 +56,16 @@ class Tenures:
         """
         return [nonce for nonce, number in self._ordinals.items() if number <= ordinal]
 
-    def agrees(self, ordinal: int, mark: int) -> bool:
-        """Return whether the node's checksum of renewed leases, ``mark``, matches the client's record.
+    def agrees(self, ordinal: int, checksum: int) -> bool:
+        """Return whether the node's checksum of renewed leases matches the client's record.
 
         The comparison is made as of change number ``ordinal``. The change history up to that point is discarded.
         """
         while self._changes and self._changes[0][0] <= ordinal:
             self._changes.popleft()
         for _, change in self._changes:
-            mark ^= change
-        return mark == self._mark
+            checksum ^= change
+        return checksum == self._checksum
 
     def correct(self, ordinal: int, listed: bytes) -> Collection[str] | None:
         """Reconcile the client's record with the node's list of renewed leases.
@@ -73,14 +73,14 @@ class Tenures:
         Returns: The nonces of the leases that the node did not renew, or None if the node renewed a lease that is
         unknown to the client.
         """
-        marks = {int.from_bytes(listed[at : at + MARK_BYTES]) for at in range(0, len(listed), MARK_BYTES)}
+        hashes = {int.from_bytes(listed[at : at + HASH_BYTES]) for at in range(0, len(listed), HASH_BYTES)}
         known = {lease_mark(nonce): nonce for nonce in self._ordinals}
-        if not marks <= known.keys() | {change for _, change in self._changes}:
+        if not hashes <= known.keys() | {change for _, change in self._changes}:
             return None
-        missing = [nonce for mark, nonce in known.items() if mark not in marks and self._ordinals[nonce] <= ordinal]
+        missing = [nonce for one, nonce in known.items() if one not in hashes and self._ordinals[nonce] <= ordinal]
         for nonce in missing:
             del self._ordinals[nonce]
-            self._mark ^= lease_mark(nonce)
+            self._checksum ^= lease_mark(nonce)
         return missing
 
     def forget(self, nonce: str) -> None:

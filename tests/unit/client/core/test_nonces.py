@@ -145,10 +145,10 @@ def test_each_campaign_sends_one_request_after_reconnect(world: World) -> None:
     _, asked = world.ask(is_waiting=True)
     world.hear(wire.Failed(asked.request, "unknown", "no answer"))
     world.cut()
-    assert world.core._asks == {}
+    assert world.core._connection.asks == {}
     assert len(of(world.connect(), wire.AcquireRequest)) == 1
     assert of(world.after(2_000), wire.AcquireRequest) == []
-    assert len(world.core._asks) == 1
+    assert len(world.core._connection.asks) == 1
 
 
 # --- refusals ----------------------------------------------------------------------------------------------------

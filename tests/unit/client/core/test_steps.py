@@ -320,4 +320,4 @@ def test_released_leases_do_not_accumulate_when_the_node_runs_an_older_version()
     (keepalive,) = world.after(PERIOD_MS)
     world.core.release(campaign, "", world.now)
     world.hear(wire.KeptAlive(keepalive.seq, 1))
-    assert ALICE.nonce not in world.core._tenures
+    assert ALICE.nonce not in world.core._connection.tenures

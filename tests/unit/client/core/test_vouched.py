@@ -100,15 +100,15 @@ def test_r6_client_does_not_extend_its_lease_if_the_node_reports_no_renewals(wor
 
 
 @pytest.mark.parametrize(
-    ("ordinal", "mark", "is_suspect"),
+    ("ordinal", "checksum", "is_suspect"),
     [(0, 7, True), (0, 0, False), (1, 7, False)],
     ids=["too many failures to list", "nothing to renew", "lease sets differ"],
 )
 def test_s11_client_suspects_a_node_only_if_the_keepalive_reply_shows_that_renewals_failed(
-    world: World, ordinal: int, mark: int, is_suspect: bool
+    world: World, ordinal: int, checksum: int, is_suspect: bool
 ) -> None:
     world.win("a")
-    world.hear(wire.KeptAlive(world.keepalive(1_000).seq, ordinal, (), mark))
+    world.hear(wire.KeptAlive(world.keepalive(1_000).seq, ordinal, (), checksum))
     assert (world.core.doubt_ms(world.now) == 0) is is_suspect
 
 
