@@ -35,7 +35,7 @@ class CheckWatchdog:
         self._argv = tuple(argv)
         self._worker = Worker("health")
         self._turn = asyncio.Lock()
-        self._link: socket.socket | None = None
+        self._socket: socket.socket | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._is_busy = False
         """True while waiting for the watchdog to report that it has started or that a check has finished."""
@@ -47,15 +47,15 @@ class CheckWatchdog:
             OSError: The command could not be started, or it timed out (``TimeoutError``).
         """
         async with self._turn:
-            if self._link is None:
+            if self._socket is None:
                 self._start()
                 await self._report(START_TIMEOUT_S)
             elif self._is_busy:
                 await self._report(timeout_s)
-            assert self._link is not None
+            assert self._socket is not None
             kill_ms = boot_ms() + timeout_s * 1000
             with contextlib.suppress(ConnectionError):  # _report() detects that the watchdog has exited.
-                self._link.send(f"start\0{kill_ms}\0{kill_ms}".encode())
+                self._socket.send(f"start\0{kill_ms}\0{kill_ms}".encode())
             self._is_busy = True
             match await self._report(timeout_s + KILL_TIMEOUT_S):
                 case ["failed", number]:
@@ -71,14 +71,14 @@ class CheckWatchdog:
         await self._worker.catch_up(KILL_TIMEOUT_S)
 
     def _start(self) -> None:
-        self._link, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._link.setblocking(False)
+        self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._socket.setblocking(False)
         self._is_busy = True
         self._worker.submit(lambda: self._spawn(theirs))
 
     def _spawn(self, theirs: socket.socket) -> None:
         self._reap()
-        # Without site packages, the watchdog takes little memory. A failure closes the link.
+        # Without site packages, the watchdog takes little memory. A failure closes the socket.
         words = [sys.executable, "-P", "-S", "-c", _PROGRAM, str(Path(__file__).parents[2]), *self._argv]
         with theirs, contextlib.suppress(OSError):
             self._process = subprocess.Popen(
@@ -94,21 +94,21 @@ class CheckWatchdog:
             self._process.wait()
 
     def _hang_up(self) -> None:
-        if self._link is not None:
-            self._link.close()
-            self._link = None
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
 
     async def _report(self, timeout_s: float) -> list[str]:
         """Wait for the running health check to finish, and return the fields of the watchdog's final message.
 
         Return ``["late"]`` instead if the watchdog had to kill the command.
         """
-        assert self._link is not None
+        assert self._socket is not None
         late: list[str] = []
         async with asyncio.timeout(timeout_s):
             while True:
                 try:
-                    data = await self._receive(self._link)
+                    data = await self._receive(self._socket)
                 except ConnectionResetError:
                     data = b""
                 if not data:
@@ -120,14 +120,14 @@ class CheckWatchdog:
                     return late or fields
                 late = fields
 
-    async def _receive(self, link: socket.socket) -> bytes:
+    async def _receive(self, sock: socket.socket) -> bytes:
         """Return the watchdog's next message. Unlike with ``sock_recv``, cancellation never loses a message."""
         loop = asyncio.get_running_loop()
         is_readable = asyncio.Event()
-        descriptor = link.fileno()
+        descriptor = sock.fileno()
         loop.add_reader(descriptor, is_readable.set)
         try:
             await is_readable.wait()
         finally:
             loop.remove_reader(descriptor)
-        return link.recv(MESSAGE_BYTES_MAX)
+        return sock.recv(MESSAGE_BYTES_MAX)

@@ -14,18 +14,19 @@ import asyncio
 import contextlib
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
 from leaderlease.client.lease import Lease
-from leaderlease.client.sdk import Client
+from leaderlease.client.sdk import Client, follow_members, unfollow_members, use_members
 from leaderlease.errors import LeaderLeaseError, NotHolder
 from leaderlease.run.messages import boot_ms
 from leaderlease.run.status_file import StatusFile
-from leaderlease.run.watchdog import WatchdogLink
-from leaderlease.wire.session.members import Endpoints, MemberEndpoint
+from leaderlease.run.watchdog import WatchdogProcess
+from leaderlease.wire.session.members import MemberEndpoint
 
 RELEASE_LIMIT_S: Final = 3.0
 """Timeout for the watchdog to connect to a node and release the lease. On timeout, the lease is left to expire."""
@@ -42,7 +43,7 @@ def why_not_released(duration_s: float | None, lock_delay_s: float | None) -> st
     return "it has a lock delay" if lock_delay_s else ""
 
 
-def leave_will(watchdog: WatchdogLink, client: Client, lease: Lease, hold_until_ms: float) -> None:
+def leave_will(watchdog: WatchdogProcess, client: Client, lease: Lease, hold_until_ms: float) -> None:
     """Send the watchdog the lease details that :class:`ReleaseOnDeath` needs.
 
     The details are sent again whenever the membership changes.
@@ -50,46 +51,43 @@ def leave_will(watchdog: WatchdogLink, client: Client, lease: Lease, hold_until_
     Args:
         hold_until_ms: The earliest time at which to release the lease, in CLOCK_BOOTTIME milliseconds.
     """
-    session = client._session
 
-    def send() -> None:
-        members = (msgspec.json.encode(member).decode() for member in session.routes.members)
+    def send(known: Sequence[MemberEndpoint]) -> None:
+        members = (msgspec.json.encode(member).decode() for member in known)
         watchdog.send("will", lease.name, lease.nonce, lease.duration, hold_until_ms, *members)
 
-    session.on_learned = send
-    send()
+    follow_members(client, send)
 
 
-def withdraw_will(watchdog: WatchdogLink, client: Client) -> None:
+def withdraw_will(watchdog: WatchdogProcess, client: Client) -> None:
     """Notify the watchdog that it no longer needs to release a lease if the wrapper dies."""
-    client._session.on_learned = lambda: None
+    unfollow_members(client)
     watchdog.send("will")
 
 
+@dataclass(eq=False)
 class ReleaseOnDeath:
     """The ``OnDeath`` callback that releases the lease from the watchdog process.
 
     The callback is created before the fork, so that connecting to a node is the only setup left when the wrapper dies.
 
-    Args:
+    Attributes:
         client: A client whose context manager has not been entered yet. Only the watchdog uses it.
         complain: Called with an error message if the release fails.
     """
 
-    def __init__(self, client: Client, status: StatusFile, complain: Callable[[str], None]) -> None:
-        self._client = client
-        self._status = status
-        self._complain = complain
+    client: Client
+    status: StatusFile
+    complain: Callable[[str], None]
 
     def __call__(self, will: list[str]) -> None:
         """Release the lease. ``will`` contains the lease details that the wrapper sent through ``leave_will``."""
         name, nonce, duration_s, hold_until_ms, *members = will
-        known = tuple(msgspec.json.decode(member, type=MemberEndpoint) for member in members)
-        self._client._session.routes.learn(Endpoints(known))
+        use_members(self.client, [msgspec.json.decode(member, type=MemberEndpoint) for member in members])
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(EXIT_LIMIT_S)
         try:
-            self._status.remove()
+            self.status.remove()
             hold_s = (float(hold_until_ms) - boot_ms()) / 1000
             if hold_s >= float(duration_s):
                 return
@@ -102,9 +100,9 @@ class ReleaseOnDeath:
             asyncio.run(self._release(name, nonce))
         except (LeaderLeaseError, OSError) as error:
             why = str(error) or f"timed out after {RELEASE_LIMIT_S:g} s"
-            self._complain(f"{name}: --release-on-death failed, so the lease may have to expire: {why}")
+            self.complain(f"{name}: --release-on-death failed, so the lease may have to expire: {why}")
 
     async def _release(self, name: str, nonce: str) -> None:
         with contextlib.suppress(NotHolder):
-            async with asyncio.timeout(RELEASE_LIMIT_S), self._client:
-                await self._client.release_for(name, nonce, timeout=RELEASE_LIMIT_S)
+            async with asyncio.timeout(RELEASE_LIMIT_S), self.client:
+                await self.client.release_for(name, nonce, timeout=RELEASE_LIMIT_S)

@@ -19,7 +19,7 @@ from leaderlease.wire.session import lease_mark
 
 VARIABLE: Final = "LEASE_MARKS"
 """The environment variable that gives CMD the nonce hashes of all enclosing wrappers, separated by spaces."""
-MARKS_MAX: Final = 64
+HASHES_MAX: Final = 64
 """Maximum number of nonce hashes in ``LEASE_MARKS``. The hashes of the outermost wrappers are dropped first."""
 ANCESTORS_MAX: Final = 256
 """Maximum number of ancestor processes to inspect."""
@@ -30,13 +30,13 @@ def default_identity(pid: int) -> str:
     return f"{socket.gethostname()}-{pid}"
 
 
-def _mark(nonce: str) -> str:
+def _hash(nonce: str) -> str:
     return f"{lease_mark(nonce):016x}"
 
 
-def marks_with(nonce: str) -> str:
+def hashes_with(nonce: str) -> str:
     """Return the inherited value of ``LEASE_MARKS`` with the hash of ``nonce`` appended."""
-    return " ".join([*os.environ.get(VARIABLE, "").split(), _mark(nonce)][-MARKS_MAX:])
+    return " ".join([*os.environ.get(VARIABLE, "").split(), _hash(nonce)][-HASHES_MAX:])
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,26 +44,26 @@ class OuterRuns:
     """The ``leaderlease run`` wrappers that enclose this process.
 
     Attributes:
-        marks: The nonce hashes in ``LEASE_MARKS``. The environments of ancestor processes are also read, because
+        hashes: The nonce hashes in ``LEASE_MARKS``. The environments of ancestor processes are also read, because
             ``sudo`` and ``env -i`` clear the variable.
         identities: The default identities of the enclosing wrappers, as a fallback if no process has preserved
             ``LEASE_MARKS``.
     """
 
-    marks: frozenset[str] = frozenset()
+    hashes: frozenset[str] = frozenset()
     identities: frozenset[str] = frozenset()
 
     def __bool__(self) -> bool:
-        return bool(self.marks or self.identities)
+        return bool(self.hashes or self.identities)
 
     def include(self, holder: Holder | None) -> bool:
         """Return whether the lease holder is a ``leaderlease run`` process that encloses this process."""
-        return holder is not None and (_mark(holder.nonce) in self.marks or holder.name in self.identities)
+        return holder is not None and (_hash(holder.nonce) in self.hashes or holder.name in self.identities)
 
 
 def find_outer_runs() -> OuterRuns:
     """Return the enclosing ``leaderlease run`` processes that the current user has permission to inspect."""
-    marks = set(os.environ.get(VARIABLE, "").split())
+    hashes = set(os.environ.get(VARIABLE, "").split())
     identities = set()
     for pid, name, parent in _ancestors():
         if name == processes.WATCHDOG_NAME:
@@ -71,8 +71,8 @@ def find_outer_runs() -> OuterRuns:
         with contextlib.suppress(OSError):
             for entry in (processes.PROC / f"{pid}/environ").read_text(errors="replace").split("\0"):
                 if entry.startswith(f"{VARIABLE}="):
-                    marks.update(entry.partition("=")[2].split())
-    return OuterRuns(frozenset(marks), frozenset(identities))
+                    hashes.update(entry.partition("=")[2].split())
+    return OuterRuns(frozenset(hashes), frozenset(identities))
 
 
 def _ancestors() -> Iterator[tuple[int, str, int]]:

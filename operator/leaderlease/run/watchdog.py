@@ -82,7 +82,7 @@ class _TimerSpec(ctypes.Structure):
     _fields_ = (("interval", _TimeSpec), ("value", _TimeSpec))
 
 
-class WatchdogLink:
+class WatchdogProcess:
     """The wrapper's end of the connection to the watchdog. Messages in both directions are lists of text fields.
 
     The wrapper sends ``start soft hard K=V...``, ``deadline soft hard``, ``stop hard``, ``signal n`` and ``will
@@ -158,7 +158,7 @@ class WatchdogLink:
             os.kill(self.pid, number)
 
 
-def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> WatchdogLink:
+def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> WatchdogProcess:
     """Fork the watchdog process. Call this early, while memory use is low and there are no other threads or children.
 
     Args:
@@ -195,15 +195,15 @@ def fork_watchdog(argv: Sequence[str], on_death: OnDeath | None = None) -> Watch
             os._exit(code)
     theirs.close()
     mine.setblocking(False)
-    return WatchdogLink(mine, pid)
+    return WatchdogProcess(mine, pid)
 
 
 def serve_checks(argv: Sequence[str]) -> None:
     """Run the watchdog for a sidecar's health checks. Standard input is the socket connected to the sidecar."""
-    link = socket.socket(fileno=os.dup(0))
+    sock = socket.socket(fileno=os.dup(0))
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    watchdog = _Watchdog(link, argv)
-    link.send(b"ready")
+    watchdog = _Watchdog(sock, argv)
+    sock.send(b"ready")
     watchdog.serve()
 
 
@@ -221,8 +221,8 @@ def _has_reaped_all() -> bool:
 
 
 class _Watchdog:
-    def __init__(self, link: socket.socket, argv: Sequence[str]) -> None:
-        self._link = link
+    def __init__(self, sock: socket.socket, argv: Sequence[str]) -> None:
+        self._socket = sock
         self._argv = list(argv)
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._pid = os.getpid()
@@ -250,7 +250,7 @@ class _Watchdog:
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
         self._timer = self._libc.timerfd_create(time.CLOCK_BOOTTIME, _TFD_CLOEXEC)
         self._poll = select.poll()
-        for fd in (self._link.fileno(), self._woken, self._timer):
+        for fd in (self._socket.fileno(), self._woken, self._timer):
             self._poll.register(fd, select.POLLIN)
 
     def serve(self) -> list[str]:
@@ -277,7 +277,7 @@ class _Watchdog:
                 os.read(self._woken, 4096)
         if self._child:
             self._reap_children()
-        if self._link.fileno() in ready:
+        if self._socket.fileno() in ready:
             message = self._receive()
             if not message:
                 return False
@@ -287,7 +287,7 @@ class _Watchdog:
 
     def _receive(self) -> list[str]:
         try:
-            data = self._link.recv(MESSAGE_BYTES_MAX)
+            data = self._socket.recv(MESSAGE_BYTES_MAX)
         except ConnectionResetError:
             return []
         return data.decode(errors="surrogateescape").split("\0") if data else []
@@ -295,7 +295,7 @@ class _Watchdog:
     def _send_message(self, *fields: object) -> None:
         # A wrapper that has just ended is noticed at the next receive.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-            self._link.send("\0".join(map(str, fields)).encode())
+            self._socket.send("\0".join(map(str, fields)).encode())
 
     def _handle_message(self, message: list[str]) -> None:
         match message:

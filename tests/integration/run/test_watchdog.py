@@ -10,7 +10,7 @@ import pytest
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.run import wrapper as command
-from leaderlease.run.watchdog import WatchdogLink
+from leaderlease.run.watchdog import WatchdogProcess
 from leaderlease.run.wrapper import RunConfig, Wrapper
 
 STARTS_LATE = """
@@ -18,11 +18,11 @@ import signal, sys
 from leaderlease.run.watchdog import fork_watchdog
 from leaderlease.run.messages import boot_ms
 signal.signal(signal.SIGTERM, signal.SIG_IGN)  # CMD would inherit that, and could not be ended before it has run
-link = fork_watchdog(sys.argv[1:])
-link.socket.setblocking(True)
-link.send("start", boot_ms() - 1, boot_ms() + 60_000)
-print(link.receive(), link.receive())
-link.close()
+watchdog = fork_watchdog(sys.argv[1:])
+watchdog.socket.setblocking(True)
+watchdog.send("start", boot_ms() - 1, boot_ms() + 60_000)
+print(watchdog.receive(), watchdog.receive())
+watchdog.close()
 """
 WATCHDOG_DIES_FIRST = """
 import os, socket, sys, time
@@ -77,6 +77,6 @@ def test_deadline_is_not_extended_if_the_wrapper_is_paused_while_computing_it(mo
 
     monkeypatch.setattr(command, "boot_ms", lambda: now_ms)
     wrapper = Wrapper(
-        lambda: cast(Client, None), cast(WatchdogLink, None), RunConfig(("true",), "shop/billing", "alice")
+        lambda: cast(Client, None), cast(WatchdogProcess, None), RunConfig(("true",), "shop/billing", "alice")
     )
     assert wrapper._write_deadline(cast(Lease, Paused())) == end_ms

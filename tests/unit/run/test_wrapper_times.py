@@ -21,7 +21,7 @@ import leaderlease
 from leaderlease.errors import LeaseLost, LeaseRefused, OutcomeUnknown
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.run import status_file, wrapper
-from leaderlease.run.watchdog import WatchdogLink
+from leaderlease.run.watchdog import WatchdogProcess
 from leaderlease.run.wrapper import CommandNotFound, NotElected, RunConfig, WatchdogGone, Wrapper
 from leaderlease.wire import session as wire
 from leaderlease.wire.session import lease_mark
@@ -37,7 +37,7 @@ END_MS = START_S * 1000 + validity_ms(3_000)
 near = partial(pytest.approx, abs=0.1)
 
 
-class Run(WatchdogLink):
+class Run(WatchdogProcess):
     """A test harness that runs a wrapper, acts as its watchdog, and records the wrapper's actions.
 
     Attributes:
@@ -122,8 +122,8 @@ async def test_h32_wrapper_schedules_sigterm_and_sigkill_ahead_of_lease_expiry(
     variables = (f"LEASE_NAME={NAME}", "LEASE_TERM=1", f"LEASE_DEADLINE={int(end_ms)}")
     holder = run.quorum.lease(NAME).holder
     assert holder is not None
-    marks = f"LEASE_MARKS={lease_mark(holder.nonce):016x}"
-    assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables, marks)]
+    hashes = f"LEASE_MARKS={lease_mark(holder.nonce):016x}"
+    assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables, hashes)]
 
 
 async def test_each_renewal_updates_watchdog_and_status_file_once(run: Run, tmp_path: Path) -> None:
