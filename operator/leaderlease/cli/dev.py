@@ -16,7 +16,7 @@ from rich.console import Console
 from rich.text import Text
 
 from leaderlease.background.streams import queue_stderr, queue_stdout
-from leaderlease.cli.dev_board import Board
+from leaderlease.cli.dev_board import show_board
 from leaderlease.cli.output import NOTHING, Stream, clock_time, output_option
 from leaderlease.cli.terminal import PLAIN_WIDTH, Output
 from leaderlease.client.sdk import Client
@@ -24,7 +24,7 @@ from leaderlease.client.transport.endpoints import ENDPOINTS_VARIABLE
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.foreground import Stopped, run_until_stopped
 from leaderlease.local.quorum import PORT_FIRST, LocalQuorum, remembered_quorum
-from leaderlease.local.supervisor import Supervisor
+from leaderlease.local.supervisor import supervise
 from leaderlease.node.config import size_warnings
 from leaderlease.parsing.values import printable_line
 from leaderlease.paxos.membership import MEMBERS_MAX
@@ -137,9 +137,9 @@ class Dev:
                 # The answer arrives after the watch has started, so every later change is shown.
                 await asyncio.create_task(client.status())
                 self._introduce(is_kept)
-                tasks.append(asyncio.create_task(Supervisor(self._quorum, self._print_notice).run()))
+                tasks.append(asyncio.create_task(supervise(self._quorum, self._print_notice)))
                 if self._is_for_people and self._console.is_terminal:
-                    tasks.append(asyncio.create_task(Board(self._console, self._quorum).run()))
+                    tasks.append(asyncio.create_task(show_board(self._console, self._quorum)))
                 await asyncio.gather(*tasks)
             finally:
                 for task in tasks:

@@ -35,35 +35,25 @@ OTHER_LINES: Final = 12
 ROWS_MIN: Final = 5
 
 
-class Board:
-    """Redraws the lease table until cancelled. Other output to ``console`` appears above the table."""
+async def show_board(console: Console, quorum: LocalQuorum) -> None:
+    """Poll every node and redraw the lease table, until cancelled. Other output to ``console`` appears above it."""
+    async with contextlib.AsyncExitStack() as stack:
+        clients = []
+        for node in quorum.nodes:
+            client = NodeClient(node.endpoint, name="dev", wait=CONNECT_WAIT_S, timeout=ANSWER_TIMEOUT_S)
+            clients.append(await stack.enter_async_context(client))
+        live = stack.enter_context(Live(console=console, transient=True, auto_refresh=False))
+        while True:
+            began_s = time.monotonic()
+            leases = merge(await asyncio.gather(*map(_read, clients)))
+            took_s = time.monotonic() - began_s
+            live.update(_draw(console, quorum, leases), refresh=True)
+            await asyncio.sleep(max(PERIOD_S, LOAD_SHARE * took_s))
 
-    def __init__(self, console: Console, quorum: LocalQuorum) -> None:
-        self._console = console
-        self._quorum = quorum
 
-    async def run(self) -> None:
-        """Poll every node for its leases and redraw the table, until cancelled."""
-        async with contextlib.AsyncExitStack() as stack:
-            clients = []
-            for node in self._quorum.nodes:
-                client = NodeClient(node.endpoint, name="dev", wait=CONNECT_WAIT_S, timeout=ANSWER_TIMEOUT_S)
-                clients.append(await stack.enter_async_context(client))
-            live = stack.enter_context(Live(console=self._console, transient=True, auto_refresh=False))
-            while True:
-                began_s = time.monotonic()
-                leases = merge(await asyncio.gather(*map(_read, clients)))
-                took_s = time.monotonic() - began_s
-                live.update(self._draw(leases), refresh=True)
-                await asyncio.sleep(max(PERIOD_S, LOAD_SHARE * took_s))
-
-    def _draw(self, leases: list[LeaseInfo]) -> Group:
-        return Group(
-            "", self._nodes(), table_of(leases, max(ROWS_MIN, self._console.height - OTHER_LINES), self._console.width)
-        )
-
-    def _nodes(self) -> Text:
-        return Text("   ").join(_node(node) for node in self._quorum.nodes)
+def _draw(console: Console, quorum: LocalQuorum, leases: list[LeaseInfo]) -> Group:
+    nodes = Text("   ").join(_node(node) for node in quorum.nodes)
+    return Group("", nodes, table_of(leases, max(ROWS_MIN, console.height - OTHER_LINES), console.width))
 
 
 async def _read(client: Client) -> list[LeaseInfo]:

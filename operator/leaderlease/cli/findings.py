@@ -14,7 +14,6 @@ from leaderlease.errors import ConfigError, ConnectionFailed
 from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.node.lifecycle.reasons import recover_command
 from leaderlease.node.lifecycle.report import lost_majority
-from leaderlease.paxos.membership import ERA_BITS
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
@@ -112,7 +111,7 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
 
     Raises:
         ConfigError: The nodes belong to another cluster.
-        ConnectionFailed: No reachable node reported an era. The message explains how to find the era manually.
+        ConnectionFailed: No reachable node reported an era.
     """
     relatives = _nodes_of_any_era(cluster, nodes)
     latest = max(map(_mark, relatives), default=NO_ERA)
@@ -125,11 +124,8 @@ def next_era(cluster: str, nodes: Sequence[Seen]) -> int:
         why = "; ".join(f"{node.endpoint}: {'it reports no era' if node.standing else node.failure}" for node in nodes)
         raise ConnectionFailed(
             f"could not determine the era (recovery count) of cluster {cluster} from any node ({why}). Start a node "
-            "that still has its data and retry. If that is not possible, start all nodes with --bootstrap and an --era "
-            "higher than the last era. To find the last era, run `leaderlease node inspect DIR` on every data "
-            "directory and take the highest 'mark' value. Alternatively, divide the highest term that your "
-            f"applications have seen by {1 << ERA_BITS} and round down. If in doubt, choose a higher --era, because a "
-            "value that is too low causes terms to be reused (see `leaderlease help disks`)"
+            "that still has its data and retry. If none starts, `leaderlease node inspect DIR` can read the disks: see "
+            "'Find the era' in `leaderlease help disks`"
         )
     return latest + 1
 

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.cli.connection import Connection
-from leaderlease.cli.survey import ask_standings
+from leaderlease.cli.survey import ask_standings, stop_asking
 from leaderlease.client.queries import read_details
 from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.explanation import Leader, Term
@@ -91,9 +91,7 @@ async def _ask_all(connection: Connection, name: str) -> list[_Answer]:
                 await asyncio.wait(tasks, timeout=STRAGGLERS_S)
                 break
     finally:
-        for task in tasks:
-            task.cancel()
-        results = await asyncio.gather(*tasks, return_exceptions=True)
+        results = await stop_asking(tasks)
     return [
         result if isinstance(result, _Answer) else _Answer(endpoint, failure="no answer in time")
         for endpoint, result in zip(connection.endpoints, results, strict=True)

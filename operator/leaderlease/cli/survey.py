@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -50,9 +51,14 @@ async def survey(connection: Connection) -> list[Seen]:
             for one, standing in zip(answers, standings, strict=True)
         ]
     finally:
-        for standing in standings:
-            standing.cancel()
-        await asyncio.gather(*standings, return_exceptions=True)
+        await stop_asking(standings)
+
+
+async def stop_asking(questions: Sequence[asyncio.Task[object]]) -> list[object]:
+    """Cancel the questions that nodes have not answered yet, and return the result or the exception of each one."""
+    for question in questions:
+        question.cancel()
+    return await asyncio.gather(*questions, return_exceptions=True)
 
 
 async def ask_standings(connection: Connection, timeout_s: float) -> list[Standing | None]:

@@ -20,7 +20,7 @@ from leaderlease.plugin.advice import Adviser
 from leaderlease.plugin.connection import ForwardedConnection
 from leaderlease.plugin.forward import Forward
 from leaderlease.plugin.kubectl import Forbidden, Kubectl, KubectlError, Unavailable
-from leaderlease.plugin.quorums import Access, Quorum, read_quorum
+from leaderlease.plugin.quorums import Access, LeaderQuorum, read_quorum
 from leaderlease.plugin.trust import TOKEN_DURATION, account_name, check_token, is_node_pod
 
 TIMEOUT_S: Final = 5.0
@@ -122,7 +122,7 @@ class Token:
                 warned = str(error)
 
 
-async def _find_pods(kubectl: Kubectl, quorum: Quorum) -> list[str]:
+async def _find_pods(kubectl: Kubectl, quorum: LeaderQuorum) -> list[str]:
     """Return the names of the nodes' pods, including those of members whose pod is being recreated.
 
     Raises:
@@ -156,7 +156,7 @@ async def _open_forwards(connection: ForwardedConnection, stack: contextlib.Asyn
     return time.monotonic() - began_s
 
 
-def _tls_context(quorum: Quorum) -> ssl.SSLContext | None:
+def _tls_context(quorum: LeaderQuorum) -> ssl.SSLContext | None:
     if not quorum.access.ca:
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

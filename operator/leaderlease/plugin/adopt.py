@@ -11,7 +11,7 @@ from leaderlease.controller.kube.resource import Json, pod_of
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.values import printable_line, refuse
-from leaderlease.plugin.adoption import Adoption, Found, NotAdoptable, plan_adoption
+from leaderlease.plugin.adoption import Adoption, NotAdoptable, WorkloadFacts, plan_adoption
 from leaderlease.plugin.advice import Adviser
 from leaderlease.plugin.kubectl import Forbidden, Kubectl
 from leaderlease.plugin.quorums import DEFAULT, LEASES, QUORUMS, choose_quorum
@@ -54,7 +54,7 @@ async def adopt_workload(settings: Settings, workload: str) -> tuple[Json, str]:
     return adoption.leader_lease, comments(found, adoption, settings, access)
 
 
-async def _read(kubectl: Kubectl, workload: Json) -> Found:
+async def _read(kubectl: Kubectl, workload: Json) -> WorkloadFacts:
     namespace = workload["metadata"]["namespace"]
 
     async def listed(resource: str, where: str = f"--namespace={namespace}") -> list[Json]:
@@ -75,7 +75,7 @@ async def _read(kubectl: Kubectl, workload: Json) -> Found:
         # For a table, the API server sends neither spec nor status.
         table = await kubectl.run("get", "--all-namespaces", "--no-headers", "pods")
         all_pods = {(cells[0], cells[1]) for row in table.decode().splitlines() if len(cells := row.split()) > 1}
-    return Found(
+    return WorkloadFacts(
         workload=workload,
         pods=[pod_of(one) for one in await listed("pods")],
         leader_leases=await listed(LEASES),
@@ -94,7 +94,7 @@ def manifest(body: Json) -> str:
     return "\n".join(lines)
 
 
-def comments(found: Found, adoption: Adoption, settings: Settings, access: Json) -> str:
+def comments(found: WorkloadFacts, adoption: Adoption, settings: Settings, access: Json) -> str:
     """Return the finding and the numbered steps. ``access`` is ``status.access`` of the quorum, or empty."""
     lines = [
         f"{found.target} holds the Lease {adoption.leader_lease['spec']['replaces']} as {json.dumps(adoption.holder)}.",
@@ -108,7 +108,7 @@ def comments(found: Found, adoption: Adoption, settings: Settings, access: Json)
     return "\n".join(f"# {printable_line(line)}".rstrip() for line in lines)
 
 
-def _steps(found: Found, adoption: Adoption, settings: Settings, access: Json) -> Iterator[tuple[str, ...]]:
+def _steps(found: WorkloadFacts, adoption: Adoption, settings: Settings, access: Json) -> Iterator[tuple[str, ...]]:
     """Yield the text of each step, followed by its commands."""
 
     def kubectl(*words: str) -> str:
@@ -135,7 +135,7 @@ def _steps(found: Found, adoption: Adoption, settings: Settings, access: Json) -
     )
     yield (
         "Add the label and the annotation to the pod template. If Helm or Git manages it, add them there:",
-        kubectl("patch", found.target, "-p", json.dumps({"spec": {"template": {"metadata": adoption.marks}}})),
+        kubectl("patch", found.target, "-p", json.dumps({"spec": {"template": {"metadata": adoption.patch}}})),
     )
     strategy = found.workload["spec"].get("updateStrategy", {})
     if found.workload["spec"].get("paused"):

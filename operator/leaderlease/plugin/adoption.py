@@ -57,7 +57,7 @@ class NotAdoptable(LeaderLeaseError):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Found:
+class WorkloadFacts:
     """A Deployment, StatefulSet or DaemonSet, and what the user may read around it.
 
     Attributes:
@@ -92,17 +92,17 @@ class Adoption:
 
     Attributes:
         holder: The identity that holds the Lease now.
-        marks: The label and the annotation for the pod template.
+        patch: The label and the annotation for the pod template.
         notes: What the user should check first.
     """
 
     leader_lease: Json
     holder: str
-    marks: Json
+    patch: Json
     notes: list[str]
 
 
-def plan_adoption(found: Found, quorum: str) -> Adoption:
+def plan_adoption(found: WorkloadFacts, quorum: str) -> Adoption:
     """Return what moves the workload. A new LeaderLease gets ``quorum``.
 
     Raises:
@@ -113,29 +113,29 @@ def plan_adoption(found: Found, quorum: str) -> Adoption:
     body = _leader_lease(found, lease, quorum)
     if body["spec"]["quorum"] != quorum:
         notes.append(f"the existing LeaderLease keeps its quorum {body['spec']['quorum']}, which cannot be changed")
-    marks = {"labels": {LABEL_INJECT: body["metadata"]["name"]}, "annotations": {ANNOTATION_ENDPOINT: _key(lease)}}
+    patch = {"labels": {LABEL_INJECT: body["metadata"]["name"]}, "annotations": {ANNOTATION_ENDPOINT: _key(lease)}}
     # With the strategy Recreate, the webhook's refusal would come after the old leader has stopped.
-    pod = _marked_pod(found, marks)
+    pod = _patched_pod(found, patch)
     try:
         asked = read_parameters(pod)
         inject(pod, Injection(image="any", endpoints=("any",), is_before_admission=True), asked)
     except ConfigError as error:
         raise NotAdoptable(f"the webhook would refuse its pods: {error}") from None
     notes += asked.warnings
-    return Adoption(leader_lease=body, holder=lease["spec"]["holderIdentity"], marks=marks, notes=notes)
+    return Adoption(leader_lease=body, holder=lease["spec"]["holderIdentity"], patch=patch, notes=notes)
 
 
 def _key(body: Json) -> str:
     return f"{body['metadata']['namespace']}/{body['metadata']['name']}"
 
 
-def _marked_pod(found: Found, marks: Json) -> Json:
+def _patched_pod(found: WorkloadFacts, patch: Json) -> Json:
     template = found.workload["spec"]["template"]
     metadata = template["metadata"]
-    return {**template, "metadata": metadata | {part: metadata.get(part, {}) | marks[part] for part in marks}}
+    return {**template, "metadata": metadata | {part: metadata.get(part, {}) | patch[part] for part in patch}}
 
 
-def _check_template(found: Found) -> None:
+def _check_template(found: WorkloadFacts) -> None:
     metadata = found.workload["spec"]["template"]["metadata"]
     names = lease_names(metadata)
     serves = metadata.get("annotations", {}).get(ANNOTATION_ENDPOINT)
@@ -145,13 +145,13 @@ def _check_template(found: Found) -> None:
                 f"it is already adopted, with an endpoint for the Lease {serves}; "
                 f"`leaderlease why {_key(body)}` shows who leads"
             )
-    if why := _NO_ENDPOINT.get(sidecar_state(_marked_pod(found, {"labels": {LABEL_INJECT: "any"}}))):
+    if why := _NO_ENDPOINT.get(sidecar_state(_patched_pod(found, {"labels": {LABEL_INJECT: "any"}}))):
         raise NotAdoptable(why)
     if names and not serves:
         raise NotAdoptable(_HAS_SIDECAR)
 
 
-def _held_lease(found: Found) -> tuple[Json, list[str]]:
+def _held_lease(found: WorkloadFacts) -> tuple[Json, list[str]]:
     """Return the only Lease that the workload holds, and notes about Leases that were left out."""
     selector = msgspec.convert(found.workload["spec"]["selector"], Selector)
     selected = (pod for pod in found.pods if selector.matches(pod.labels) and not pod.is_over)
@@ -196,7 +196,7 @@ def _holders(lease: Json, pods: set[tuple[str, str]]) -> set[tuple[str, str]]:
     return {pod for pod, rank in ranks.items() if rank == max(ranks.values())}
 
 
-def _leader_lease(found: Found, lease: Json, quorum: str) -> Json:
+def _leader_lease(found: WorkloadFacts, lease: Json, quorum: str) -> Json:
     """Return the manifest of the LeaderLease that replaces a Lease."""
     asked_s = lease["spec"].get("leaseDurationSeconds", 0)
     least_s = least_duration_s(asked_s, RHO_PPM_DEFAULT) if asked_s else None
@@ -214,7 +214,7 @@ def _leader_lease(found: Found, lease: Json, quorum: str) -> Json:
     return {"apiVersion": API_VERSION, "kind": LEADER_LEASE.name, "metadata": metadata, "spec": spec}
 
 
-def _free_name(found: Found, lease: str) -> str:
+def _free_name(found: WorkloadFacts, lease: str) -> str:
     """Return the workload's name, with a digest of the Lease if a LeaderLease cannot have that name."""
     name: str = found.workload["metadata"]["name"]
     # As the value of the label, "false" turns injection off. The operator may share the namespace.

@@ -1,8 +1,8 @@
 """Starts child processes that never outlive this process, not even if it is killed.
 
-A killed process cannot clean up, and only Linux can tie a child to its parent. So a small guard process gets the IDs of
-the running children through a pipe, and kills them when that pipe closes. The children stay in this process group,
-because a credential plugin of kubectl may ask questions on the terminal.
+A killed process cannot clean up, and only Linux can tie a child to its parent (``PR_SET_PDEATHSIG``). So a small reaper
+process gets the IDs of the running children through a pipe, and kills them when that pipe closes. The children stay in
+this process group, because a credential plugin of kubectl may ask questions on the terminal.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ EXIT_TIMEOUT_S: Final = 1.0
 """How long to wait for the pipes of a killed child. A process that the child started can keep them open."""
 KILL: Final = int(getattr(signal, "SIGKILL", signal.SIGTERM))
 """Windows has no SIGKILL, and ends a process at once for SIGTERM."""
-_GUARD: Final = f"""
+_REAPER: Final = f"""
 import os, signal, sys
 signal.signal(signal.SIGINT, signal.SIG_IGN)
 running = set()
@@ -32,7 +32,7 @@ for pid in running:
     except OSError:
         pass
 """
-"""The guard's program. It reads each process ID twice: when the child starts, and when it has ended."""
+"""The reaper's program. It reads each process ID twice: when the child starts, and when it has ended."""
 
 
 @contextlib.asynccontextmanager
@@ -42,9 +42,9 @@ async def child(*command: str) -> AsyncIterator[asyncio.subprocess.Process]:
     Raises:
         OSError: The program could not be started.
     """
-    guard = _guard()
+    reaper = _reaper()
     process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    _tell(guard, process.pid)
+    _tell(reaper, process.pid)
     try:
         yield process
     finally:
@@ -52,28 +52,28 @@ async def child(*command: str) -> AsyncIterator[asyncio.subprocess.Process]:
             # ``process.kill`` would reap a child that has just ended, and asyncio would warn about that.
             with contextlib.suppress(OSError):
                 os.kill(process.pid, KILL)
-        _tell(guard, process.pid)
+        _tell(reaper, process.pid)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(EXIT_TIMEOUT_S):
                 await process.wait()
 
 
 @functools.cache
-def _guard() -> "subprocess.Popen[bytes]":
-    guard = subprocess.Popen(
-        [sys.executable, "-I", "-S", "-c", _GUARD],
+def _reaper() -> "subprocess.Popen[bytes]":
+    reaper = subprocess.Popen(
+        [sys.executable, "-I", "-S", "-c", _REAPER],
         bufsize=0,
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
-    atexit.register(guard.communicate)
-    return guard
+    atexit.register(reaper.communicate)
+    return reaper
 
 
-def _tell(guard: "subprocess.Popen[bytes]", pid: int) -> None:
-    assert guard.stdin is not None
-    # If somebody has killed the guard, this process still ends its children itself.
+def _tell(reaper: "subprocess.Popen[bytes]", pid: int) -> None:
+    assert reaper.stdin is not None
+    # If somebody has killed the reaper, this process still ends its children itself.
     with contextlib.suppress(OSError):
-        guard.stdin.write(b"%d\n" % pid)
+        reaper.stdin.write(b"%d\n" % pid)

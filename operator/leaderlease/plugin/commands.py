@@ -15,7 +15,6 @@ from leaderlease.cli import quorum as cli_quorum
 from leaderlease.cli import status as cli_status
 from leaderlease.cli import ui as cli_ui
 from leaderlease.cli import why as cli_why
-from leaderlease.cli.confirm_locks import confirm_locks as cli_confirm_locks
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.output import show
 from leaderlease.diagnosis.explanation import Explanation
@@ -280,6 +279,6 @@ _offer(cli_quorum.members)
 _offer(cli_quorum.quorum_status)
 _offer(cli_quorum.replace, "name", "dry_run", is_administrator=True)
 _offer(cli_quorum.compact, "above", "dry_run", is_administrator=True)
-_offer(cli_confirm_locks, "era", is_administrator=True)
+_offer(cli_quorum.confirm_locks, "era", is_administrator=True)
 for _name, _text in LEFT_TO_THE_OPERATOR.items():
     _decline(_name, _text)

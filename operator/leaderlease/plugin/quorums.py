@@ -31,7 +31,7 @@ class Access(msgspec.Struct, frozen=True, rename="camel"):
     administrator: Account = ""
 
 
-class Quorum(msgspec.Struct, frozen=True):
+class LeaderQuorum(msgspec.Struct, frozen=True):
     """A quorum that can be reached through forwarded ports. ``size`` is its last known number of members."""
 
     name: str
@@ -39,7 +39,7 @@ class Quorum(msgspec.Struct, frozen=True):
     access: Access
 
 
-async def read_quorum(kubectl: Kubectl, name: str) -> Quorum:
+async def read_quorum(kubectl: Kubectl, name: str) -> LeaderQuorum:
     """Read a LeaderQuorum.
 
     Raises:
@@ -51,7 +51,7 @@ async def read_quorum(kubectl: Kubectl, name: str) -> Quorum:
         raise Unavailable(f"there is no LeaderQuorum {name}; `kubectl get leaderquorums` lists them") from None
 
 
-def quorum_of(body: dict[str, Any]) -> Quorum:
+def quorum_of(body: dict[str, Any]) -> LeaderQuorum:
     """Return the quorum that a LeaderQuorum describes.
 
     Raises:
@@ -60,7 +60,7 @@ def quorum_of(body: dict[str, Any]) -> Quorum:
     name = body["metadata"]["name"]
     status = body.get("status") or {}
     try:
-        return Quorum(name, status.get("total", 0), msgspec.convert(status.get("access"), Access))
+        return LeaderQuorum(name, status.get("total", 0), msgspec.convert(status.get("access"), Access))
     except msgspec.ValidationError:
         raise Unavailable(
             f"the LeaderQuorum {name} does not say how to reach its nodes (status.access): they are external, or the "

@@ -16,7 +16,7 @@ import msgspec
 
 from leaderlease.parsing.values import printable_line
 from leaderlease.plugin.kubectl import Kubectl, KubectlError, Unavailable
-from leaderlease.plugin.quorums import Access, Quorum
+from leaderlease.plugin.quorums import Access, LeaderQuorum
 
 AUDIENCE_DEFAULT: Final = "leaderlease"
 """The chart's audience. It is not compared with those of the API server, which would cost each command a token."""
@@ -38,7 +38,7 @@ def is_node_pod(access: Access, name: str) -> bool:
     return re.fullmatch(rf"{re.escape(access.stateful_set)}-[0-9]+", name) is not None
 
 
-async def check_token(kubectl: Kubectl, quorum: Quorum, account: str) -> None:
+async def check_token(kubectl: Kubectl, quorum: LeaderQuorum, account: str) -> None:
     """Check that a token of ``account`` may be sent to the nodes of a quorum.
 
     Raises:
@@ -68,7 +68,7 @@ async def _api_audiences(kubectl: Kubectl, namespace: str, account: str) -> list
         raise KubectlError("`kubectl create token` did not print a token; check which kubectl is in PATH") from None
 
 
-def _refusal(quorum: Quorum, field: str, value: str, allowed: str) -> Unavailable:
+def _refusal(quorum: LeaderQuorum, field: str, value: str, allowed: str) -> Unavailable:
     return Unavailable(
         printable_line(
             f"status.access.{field} of the LeaderQuorum {quorum.name} is {value!r}, but {allowed}. The plugin has sent "

@@ -147,7 +147,7 @@ def test_next_recovery_counter_can_be_computed_when_a_node_runs_an_older_version
 
 @pytest.mark.parametrize("nodes", [[SILENT], [SILENT, waiter("B", era=1)]], ids=["silent", "blank"])
 def test_next_recovery_counter_cannot_be_computed_if_no_node_reports_the_current_value(nodes: list[Seen]) -> None:
-    with raises(ConnectionFailed, "connection refused", "node inspect", str(1 << 40)):
+    with raises(ConnectionFailed, "connection refused", "node inspect", "'Find the era' in `leaderlease help disks`"):
         next_era(ORIGIN, nodes)
 
 

@@ -8,7 +8,7 @@ import yaml
 
 from leaderlease.controller.kube.resource import Pod, pod_of
 from leaderlease.plugin.adopt import comments, manifest
-from leaderlease.plugin.adoption import Found, NotAdoptable, plan_adoption
+from leaderlease.plugin.adoption import NotAdoptable, WorkloadFacts, plan_adoption
 from leaderlease.plugin.settings import Settings
 from support.adoption import LABELS, commands_in, lease, workload
 from support.refusals import raises
@@ -25,12 +25,12 @@ def pod(name: str, owner: str = "") -> Pod:
     return pod_of({"metadata": metadata})
 
 
-def found(*leases: Any, **changes: Any) -> Found:
+def found(*leases: Any, **changes: Any) -> WorkloadFacts:
     usual = {"workload": workload(), "pods": [pod("x-1")], "leader_leases": [], "all_pods": set(), "searched": ()}
-    return Found(**usual | changes, leases=list(leases or [lease()]), now_ms=NOW_MS)
+    return WorkloadFacts(**usual | changes, leases=list(leases or [lease()]), now_ms=NOW_MS)
 
 
-def planned(seen: Found) -> Any:
+def planned(seen: WorkloadFacts) -> Any:
     return plan_adoption(seen, "default").leader_lease
 
 
@@ -87,7 +87,7 @@ def test_lease_that_may_not_be_held_by_the_workload_is_skipped(other: Any, chang
         (found(workload=labelled("shop/lock"), leader_leases=[declared("x", replaces="shop/lock")]), "why shop/x"),
     ],
 )
-def test_refusal_says_why(seen: Found, words: str) -> None:
+def test_refusal_says_why(seen: WorkloadFacts, words: str) -> None:
     with raises(NotAdoptable, words):
         planned(seen)
 
