@@ -17,6 +17,7 @@ import time
 import urllib.request
 import uuid
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -181,10 +182,11 @@ class Load:
                 stream.close()
 
 
+@dataclass(eq=False)
 class Bench:
     """The system under test and the benchmark settings.
 
-    Args:
+    Attributes:
         endpoints: The addresses that clients connect to.
         quorum: The local quorum, or None if the quorum is remote. If None, measurements that need access to the node
             processes are skipped.
@@ -192,13 +194,10 @@ class Bench:
         generator: The command line that starts the load generator. Override it to benchmark a different system.
     """
 
-    def __init__(
-        self, endpoints: Sequence[str], quorum: LocalQuorum | None, sizes: Sizes, generator: Sequence[str] = GENERATOR
-    ) -> None:
-        self.endpoints = list(endpoints)
-        self.quorum = quorum
-        self.sizes = sizes
-        self.generator = generator
+    endpoints: list[str]
+    quorum: LocalQuorum | None
+    sizes: Sizes
+    generator: Sequence[str] = GENERATOR
 
     @property
     def nodes(self) -> list[LocalNode]:

@@ -3,17 +3,16 @@
 import asyncio
 import math
 import random
-import ssl
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from leaderlease.client.core.keepalive import early_ms
 from leaderlease.load.raw_load import RawSession, holder_named
 from leaderlease.net import tls
 from leaderlease.open_files import raise_limit
-from leaderlease.wire.session import Denied, Failed, Granted, KeepAlive, KeptAlive, Lost, own_hello
+from leaderlease.wire.session import Denied, Failed, Granted, KeepAlive, KeptAlive, Lost
 
 OPENING_AT_ONCE: Final = 32
 """How many sessions connect and acquire at a time. On a busy machine, more would miss the time limit for a hello."""
@@ -22,24 +21,6 @@ REPEATS_MAX: Final = 3
 SPARE_FILES: Final = 64
 RENEW_DEADLINE_SHARE: Final = 2 / 3
 """A lease is lost if it is not renewed for this share of its duration, as with the default of a LeaderLease."""
-
-
-class TlsSession(RawSession):
-    """A session that connects with TLS and, like a sidecar, has no certificate."""
-
-    @classmethod
-    async def open(cls, endpoint: str, context: ssl.SSLContext) -> Self:
-        """Connect to the node at ``endpoint`` (``host:port``), and wait for its hello.
-
-        Raises:
-            ConnectionError: The node refused the connection.
-        """
-        host, _, port = endpoint.rpartition(":")
-        session = cls()
-        await asyncio.get_running_loop().create_connection(lambda: session, host, int(port), ssl=context)
-        session.send(own_hello("client", name="bench"))
-        await session.ready
-        return session
 
 
 class Keeper:
@@ -139,7 +120,7 @@ async def sessions(
     keepers: list[Keeper] = []
 
     async def open_one(number: int) -> None:
-        keeper = Keeper(await TlsSession.open(endpoints[0], context), duration_ms, period_ms=duration_ms / 3)
+        keeper = Keeper(await RawSession.connect(endpoints[0], context), duration_ms, period_ms=duration_ms / 3)
         keepers.append(keeper)
         await keeper.hold(f"bench/{prefix}-{number}")
 
