@@ -19,9 +19,9 @@ import uvloop
 
 from leaderlease.client.core.calls import CHECK_PERIOD_MS
 from leaderlease.client.core.keepalive import IDLE_PERIOD_MS, early_ms
-from leaderlease.load.raw_load import holder_named
+from leaderlease.load.raw_load import RawSession, holder_named
 from leaderlease.load.scenarios import Load
-from leaderlease.load.session_load import SPARE_FILES, Keeper, TlsSession, keep, open_all
+from leaderlease.load.session_load import SPARE_FILES, Keeper, keep, open_all
 from leaderlease.load.sessions import CA_FILE, measure_nodes, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.net import tls
@@ -48,7 +48,7 @@ def _repeat(period_ms: float, call: Callable[[], None]) -> None:
     loop.call_later(random.uniform(0, period_ms / 1000), again)
 
 
-def _check_node(session: TlsSession) -> None:
+def _check_node(session: RawSession) -> None:
     """Ask for a majority in every period, as early as the node likes."""
     gather_ms = 0
 
@@ -71,8 +71,8 @@ async def _sidecars(endpoints: list[str], ca: str, count: int) -> dict[str, Any]
     context = tls.client_context(None, None, Path(ca))
     keepers: list[Keeper] = []
 
-    async def connect(node: int) -> TlsSession:
-        return await TlsSession.open(endpoints[node % len(endpoints)], context)
+    async def connect(node: int) -> RawSession:
+        return await RawSession.connect(endpoints[node % len(endpoints)], context)
 
     async def stand_by(name: str, node: int) -> None:
         session = await connect(node)

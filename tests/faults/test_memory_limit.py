@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from leaderlease.load.session_load import TlsSession
+from leaderlease.load.raw_load import RawSession
 from leaderlease.load.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalNode, LocalQuorum
 from leaderlease.net import tls
@@ -69,11 +69,11 @@ def _metric(node: LocalNode, series: str) -> float:
         return float(answer.read().decode().partition(f"\nleaderlease_{series} ")[2].split()[0])
 
 
-async def _fill(node: LocalNode, context: ssl.SSLContext, sessions: list[TlsSession]) -> None:
+async def _fill(node: LocalNode, context: ssl.SSLContext, sessions: list[RawSession]) -> None:
     """Open sessions until the node refuses one."""
     with pytest.raises(ConnectionError, match=f"of {LIMIT_MIB} MiB"):  # noqa: PT012
         while len(sessions) < SESSIONS_MAX:
-            sessions.append(await TlsSession.open(node.endpoint, context))
+            sessions.append(await RawSession.connect(node.endpoint, context))
             if len(sessions) % 50 == 0:
                 for session in sessions:
                     session.keep_alive()
@@ -85,7 +85,7 @@ async def test_full_node_refuses_clients_until_others_have_left(quorum: LocalQuo
     ca = quorum.data / CA_FILE
     plain = tls.client_context(None, None, ca)
     certified = tls.client_context(quorum.data / "tls.crt", quorum.data / "tls.key", ca)
-    sessions: list[TlsSession] = []
+    sessions: list[RawSession] = []
     try:
         await _fill(full, plain, sessions)
         fitting = len(sessions)
