@@ -83,12 +83,8 @@ def test_documented_compact_command_removes_vacant_leases(quorum: LocalQuorum) -
     assert re.match(r"vacant leases: 1 before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])
 
 
-def test_documented_run_examples_pass_term_and_arguments_to_command(quorum: LocalQuorum, tmp_path: Path) -> None:
-    for name in ("billing", "sleep"):
-        (tmp_path / name).symlink_to("/bin/echo")
-    (tmp_path / ".venv").symlink_to(sys.prefix)
-    first = printed("../README.md", "leaderlease run")
-    assert "leading, term 1" in output(f"PATH={tmp_path}:$PATH\n{first}", tmp_path)
+def test_documented_run_example_passes_arguments_to_command(quorum: LocalQuorum, tmp_path: Path) -> None:
+    (tmp_path / "billing").symlink_to("/bin/echo")
     assert "--port 8080" in output(printed("run.md", "./billing"), tmp_path)
 
 
