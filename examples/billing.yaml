@@ -8,18 +8,6 @@ metadata:
   name: billing
 spec:
   leaseDuration: 3s
-  renewDeadline: 2s
-  retryPeriod: 500ms
-  candidates:
-    podSelector:
-      matchLabels: {app: billing}
-    serviceAccountNames: [billing]
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: billing
-automountServiceAccountToken: false
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -86,7 +74,6 @@ spec:
         app: billing
         leaderlease.dev/inject: billing
     spec:
-      serviceAccountName: billing
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 10

@@ -407,9 +407,7 @@ def test_pods_in_the_billing_example_are_candidates_for_the_example_lease() -> N
     lease, template = pick(objects, "LeaderLease"), pick(objects, "Deployment")["spec"]["template"]
     labels = template["metadata"]["labels"]
     assert labels["leaderlease.dev/inject"] == lease["metadata"]["name"]
-    candidates = lease["spec"]["candidates"]
-    assert candidates["podSelector"]["matchLabels"].items() <= labels.items()
-    assert template["spec"]["serviceAccountName"] in candidates["serviceAccountNames"]
+    assert lease["spec"].keys() == {"leaseDuration"}
 
 
 def test_private_key_in_the_webhook_ca_bundle_is_not_published(helm: Helm) -> None:
