@@ -1,0 +1,404 @@
+openapi: 3.1.0
+info:
+  title: LeaderLease sidecar
+  version: v1
+  license: {name: Apache-2.0, identifier: Apache-2.0}
+  description: |
+    Tells an application whether it leads. `leaderlease help sidecar` has the rules that the application must follow.
+
+    Every GET route also accepts HEAD and OPTIONS. Unknown query parameters are ignored.
+    Later releases may add keys to an answer.
+
+    Limits: 64 KiB of headers, 4 KiB of body, 5 s to send a request, 128 connections, and 32 event streams.
+servers:
+  - url: http://127.0.0.1:4040
+    description: The address of `--listen`, which injection puts into `LEADERLEASE_URL`.
+  - url: http://{pod}:4041
+    description: The address of `--listen-pod` in an injected sidecar. It is read-only.
+    variables:
+      pod: {default: 127.0.0.1, description: The pod's IP address.}
+security: []
+
+paths:
+  /:
+    get:
+      operationId: getStatus
+      summary: Who leads, and for how long this process may work
+      parameters:
+        - $ref: "#/components/parameters/Lease"
+      responses:
+        "200": {$ref: "#/components/responses/Lease"}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        "503":
+          $ref: "#/components/responses/LeaseOrBusy"
+          description: The status is stale, or the sidecar has too many connections.
+        default: {$ref: "#/components/responses/Error"}
+
+  /leader:
+    get:
+      operationId: checkLeader
+      summary: Succeeds only in the leader, for load balancers
+      parameters:
+        - $ref: "#/components/parameters/Lease"
+      responses:
+        "200": {$ref: "#/components/responses/Lease"}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        "503":
+          $ref: "#/components/responses/LeaseOrBusy"
+          description: This process does not lead, or the sidecar has too many connections.
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/leases:
+    get:
+      operationId: listLeases
+      summary: All leases of this sidecar
+      responses:
+        "200":
+          description: The status of each lease, even if it is stale.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [leases]
+                properties:
+                  leases:
+                    type: array
+                    items: {$ref: "#/components/schemas/Lease"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/leases/{name}:
+    get:
+      operationId: getLease
+      summary: One lease, even if its status is stale
+      parameters:
+        - $ref: "#/components/parameters/Name"
+      responses:
+        "200": {$ref: "#/components/responses/Lease"}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/leases/{name}/verify:
+    get:
+      operationId: verifyTerm
+      summary: Ask a majority whether a term is current
+      parameters:
+        - $ref: "#/components/parameters/Name"
+        - {name: term, in: query, required: true, schema: {type: integer, format: int64, minimum: 1}}
+      responses:
+        "200": {$ref: "#/components/responses/Verification", description: The term is current.}
+        "400": {$ref: "#/components/responses/Error", description: The term is missing or invalid.}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        "409": {$ref: "#/components/responses/Verification", description: The term is not current.}
+        "503": {$ref: "#/components/responses/Error", description: No majority answered within 3 s.}
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/leases/{name}/release:
+    post:
+      operationId: release
+      summary: Report that the work has ended, so that the next leader begins at once
+      description: The sidecar then competes again. An invalid successor is logged and ignored.
+      parameters:
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/Successor"
+      requestBody: {$ref: "#/components/requestBodies/Successor"}
+      responses:
+        "200": {$ref: "#/components/responses/Release", description: A majority has released the lease.}
+        "202":
+          $ref: "#/components/responses/Release"
+          description: This process no longer leads, but the release is unconfirmed. The lease may have to expire.
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        "409": {$ref: "#/components/responses/Error", description: This sidecar does not hold the lease.}
+        "504":
+          description: The release of a permanent lock is unconfirmed. The error says how to revoke the lock.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [lease, released, term, error, status]
+                properties:
+                  lease: {$ref: "#/components/schemas/LeaseName"}
+                  released: {type: boolean, const: false}
+                  term: {$ref: "#/components/schemas/Term"}
+                  error: {type: string}
+                  status: {type: integer, const: 504}
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/leases/{name}/step-down:
+    post:
+      operationId: stepDown
+      summary: Ask the holder, here or elsewhere, to hand over
+      parameters:
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/Successor"
+      requestBody: {$ref: "#/components/requestBodies/Successor"}
+      responses:
+        "202": {$ref: "#/components/responses/SteppingDown"}
+        "400": {$ref: "#/components/responses/Error", description: The body or the successor is invalid.}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        "409": {$ref: "#/components/responses/NoHolder"}
+        "503": {$ref: "#/components/responses/NoHandover"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/leases/{name}/transfer:
+    post:
+      operationId: transfer
+      summary: Ask the holder to hand over to a successor
+      description: >-
+        The body or the query must name the successor. Unlike `leaderlease transfer`, this does not check that the
+        successor is waiting. If it is not, the holder still steps down, and any candidate may follow.
+      parameters:
+        - $ref: "#/components/parameters/Name"
+        - $ref: "#/components/parameters/Successor"
+      requestBody: {$ref: "#/components/requestBodies/Successor"}
+      responses:
+        "202": {$ref: "#/components/responses/SteppingDown"}
+        "400": {$ref: "#/components/responses/Error", description: The successor is missing or invalid.}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        "409": {$ref: "#/components/responses/NoHolder"}
+        "503": {$ref: "#/components/responses/NoHandover"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/events:
+    get:
+      operationId: streamEvents
+      summary: Follow the changes
+      description: Do not rely on events alone. A sidecar that hangs sends none, and keeps the stream open.
+      parameters:
+        - name: lease
+          in: query
+          description: Selects one lease. The default is all leases of this sidecar.
+          schema: {type: string}
+        - name: Last-Event-ID
+          in: header
+          description: The last `id` that you received, to get what you missed. Events of that term may be repeated.
+          schema: {type: string}
+      responses:
+        "200":
+          description: Server-sent events with the fields of the schema Event. An idle stream gets a comment every 15 s.
+          content:
+            text/event-stream:
+              schema: {type: string}
+        "400": {$ref: "#/components/responses/Error", description: Last-Event-ID is invalid.}
+        "404": {$ref: "#/components/responses/UnknownLease"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /livez:
+    get:
+      operationId: checkLive
+      summary: Succeeds whenever the API answers
+      responses:
+        "200": {$ref: "#/components/responses/Probe"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /readyz:
+    get:
+      operationId: checkReady
+      summary: Succeeds whenever the API answers, so that standbys do not block a rollout
+      responses:
+        "200": {$ref: "#/components/responses/Probe"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Metrics for Prometheus
+      responses:
+        "200":
+          description: See `leaderlease help metrics`.
+          content:
+            text/plain:
+              schema: {type: string}
+        default: {$ref: "#/components/responses/Error"}
+
+components:
+  parameters:
+    Name:
+      name: name
+      in: path
+      required: true
+      description: A lease of this sidecar, as `billing` or `shop/billing`.
+      schema: {type: string}
+    Lease:
+      name: lease
+      in: query
+      description: A lease of this sidecar, as `billing` or `shop/billing`. The default is the first.
+      schema: {type: string}
+    Successor:
+      name: successor
+      in: query
+      description: The identity that should lead next, unless the body names one.
+      schema: {type: string}
+
+  requestBodies:
+    Successor:
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            properties:
+              successor: {type: string, description: The identity that should lead next., examples: [billing-1]}
+
+  responses:
+    Lease:
+      description: The status of the lease.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Lease"}
+    LeaseOrBusy:
+      description: The status of the lease, or an error if the sidecar has too many connections.
+      content:
+        application/json:
+          schema:
+            oneOf:
+              - $ref: "#/components/schemas/Lease"
+              - $ref: "#/components/schemas/Error"
+    Verification:
+      description: The answer of a majority.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [lease, is_current, term]
+            properties:
+              lease: {$ref: "#/components/schemas/LeaseName"}
+              is_current: {type: boolean}
+              term: {$ref: "#/components/schemas/Term", description: The latest term.}
+    Release:
+      description: The outcome of a release.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [lease, released, term]
+            properties:
+              lease: {$ref: "#/components/schemas/LeaseName"}
+              released: {type: boolean, description: Whether a majority has confirmed the release.}
+              term: {$ref: "#/components/schemas/Term"}
+              reason: {type: string, description: Why the release is unconfirmed.}
+    SteppingDown:
+      description: The holder of this term was asked. It may still be working.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [lease, stepping_down, term]
+            properties:
+              lease: {$ref: "#/components/schemas/LeaseName"}
+              stepping_down: {type: boolean, const: true}
+              term: {$ref: "#/components/schemas/Term"}
+    Probe:
+      description: The API answers.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [status]
+            properties:
+              status: {type: string, const: ok}
+    Error:
+      description: >-
+        Any request can be malformed (400, 501, 505), have the wrong method (405), exceed a limit (408, 413, 431, 503),
+        or meet an internal error (500).
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Error"}
+    UnknownLease:
+      $ref: "#/components/responses/Error"
+      description: This sidecar does not compete for that lease.
+    Forbidden:
+      $ref: "#/components/responses/Error"
+      description: >-
+        The port is read-only, or a browser sent the request from another site or with a foreign Host header. Pages on
+        localhost are allowed. A request counts as a browser's if it has an Origin, Referer or Sec-Fetch-Site header.
+    NoHolder:
+      $ref: "#/components/responses/Error"
+      description: Nobody holds the lease, or the term that this sidecar reports has ended.
+    NoHandover:
+      $ref: "#/components/responses/Error"
+      description: >-
+        The mode is Paused or ObserveOnly, so nobody could follow; `release` still works. Or no majority answered within
+        3 s. The holder's own sidecar steps down anyway if it cannot read the mode within 2 s.
+
+  schemas:
+    LeaseName: {type: string, description: Namespace and name., examples: [shop/billing]}
+    Term: {type: integer, format: int64, minimum: 0}
+    Lease:
+      type: object
+      required:
+        [name, is_leader, leader, term, token, remaining_ms, as_of, age_ms, is_stale, lease, identity, state, reason]
+      properties:
+        name:
+          type: string
+          description: The same as `leader`, for programs that were written for the leader-elector sidecar.
+        is_leader:
+          type: boolean
+          description: Whether this process may act as leader.
+        leader:
+          type: string
+          description: The leader's identity. Empty if nobody leads, or if the status is stale.
+        term:
+          $ref: "#/components/schemas/Term"
+          description: The leader's term, or the last known one.
+        token:
+          type: [integer, "null"]
+          format: int64
+          description: The term to send with each write. Null unless `is_leader`.
+        remaining_ms:
+          type: [integer, "null"]
+          format: int64
+          minimum: 0
+          description: >-
+            Time until the work must have stopped. Count it from before you sent the request. It is 0 unless
+            `is_leader`, and null for the holder of a permanent lock.
+        as_of:
+          type: string
+          description: When a majority last confirmed this status, in RFC 3339 format, for display. Empty if unknown.
+        age_ms:
+          type: [integer, "null"]
+          format: int64
+          description: Time since that confirmation. Null if unknown.
+        is_stale:
+          type: boolean
+          description: Whether `age_ms` is unknown or above `--stale-after`. Never true in the leader.
+        lease: {$ref: "#/components/schemas/LeaseName"}
+        identity:
+          type: string
+          description: The identity of this candidate.
+        state:
+          type: string
+          enum: [starting, waiting, unhealthy, leading, stepping_down, pausing, stopped]
+          description: >-
+            What this candidate does. In `stepping_down`, end your work and call `release`. `pausing` is the time before
+            the next attempt.
+        reason:
+          type: string
+          description: An explanation of the state, for people. It may be empty.
+        cause:
+          type: string
+          description: A stable code for `reason`. Empty if there is none.
+    Event:
+      type: object
+      required: [id, event, data]
+      properties:
+        id:
+          type: string
+          description: The term, or `billing=7,reports=3` in a stream of several leases.
+        event:
+          type: string
+          enum: [state, resync, elected, stopping, released, lost, stopped, acquired, transferred, revoked, observed]
+          description: |
+            - `state` begins each stream, after the events that you missed. `resync` says that some may be missing.
+            - This process: `elected`, `stopping` (end your work, then release), `released`, `lost`, and `stopped` (the
+              lease is left to expire).
+            - Any leader: `acquired`, `released`, `transferred`, `revoked`, and `observed` (a read showed the change).
+        data: {$ref: "#/components/schemas/Lease"}
+    Error:
+      type: object
+      required: [error, status]
+      properties:
+        error: {type: string, description: An explanation for people.}
+        status: {type: integer, description: The HTTP status code.}

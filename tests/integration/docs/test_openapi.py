@@ -1,0 +1,161 @@
+"""docs/sidecar.openapi.yaml is valid, and describes exactly what real sidecars answer."""
+
+import json
+import re
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection, HTTPResponse
+from pathlib import Path
+from typing import Any
+
+import jsonschema
+import openapi_spec_validator
+import pytest
+import yaml
+
+from leaderlease.local.quorum import LocalQuorum
+from support.manual import DOCS, block
+from support.program import free_ports
+from support.sidecars import Reply, Sidecar, Sidecars, ask
+from support.waiting import PATIENCE_S, until
+
+API = yaml.safe_load((DOCS / "sidecar.openapi.yaml").read_text())
+SCHEMAS = API["components"]["schemas"]
+METHODS = {path: method for path, (method,) in API["paths"].items()}
+LEASE = "/v1/leases/{name}"
+VERIFY, RELEASE, STEP_DOWN, TRANSFER = (f"{LEASE}/{word}" for word in ("verify", "release", "step-down", "transfer"))
+SUCCESSOR = '{"successor": "standby"}'
+
+
+def strict(part: Any) -> Any:
+    """Resolve the references in a part of the document, and forbid undocumented keys, which clients must tolerate."""
+    if isinstance(part, list):
+        return [strict(item) for item in part]
+    if not isinstance(part, dict):
+        return part
+    if "$ref" in part:
+        kind, name = part["$ref"].removeprefix("#/components/").split("/")
+        return strict(API["components"][kind][name])
+    closed = {"additionalProperties": False} if part.get("type") == "object" else {}
+    return {key: strict(value) for key, value in part.items()} | closed
+
+
+def responses(path: str) -> dict[str, Any]:
+    return strict(API["paths"][path][METHODS[path]]["responses"])
+
+
+def check(reply: Reply, response: dict[str, Any]) -> None:
+    kind = reply.headers["content-type"].partition(";")[0]
+    body = reply.json if kind == "application/json" else reply.body.decode()
+    jsonschema.validate(body, response["content"][kind]["schema"])
+
+
+def check_events(stream: HTTPResponse, last: str) -> None:
+    """Check each event of a stream, up to the first one of the kind ``last``."""
+    fields: dict[str, str] = {}
+    for line in stream:
+        key, _, value = line.decode().strip().partition(":")
+        if key:
+            fields[key] = value.strip()
+        elif fields:
+            jsonschema.validate({**fields, "data": json.loads(fields["data"])}, strict(SCHEMAS["Event"]))
+            if fields["event"] == last:
+                return
+            fields = {}
+    raise AssertionError(f"the stream ended without the event {last}")
+
+
+@pytest.fixture
+def quorum(tmp_path: Path) -> Iterator[LocalQuorum]:
+    with LocalQuorum(tmp_path / "quorum", 1) as made:
+        yield made
+
+
+@pytest.fixture
+def sidecars(quorum: LocalQuorum, tmp_path: Path) -> Iterator[Sidecars]:
+    with closing(Sidecars(tmp_path, quorum.endpoints)) as made:
+        yield made
+
+
+def test_document_is_valid_openapi() -> None:
+    openapi_spec_validator.validate(API)
+
+
+def test_answer_in_the_manual_matches_but_not_with_an_undocumented_key() -> None:
+    answer = json.loads(block("sidecar.md", "json", "is_leader"))
+    jsonschema.validate(answer, strict(SCHEMAS["Lease"]))
+    with pytest.raises(jsonschema.ValidationError, match="colour"):
+        jsonschema.validate({**answer, "colour": "red"}, strict(SCHEMAS["Lease"]))
+
+
+def test_every_route_and_method_is_documented(sidecars: Sidecars) -> None:
+    """The sidecar lists its routes in a 404, and a route's methods in a 405."""
+    sidecar = sidecars.start("pod", "billing")
+    routes = sidecar.ask("GET", "/unknown").json["error"].partition("valid paths are ")[2].split(", ")
+    assert {re.sub(r"\?.*", "", route).replace("NAME", "{name}") for route in routes} == METHODS.keys()
+    for path, method in METHODS.items():
+        reply = sidecar.ask("TRACE", path.format(name="billing"))
+        assert reply.headers["allow"] == {"get": "GET, HEAD, OPTIONS", "post": "POST"}[method]
+        check(reply, responses(path)["default"])
+
+
+def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: Sidecars) -> None:
+    unseen = {(path, int(status)) for path in METHODS for status in responses(path) if status != "default"}
+
+    def expect(
+        status: int, port: int, path: str, query: str = "", *, name: str = "billing", body: str = "", **headers: str
+    ) -> None:
+        reply = ask(port, METHODS[path].upper(), path.format(name=name) + query, body, **headers)
+        assert reply.status == status, (path, reply)
+        check(reply, responses(path)[str(status)])
+        unseen.discard((path, status))
+
+    # Nobody holds the lease of an unhealthy candidate.
+    idle = sidecars.start("idle", "vacant", "--health", "exec:false", "--stale-after", "1s")
+    leader = sidecars.start("leader", "billing", "--listen-pod", f"127.0.0.1:{free_ports(1)[0]}")
+    leader.until_leader()
+    standby = sidecars.start("standby", "billing")
+    lock = sidecars.start("lock", "lock", "--duration", "never")
+    lock.until_leader()
+
+    for path in ("/", "/leader", "/v1/leases", LEASE, "/livez", "/readyz", "/metrics"):
+        expect(200, leader.port, path)
+    expect(200, lock.port, LEASE, name="test%2Flock")
+    expect(503, standby.port, "/leader")
+    for status, term in ((200, "1"), (409, "2"), (400, "x")):
+        expect(status, leader.port, VERIFY, f"?term={term}")
+    for path in ("/", "/leader", "/v1/events", LEASE, VERIFY, RELEASE, STEP_DOWN, TRANSFER):
+        expect(404, leader.port, path, "?lease=unknown", name="unknown")
+    for path in (RELEASE, STEP_DOWN, TRANSFER):
+        expect(403, leader.pod_port, path)
+        expect(409, idle.port, path, name="vacant", body=SUCCESSOR)
+    expect(400, leader.port, STEP_DOWN, body="{")
+    expect(400, leader.port, TRANSFER)
+    expect(400, leader.port, "/v1/events", Last_Event_ID="x")
+
+    with closing(HTTPConnection("127.0.0.1", leader.port, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", "/v1/events")
+        with connection.getresponse() as stream:
+            assert stream.headers.get_content_type() in responses("/v1/events")["200"]["content"]
+            unseen.remove(("/v1/events", stream.status))
+            expect(202, leader.port, STEP_DOWN)
+            expect(202, leader.port, TRANSFER, body=SUCCESSOR)
+            expect(200, leader.port, RELEASE)
+            check_events(stream, last="released")
+    holder = until("a sidecar leads again", lambda: next(filter(Sidecar.is_leader, (standby, leader)), None))
+
+    quorum.kill(quorum.nodes[0])
+    with ThreadPoolExecutor() as pool:  # Each of these waits for a timeout.
+        waiting = [
+            pool.submit(expect, 202, holder.port, RELEASE),
+            pool.submit(expect, 504, lock.port, RELEASE, name="lock"),
+            pool.submit(expect, 503, idle.port, VERIFY, "?term=1", name="vacant"),
+            pool.submit(expect, 503, idle.port, STEP_DOWN, name="vacant"),
+            pool.submit(expect, 503, idle.port, TRANSFER, "?successor=standby", name="vacant"),
+        ]
+    for request in waiting:
+        request.result()
+    until("the status is stale", lambda: idle.document()["is_stale"])
+    expect(503, idle.port, "/")
+    assert not unseen
