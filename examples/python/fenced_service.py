@@ -1,11 +1,12 @@
-"""An HTTP service that rejects writes of former leaders: python3 fenced_service.py PORT DATABASE.
+"""An HTTP service that rejects writes of former leaders: python3 fenced_service.py [HOST:]PORT DATABASE.
 
 The leader sends its term:  curl -X PUT -H "Lease-Term: $LEASE_TERM" --data 10 http://127.0.0.1:8080/
 """
 
 import sqlite3
 import sys
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 CREATE = "CREATE TABLE IF NOT EXISTS till (id INTEGER PRIMARY KEY, amount TEXT, term BIGINT)"
 WRITE = """INSERT INTO till VALUES (1, :amount, :term)
@@ -14,6 +15,11 @@ ON CONFLICT (id) DO UPDATE SET amount = :amount, term = :term WHERE till.term <=
 
 class Handler(BaseHTTPRequestHandler):
     """One value, and the highest term under which it was written, changed in one step."""
+
+    def handle(self) -> None:
+        """Serve a client, which may die before it has the answer."""
+        with suppress(ConnectionError):
+            super().handle()
 
     def do_PUT(self) -> None:
         """Write, or answer 409 if a later leader has written, and 400 without a term."""
@@ -32,8 +38,13 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(204)
         self.end_headers()
 
+    def log_message(self, *unused: object) -> None:
+        """Print no line for each request."""
+
 
 if __name__ == "__main__":
-    server = HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler)
-    print(f"http://127.0.0.1:{server.server_port}", flush=True)
+    host, _, port = sys.argv[1].rpartition(":")
+    host = host or "127.0.0.1"
+    server = ThreadingHTTPServer((host, int(port)), Handler)
+    print(f"http://{host}:{server.server_port}", flush=True)
     server.serve_forever()

@@ -17,3 +17,9 @@ def block(page: str, language: str, word: str = "") -> str:
     """Return the only code block on ``page`` that is written in ``language`` and contains ``word``."""
     (found,) = blocks(page, language, word)
     return found
+
+
+def transcript(page: str) -> list[tuple[str, list[str]]]:
+    """Return each command in the console blocks of ``page``, with the lines that the page shows as its output."""
+    steps = re.split(r"^\$ ", "".join(blocks(page, "console")), flags=re.MULTILINE)[1:]
+    return [(command, output) for command, *output in map(str.splitlines, steps)]

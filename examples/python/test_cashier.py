@@ -1,0 +1,41 @@
+"""Tests the leader code of cashier.py against a real node: pytest test_cashier.py"""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from unittest.mock import patch
+
+import cashier
+import pytest
+
+from leaderlease import blocking
+
+PORT = os.environ.get("TEST_PORT", "7500")  # the node also uses the next two
+
+
+@pytest.fixture(scope="session")
+def client() -> Iterator[blocking.Client]:
+    """Start a quorum of one node, and connect to it."""
+    with subprocess.Popen([sys.executable, "-m", "leaderlease", "dev", "--nodes", "1", "--port", PORT]) as dev:
+        try:
+            with blocking.connect(f"127.0.0.1:{PORT}", wait=60) as connected:
+                yield connected
+        finally:
+            dev.terminate()
+
+
+def test_work_ends_when_asked_to_step_down(client: blocking.Client) -> None:
+    """The request arrives during a write, as it can in a rollout."""
+    lease = client.acquire("test/step-down", "alice", duration="1m")
+    with patch("cashier.write", side_effect=lambda _: client.step_down(lease.name)) as write:
+        cashier.work(lease)
+    write.assert_called_with(lease.term)
+
+
+def test_nothing_is_written_after_the_lease_is_lost(client: blocking.Client) -> None:
+    """The lease is lost during the first write, as it can be when the network fails."""
+    lease = client.acquire("test/loss", "alice", duration="1m")
+    with patch("cashier.write", side_effect=lambda _: client.let_expire(lease)) as write:
+        cashier.work(lease)
+    write.assert_called_once_with(lease.term)
