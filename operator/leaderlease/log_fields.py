@@ -4,6 +4,7 @@ All fields share one attribute of the record. ``logging`` raises ``KeyError`` if
 exists, and an application's record factory may well set ``term`` or ``peer``.
 """
 
+from enum import StrEnum
 from typing import Final
 
 ATTRIBUTE: Final = "leaderlease_fields"
@@ -12,13 +13,30 @@ Fields = dict[str, str | int]
 Extra = dict[str, Fields]
 
 
-def about(lease: str = "", *, term: int = 0, holder: str = "", peer: object = None, ballot: object = None) -> Extra:
+class LogEvent(StrEnum):
+    """The records of a sidecar or a Lease endpoint that ``why`` reads. It quotes the end of ``LEASE: WHAT: DETAIL``."""
+
+    ELECTED = "Elected"
+    TERM_ENDED = "TermEnded"
+    HEALTH_CHANGED = "HealthChanged"
+    QUORUM_CHANGED = "QuorumChanged"
+    IDLE = "Idle"
+    FIRST_REQUEST = "FirstRequest"
+    OTHER_LEASE = "OtherLease"
+    REQUEST_REFUSED = "RequestRefused"
+    WRITE_ACCEPTED = "WriteAccepted"
+
+
+def about(
+    lease: str = "", *, term: int = 0, holder: str = "", peer: object = None, ballot: object = None, **codes: str
+) -> Extra:
     """Return the ``extra`` argument of a log call. Empty values are omitted, and all but ``term`` become strings.
 
     Args:
         lease: The lease name, as ``namespace/name``.
         holder: The name of the holder of ``term``.
         peer: The other end of a connection: a member's name, or else an address.
+        codes: For ``why``: the ``event``, its ``cause``, and the code of an endpoint's ``refusal``.
     """
     fields: Fields = {
         "lease": lease,
@@ -26,8 +44,16 @@ def about(lease: str = "", *, term: int = 0, holder: str = "", peer: object = No
         "holder": holder,
         "peer": str(peer or ""),
         "ballot": str(ballot or ""),
+        **codes,
     }
     return {ATTRIBUTE: {key: value for key, value in fields.items() if value}}
+
+
+def codes_as_text(record: object) -> str:
+    """Return the end of a line in a text log: the fields that ``why`` reads, if the record has an ``event``."""
+    fields = getattr(record, ATTRIBUTE, {})
+    pairs = (f"{key}={fields[key]}" for key in ("event", "cause", "refusal", "lease", "term") if key in fields)
+    return f" [{' '.join(pairs)}]" if "event" in fields else ""
 
 
 def attach(error: Exception, extra: Extra) -> Exception:

@@ -1,6 +1,10 @@
 """``leaderlease why`` has the keys, reasons and exit codes that it had in each release."""
 
+from pathlib import Path
+
 import click
+import pytest
+import trustme
 
 from compat.promises import PROMISES, changed
 from compat.shell import Shell
@@ -8,7 +12,14 @@ from leaderlease import blocking
 from leaderlease.cli.why import report
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.explanation import Explanation
+from leaderlease.diagnosis.sidecars import parse_report, report_in_log
+from leaderlease.local.quorum import LocalQuorum
+from support.causes import reason_for
+from support.certificates import issue_files, write
 from support.program import free_ports
+from support.releases import V0_10_0, unpack
+from support.sidecars import Sidecar
+from support.tables import first_in_ci
 from support.waiting import until
 
 
@@ -47,3 +58,27 @@ def test_json_output_without_a_node_is_backward_compatible(shell: Shell) -> None
     answer = shell.json("why", "why/main", "--endpoints", f"127.0.0.1:{free_ports(1)[0]}", exit_code=69)
     assert answer["reason"] == "Unreachable"
     PROMISES.check_shape("cli.why", answer)
+
+
+def until_diagnosed(sidecar: Sidecar, reason: str) -> None:
+    assert "cause" not in sidecar.document()
+    until(f"the API shows {reason}", lambda: reason_for(parse_report(sidecar.ask("GET", "/").body)) == reason)
+    until(f"the log shows {reason}", lambda: reason_for(report_in_log(sidecar.output, "test/x")) == reason)
+
+
+@pytest.mark.parametrize("reason", first_in_ci(["CannotConnect", "HealthCheckFailing", "UntrustedCA", "TokenRefused"]))
+def test_sidecar_without_codes_is_diagnosed_by_its_texts(reason: str, tmp_path: Path) -> None:
+    cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
+    other = write(tmp_path / "other.crt", trustme.CA().cert_pem.bytes())
+    flags = {
+        "HealthCheckFailing": ("--health", "exec:false"),
+        "UntrustedCA": ("--tls-ca", str(other)),
+        "TokenRefused": ("--tls-ca", str(ca)),
+    }.get(reason, ())
+    options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
+    with (
+        LocalQuorum(tmp_path / "nodes", 1, options=options) as quorum,
+        Shell(tmp_path, quorum.endpoints) as shell,
+    ):
+        sidecar = shell.sidecar("a", "--lease", "test/x", "--stale-after", "1s", *flags, code=unpack(V0_10_0))
+        until_diagnosed(sidecar, reason)

@@ -7,7 +7,8 @@ import msgspec
 
 Record = dict[str, Any]
 REQUIRED = ["ts", "level", "logger", "msg"]
-TYPES = {**dict.fromkeys((*REQUIRED, "lease", "holder", "peer", "ballot", "node", "traceback"), str), "term": int}
+OPTIONAL = ["lease", "holder", "peer", "ballot", "node", "traceback", "event", "cause", "refusal"]
+TYPES = {**dict.fromkeys(REQUIRED + OPTIONAL, str), "term": int}
 
 
 def records(log: str) -> list[Record]:

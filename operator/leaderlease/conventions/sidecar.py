@@ -1,4 +1,4 @@
-"""Constants shared by the sidecar and the injection code that configures it."""
+"""Names and limits that the sidecar shares with injection and ``why``."""
 
 from typing import Final
 
@@ -27,3 +27,12 @@ container runtime.
 """
 VARIABLE_POD_LABEL: Final = "LEADERLEASE_POD_LABEL"
 """Injection sets this variable to the pod's label. It is empty in a copy that ``kubectl debug`` has made."""
+REASON_CHARS_MAX: Final = 512
+
+
+def shortened_reason(reason: str) -> str:
+    """Remove the middle of a long reason. A connection error lists all endpoints first, and ends with the cause."""
+    if len(reason) <= REASON_CHARS_MAX:
+        return reason
+    head = reason[: REASON_CHARS_MAX // 4] + "..."
+    return head + reason[len(head) - REASON_CHARS_MAX :]

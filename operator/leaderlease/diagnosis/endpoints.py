@@ -6,14 +6,12 @@ only after it has read that the Lease is vacant. So a program counts as a candid
 
 from typing import Final
 
-from msgspec.structs import replace
-
 from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, SidecarReport
 from leaderlease.diagnosis.refusals import STOP_A_HOLDER, refusal_cause, relayed_cause_of, request_refused
-from leaderlease.diagnosis.sidecars import FORMER, IDLE, SILENT, sidecar_cause
+from leaderlease.diagnosis.sidecars import FORMER, SILENT, obstacle_in, sidecar_cause
 from leaderlease.parsing.times import format_duration
 
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"
@@ -67,7 +65,7 @@ def doubts_status(facts: Facts) -> bool:
 def endpoint_obstacle(facts: Facts, pod: PodFacts) -> Cause | None:
     """Return what keeps the program of a pod with a running endpoint from leading, apart from the declaration."""
     report = pod.report or SidecarReport()
-    if IDLE in report.reason:
+    if obstacle_in(report)[0] == causes.INJECTION_MISSED:
         advice = f"Set the label leaderlease.dev/inject={facts.short_name} in the pod template"
         message = "has an endpoint that does not compete, because the pod was created without the label"
         return Cause(causes.INJECTION_MISSED, message, advice, commands.edit_template(facts, pod))
@@ -194,10 +192,7 @@ def _other_lease(facts: Facts, pod: PodFacts) -> Cause | None:
 
 
 def _quorum_trouble(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause | None:
-    refusal = _endpoint_report(pod).refusal
-    # The endpoint of another quorum finds the lease undeclared, and says so only in its refusal.
-    is_undeclared = refusal is not None and refusal.code in (Code.NOT_OPEN, Code.NODE_REFUSED) and not report.reason
-    cause = sidecar_cause(facts, pod, replace(report, reason=refusal.message) if refusal and is_undeclared else report)
+    cause = sidecar_cause(facts, pod, report)
     if cause is not None or not report.reason:
         return cause
     advice = "If this lasts, check the nodes, NetworkPolicies and the service mesh. To see the log"

@@ -97,7 +97,7 @@ class SidecarReport(msgspec.Struct, frozen=True):
     """What a sidecar says about a lease. The attributes are those of its ``GET /v1/leases/NAME``.
 
     ``state`` is empty if the report was taken from a log that does not show it, and ``silent`` if the pod's host did
-    not answer.
+    not answer. ``cause`` is None if the sidecar is of a release without codes.
     """
 
     state: str = ""
@@ -106,6 +106,19 @@ class SidecarReport(msgspec.Struct, frozen=True):
     is_stale: bool = False
     term: int = 0
     endpoint: EndpointReport | None = None
+    cause: str | None = None
+
+
+class LogRecord(msgspec.Struct, frozen=True):
+    """One record of a sidecar's log, with the fields of ``log_fields.about``."""
+
+    logger: str = ""
+    msg: str = ""
+    event: str = ""
+    cause: str = ""
+    refusal: str = ""
+    lease: str = ""
+    term: int = 0
 
 
 class PodFacts(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,7 +14,7 @@ from leaderlease.conventions.endpoint import Code, is_kubernetes_lease
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts, RefusalReport
-from leaderlease.net.reasons import NOT_DECLARED
+from leaderlease.diagnosis.sidecars import obstacle_in
 from leaderlease.wire.session import EndpointRefusal, Spec
 
 ORDINARY: Final = frozenset(
@@ -46,7 +46,7 @@ ADVICE_FOR_NEW_CODES: Final = "Do what this message says"
 
 _LEAST_DURATION: Final = re.compile(r"to at least (\d{1,9})s")
 _IDENTITY: Final = re.compile(r"\S+ does not admit (.*?): its declaration allows only ")
-_MODE: Final = re.compile(r"\S+ is (Paused|ObserveOnly): ")
+"""No field carries the least duration, or says which part of a declaration has excluded a candidate."""
 
 
 def refusal_cause(facts: Facts, pod: PodFacts | None, refusal: RefusalReport) -> Cause | None:
@@ -131,7 +131,7 @@ def _not_open(facts: Facts, serve_as: str) -> Cause | None:
 
 
 def _node_refusal(facts: Facts, pod: PodFacts | None, message: str) -> Cause | None:
-    if NOT_DECLARED in message or _MODE.match(message) or (pod is not None and _is_admitted_now(facts, pod, message)):
+    if pod is not None and _is_admitted_now(facts, pod, message):
         return None
     edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if facts.is_managed else ""
     return Cause(causes.NOT_ADMITTED, f"was refused: {message}", "Correct the candidates of the lease", edit)
@@ -139,6 +139,8 @@ def _node_refusal(facts: Facts, pod: PodFacts | None, message: str) -> Cause | N
 
 def _is_admitted_now(facts: Facts, pod: PodFacts, message: str) -> bool:
     """Return whether the declaration no longer excludes a pod by the field that a node's refusal names."""
+    if pod.report and obstacle_in(pod.report)[0] in (causes.NOT_DECLARED, causes.PAUSED, causes.OBSERVE_ONLY):
+        return True  # These concern the whole lease, and the declaration shows whether they still apply.
     spec = facts.spec
     if spec is None:
         return False

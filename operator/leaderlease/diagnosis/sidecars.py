@@ -1,7 +1,7 @@
 """Turns the report or the log of a sidecar into a cause.
 
-A sidecar gives its reason as text. Matching that text also works for the sidecars of earlier releases, which stay in
-their pods after an upgrade, and it costs a sidecar no memory.
+Only codes decide: the ``cause`` of a report, and the ``event`` and ``cause`` of a log record. Texts are quoted.
+Sidecars do not report through the nodes, because those that matter cannot reach them.
 """
 
 import re
@@ -11,46 +11,23 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.conventions.endpoint import is_kubernetes_lease
-from leaderlease.diagnosis import causes, commands
+from leaderlease.conventions.sidecar import shortened_reason
+from leaderlease.diagnosis import causes, commands, earlier_sidecars
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, RefusalReport, SidecarReport
-from leaderlease.net.reasons import NOT_DECLARED
+from leaderlease.diagnosis.facts import EndpointReport, Facts, LogRecord, PodFacts, RefusalReport, SidecarReport
+from leaderlease.log_fields import LogEvent
 from leaderlease.parsing.values import printable_line
 
-REASON_CHARS_MAX: Final = 512
-"""The limit of a sidecar's reason. Whatever else listens on its port could send more."""
 REPORT_BYTES_MAX: Final = 16 << 10
 UNHEALTHY: Final = "unhealthy"
 SILENT: Final = "silent"
 FORMER: Final = "former leader"
 """States that no sidecar reports: its host does not answer, or its log shows that its last term has ended."""
-IDLE: Final = "so its Lease endpoint does not compete"
-"""The end of the reason that an endpoint gives in a pod without the label."""
 OTHER_LEASES_MAX: Final = 8
 
-_CONNECTION: Final = re.compile(
-    r"(?:could not connect to|this client was rejected by) .*?:\d+: (.*?)(?:; check the a|$)"
+_LOG_LINE: Final = re.compile(
+    r"\S+ \S+ [A-Z] (?P<logger>leaderlease[.\w]*): (?P<msg>.*?)(?: \[(?P<codes>event=\w+(?: \w+=[-\w./]+)*)\])?"
 )
-_FAILURES: Final = {
-    causes.OTHER_CLUSTER: re.compile(r"it belongs to cluster [-\w]+, but this client is connected to cluster [-\w]+"),
-    causes.TOKEN_REFUSED: re.compile(
-        r"(?<=refuses this client: )(?:token: |this quorum requires a |this node has not received the keys)[^;]*"
-    ),
-    causes.UNTRUSTED_CA: re.compile(r"its certificate is not trusted \([^;]*\)"),
-}
-"""Errors that prove a cause even if only one node is concerned, because that node has answered."""
-_UNKNOWN_HOST: Final = re.compile(r"unknown host.*")
-_LOG_LINE: Final = re.compile(r"\S+ \S+ [A-Z] (?P<logger>leaderlease[.\w]*): (?P<msg>.*)")
-_ELECTED: Final = re.compile(r"elected, term (\d{1,16})")
-_ENDED: Final = re.compile(r"releasing term \d+|term \d+ (was lost|will expire)")
-_REFUSED: Final = re.compile(r"refused a request \((\w+)\): (.*)")
-_OTHER_LEASE: Final = re.compile(r"the program asked for another Lease: (\S+)")
-_NODE_FAILURE: Final = re.compile(r"(\S+:\d+): (.*)")
-
-
-class _Record(msgspec.Struct):
-    logger: str = ""
-    msg: str = ""
 
 
 def parse_report(body: bytes) -> SidecarReport | None:
@@ -73,101 +50,67 @@ def parse_report(body: bytes) -> SidecarReport | None:
 
 
 def _line(text: str) -> str:
-    return printable_line(text[:REASON_CHARS_MAX])
+    return printable_line(shortened_reason(text))
 
 
 def report_in_log(log: str, name: str) -> SidecarReport:
     """Return the state of the lease ``name`` that the end of a sidecar's log shows. The log may be text or JSON."""
-    records = [_parse_line(line) for line in log.splitlines()]
-    report = _state_in(records, name)
-    said = [_line(one.msg) for one in records if one.logger.startswith("leaderlease.endpoint")]
-    if not said:
-        return report
+    records = [replace(record, msg=_line(record.msg)) for record in map(_parse_line, log.splitlines())]
+    events = [one for one in records if one.event] or earlier_sidecars.events_in(records, name)
+    report = SidecarReport(cause="")
     endpoint = EndpointReport()
-    for text in said:
-        endpoint = _endpoint_after(endpoint, text.removeprefix(f"{name}: "))
-    idle = next((text for text in said if text.endswith(IDLE)), "")
-    return replace(report, reason=idle or report.reason, endpoint=endpoint)
-
-
-def _endpoint_after(report: EndpointReport, text: str) -> EndpointReport:
-    """Return what an endpoint knows about its program after one of its log messages."""
-    if found := _REFUSED.fullmatch(text):
-        return replace(report, refusal=RefusalReport(found[1], found[2]))
-    if text == "accepted a write":
-        return replace(report, refusal=None, requests=1)
-    if text.startswith("received the first request") or _ELECTED.match(text):
-        return replace(report, requests=1)
-    if (found := _OTHER_LEASE.fullmatch(text)) and is_kubernetes_lease(found[1]):
-        return replace(report, other_leases=(*report.other_leases, found[1])[-OTHER_LEASES_MAX:])
+    troubles: dict[str, tuple[str, str]] = {}
+    for record in (one for one in events if one.lease in ("", name)):
+        detail = record.msg.removeprefix(f"{name}: ").split(": ", 1)[-1]
+        endpoint = _endpoint_after(endpoint, record, detail)
+        match record.event:
+            case LogEvent.ELECTED:
+                report = SidecarReport("leading", is_leader=True, term=record.term, cause="")
+            case LogEvent.TERM_ENDED:
+                report = SidecarReport(FORMER, cause="")
+            case LogEvent.REQUEST_REFUSED | LogEvent.WRITE_ACCEPTED:
+                report = replace(report, cause=record.cause)
+            case LogEvent.HEALTH_CHANGED | LogEvent.QUORUM_CHANGED | LogEvent.IDLE:
+                troubles[record.event] = (record.cause, detail)
+    if any(one.logger.startswith("leaderlease.endpoint") for one in records):
+        report = replace(report, endpoint=endpoint)
+    for event in (LogEvent.IDLE, LogEvent.HEALTH_CHANGED, LogEvent.QUORUM_CHANGED):
+        cause, reason = troubles.get(event, ("", ""))
+        if cause and not report.is_leader:
+            state = UNHEALTHY if event is LogEvent.HEALTH_CHANGED else report.state
+            return replace(report, state=state, reason=reason, cause=cause)
     return report
 
 
-def _state_in(records: list[_Record], name: str) -> SidecarReport:
-    unhealthy = ""
-    campaign = SidecarReport()
-    is_cut_off = False
-    failures: dict[str, str] = {}
-    for record in records:
-        text = _line(record.msg)
-        own = text.removeprefix(f"{name}: ")
-        if record.logger == "leaderlease.sidecar.health" and text.startswith("the application is "):
-            unhealthy = text.partition("unhealthy: ")[2]
-        elif record.logger == "leaderlease.sidecar.candidate":
-            if own != text:
-                campaign = _after(campaign, own)
-        elif record.logger == "leaderlease.endpoint" and own != text and (_ELECTED.match(own) or _ENDED.match(own)):
-            campaign = _after(campaign, own)
-        elif record.logger == "leaderlease.session" and text.startswith("connected to "):
-            is_cut_off = False
-            failures.clear()
-        elif record.logger == "leaderlease.session" and (found := _NODE_FAILURE.fullmatch(text)):
-            # This alone proves nothing: a connected sidecar also dials a second node, to keep it in reserve.
-            failures[found[1]] = found[2]
-        elif "could not connect to " in text or "this client was rejected by " in text:
-            is_cut_off = True
-    if campaign.is_leader:
-        return campaign
-    if unhealthy:
-        return SidecarReport(UNHEALTHY, unhealthy)
-    if is_cut_off and failures:
-        reasons = "; ".join(dict.fromkeys(failures.values()))
-        return SidecarReport(campaign.state, f"could not connect to {next(iter(failures))}: {reasons}")
-    return campaign
+def _endpoint_after(report: EndpointReport, record: LogRecord, detail: str) -> EndpointReport:
+    """Return what an endpoint knows about its program after one of its log records."""
+    match record.event:
+        case LogEvent.REQUEST_REFUSED:
+            return replace(report, refusal=RefusalReport(_line(record.refusal), detail))
+        case LogEvent.WRITE_ACCEPTED:
+            return replace(report, refusal=None, requests=1)
+        case LogEvent.FIRST_REQUEST | LogEvent.ELECTED:
+            return replace(report, requests=1)
+        case LogEvent.OTHER_LEASE if is_kubernetes_lease(detail):
+            return replace(report, other_leases=(*report.other_leases, detail)[-OTHER_LEASES_MAX:])
+    return report
 
 
-def _after(report: SidecarReport, text: str) -> SidecarReport:
-    """Return the state of a campaign after one of its log messages."""
-    if found := _ELECTED.match(text):
-        return SidecarReport("leading", is_leader=True, term=int(found[1]))
-    if _ENDED.match(text):
-        return SidecarReport(FORMER)
-    return report if report.is_leader else SidecarReport(report.state, text if NOT_DECLARED in text else "")
-
-
-def _parse_line(line: str) -> _Record:
-    if found := _LOG_LINE.fullmatch(line):
-        return _Record(found["logger"], found["msg"])
+def _parse_line(line: str) -> LogRecord:
     try:
-        return msgspec.json.decode(line, type=_Record)
+        if not (found := _LOG_LINE.fullmatch(line)):
+            return msgspec.json.decode(line, type=LogRecord)
+        codes = dict(pair.split("=") for pair in (found["codes"] or "").split())
+        return msgspec.convert(codes | found.groupdict(), LogRecord, strict=False)
     except (ValueError, RecursionError):
-        return _Record()
+        return LogRecord()
 
 
 def obstacle_in(report: SidecarReport) -> tuple[str, str]:
-    """Return the reason that a report shows, and the sidecar's own words for it. Both are empty if there is none."""
-    if report.state == UNHEALTHY:
-        return causes.HEALTH_CHECK_FAILING, report.reason
-    for reason, pattern in _FAILURES.items():
-        if found := pattern.search(report.reason):
-            return reason, found[0]
-    if not (found := _CONNECTION.search(report.reason)):
-        return "", ""
-    # One name that does not resolve is only a node without a pod.
-    unresolved = [_UNKNOWN_HOST.search(one) for one in found[1].split("; ") if not one.startswith("the member at ")]
-    if all(unresolved) and (first := next(iter(unresolved), None)):
-        return causes.DNS_FAILURE, first[0]
-    return causes.CANNOT_CONNECT, found[1]
+    """Return the code of a report, which may be empty, and the sidecar's own words for it."""
+    cause, words = earlier_sidecars.cause_in(report)
+    # A text that is worded as in earlier releases is quoted without its list of endpoints.
+    return (cause, words) if report.cause is None or report.cause == cause else (report.cause, report.reason)
 
 
 def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause | None:
@@ -198,7 +141,7 @@ def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause |
         case causes.CANNOT_CONNECT:
             advice = "Check the sidecar's endpoints, NetworkPolicies and the service mesh. To see the log"
             return Cause(reason, f"cannot connect to the nodes: {words}", advice, log)
-    if (report.is_leader or NOT_DECLARED in report.reason) and _names_other_nodes(facts, pod):
+    if (report.is_leader or reason == causes.NOT_DECLARED) and _names_other_nodes(facts, pod):
         message = f"connects to the nodes of another quorum: {printable_line(pod.endpoints[0])}"
         advice = "Correct the annotation leaderlease.dev/quorum or the sidecar's --endpoints in the pod template"
         return Cause(causes.OTHER_CLUSTER, message, advice, edit)

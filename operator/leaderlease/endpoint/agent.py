@@ -22,8 +22,9 @@ from leaderlease.endpoint.idle import IDLE, Idle
 from leaderlease.endpoint.kubeconfig import write_kubeconfig
 from leaderlease.endpoint.messages import Election
 from leaderlease.endpoint.reporter import report_refusals
+from leaderlease.errors import CauseCode
 from leaderlease.http.server import Server as PodServer
-from leaderlease.log_fields import about
+from leaderlease.log_fields import LogEvent, about
 from leaderlease.net.reasons import cannot_listen
 from leaderlease.sidecar.identity import DISK_TIMEOUT_S, StateDir
 from leaderlease.sidecar.link import Link
@@ -111,7 +112,7 @@ class LeaseEndpoint:
 
     async def _begin_election(self) -> Election:
         if self._config.is_idle:
-            log.warning("%s", IDLE)
+            log.warning("%s", IDLE, extra=about(event=LogEvent.IDLE, cause=CauseCode.INJECTION_MISSED))
             return Idle()
         self._link.start(self._tasks)
         self._elector.begin()

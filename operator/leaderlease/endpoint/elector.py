@@ -11,17 +11,19 @@ from typing import Final, assert_never
 
 from leaderlease.client.core.clock import Clock
 from leaderlease.client.lease import Denied, Lease
+from leaderlease.client.queries import Declaration
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records
 from leaderlease.endpoint.election.state import Context, Phase, Settings, State
 from leaderlease.endpoint.messages import Record, Refusal, Standing, Write
-from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
-from leaderlease.log_fields import about
+from leaderlease.errors import CauseCode, ConfigError, LeaderLeaseError, LeaseRefused
+from leaderlease.log_fields import LogEvent, about
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
 from leaderlease.sidecar.identity import Record as SavedClaim
 from leaderlease.sidecar.identity import StateDir
+from leaderlease.sidecar.link import Trouble, trouble_of
 from leaderlease.sidecar.tasks import Tasks
 
 log = logging.getLogger("leaderlease.endpoint")
@@ -60,7 +62,8 @@ class Elector:
         self._read: asyncio.Task[None] | None = None
         self._is_read_late = False
         self._reading: records.Reading | None = None
-        self._trouble = ""
+        self._declaration: Declaration | None = None
+        self._trouble = Trouble()
         self._elected = self._lost = 0
 
     # --- the Election protocol -------------------------------------------------------------------------------
@@ -93,7 +96,8 @@ class Elector:
             term=state.claim.term if state.claim is not None and is_held else reading.term,
             leader=self._settings.identity if is_held else reading.holder,
             remaining_ms=int(self._remaining_ms()) if is_held else 0,
-            trouble=self._trouble,
+            trouble=self._trouble.reason,
+            cause=self._trouble.cause,
             is_connected=bool(self._client.endpoint),
             elected=self._elected,
             lost=self._lost,
@@ -146,7 +150,9 @@ class Elector:
     def _context(self) -> Context:
         # This clock stops during a suspend, which can only delay a release.
         now_ms = time.monotonic() * 1_000
-        return Context(settings=self._settings, now_ms=now_ms, remaining_ms=self._remaining_ms(), trouble=self._trouble)
+        return Context(
+            settings=self._settings, now_ms=now_ms, remaining_ms=self._remaining_ms(), trouble=self._trouble.reason
+        )
 
     def _remaining_ms(self) -> float:
         return self._lease.remaining() * 1_000 if self._lease is not None else 0.0
@@ -181,7 +187,8 @@ class Elector:
                 self._tasks.start(self._renew(self._held(), effect))
             case effects.Announce():
                 self._elected += 1
-                self._log(logging.INFO, self._held(), "elected, term %d, for %s", shown(effect.claim.claimant))
+                claimant = shown(effect.claim.claimant)
+                self._log(logging.INFO, self._held(), "elected, term %d, for %s", claimant, event=LogEvent.ELECTED)
             case effects.Store():
                 self._directory.save_claim(self._held(), claimant=effect.claim.claimant, asked_s=effect.claim.asked_s)
             case effects.Erase():
@@ -204,18 +211,20 @@ class Elector:
         """Make one request of a claim, and hand its result or its failure to the election."""
         try:
             event = await request()
-            self._set_trouble("")
+            self._set_trouble(Trouble())
         except (LeaseRefused, ConfigError) as error:
-            self._set_trouble("")
-            event = events.Failed(attempt, Refusal(Code.NODE_REFUSED, str(error)))
+            self._set_trouble(Trouble())
+            cause, reason = trouble_of(error, self._declaration)
+            event = events.Failed(attempt, Refusal(Code.NODE_REFUSED, reason, cause))
         except (LeaderLeaseError, TimeoutError) as error:
-            self._set_trouble(str(error))
+            self._set_trouble(trouble_of(error))
             text = f"no majority of the quorum has answered for {self._settings.lease}: {error}"
             event = events.Failed(attempt, Refusal(Code.NO_MAJORITY, text))
         self._handle(event)
 
     async def _read_declaration(self, effect: effects.ReadDeclaration) -> events.Event:
-        return events.DeclarationRead(effect.attempt, (await self._client.declaration(self._settings.lease)).spec)
+        self._declaration = await self._client.declaration(self._settings.lease)
+        return events.DeclarationRead(effect.attempt, self._declaration.spec)
 
     async def _acquire(self, effect: effects.Acquire) -> events.Event:
         name = self._settings.lease
@@ -257,14 +266,14 @@ class Elector:
             self._log(logging.WARNING, lease, "ignoring a request to step down from term %d: %s", why)
             return
         self._lost += self._state.phase is Phase.CLAIMED
-        self._log(logging.WARNING, lease, "term %d was lost: %s", lease.reason)
+        self._log(logging.WARNING, lease, "term %d was lost: %s", lease.reason, event=LogEvent.TERM_ENDED)
         self._handle(events.Lost(attempt))
         if lease is self._lease:
             self._drop_lease()
 
     async def _renew(self, lease: Lease, effect: effects.Renew) -> None:
         if await self._client.renew(lease, timeout=effect.timeout_ms / 1_000):
-            self._set_trouble("")
+            self._set_trouble(Trouble())
             self._handle(events.Renewed(effect.request))
         else:
             # A read says why the quorum does not answer.
@@ -277,7 +286,7 @@ class Elector:
             except LeaderLeaseError as error:
                 self._log(logging.WARNING, lease, "the release of term %d is not confirmed yet: %s", error)
 
-        self._log(logging.INFO, lease, "releasing term %d: %s", reason)
+        self._log(logging.INFO, lease, "releasing term %d: %s", reason, event=LogEvent.TERM_ENDED)
         task = self._tasks.start(release())
         self._releases.add(task)
         task.add_done_callback(self._releases.discard)
@@ -287,7 +296,7 @@ class Elector:
             # A permanent lock never expires, and no client has seen one.
             self._release(lease, reason)
             return
-        self._log(logging.WARNING, lease, "term %d will expire: %s", reason)
+        self._log(logging.WARNING, lease, "term %d will expire: %s", reason, event=LogEvent.TERM_ENDED)
         self._client.let_expire(lease)
 
     def _read_holder(self) -> "asyncio.Task[None]":
@@ -298,10 +307,10 @@ class Elector:
                 info = await self._client.get(self._settings.lease)
             except LeaderLeaseError as error:
                 self._reading = None
-                self._set_trouble(str(error))
+                self._set_trouble(trouble_of(error))
                 return
             # A program that has read an unknown holder does not write, so no refusal would tell of this.
-            self._set_trouble(READ_TOO_LATE if self._is_read_late else "")
+            self._set_trouble(Trouble(CauseCode.NO_MAJORITY, READ_TOO_LATE) if self._is_read_late else Trouble())
             self._reading = records.Reading(
                 is_vacant=info is None or info.state == "vacant",
                 holder=info.holder.name if info is not None and info.holder is not None else "",
@@ -325,12 +334,10 @@ class Elector:
         self._reading = records.Reading(is_vacant=False, term=lease.term)
         return lease
 
-    def _set_trouble(self, trouble: str) -> None:
-        name = self._settings.lease
-        if trouble and not self._trouble:
-            log.info("%s: no majority confirms the leader: %s", name, trouble, extra=about(name))
+    def _set_trouble(self, trouble: Trouble) -> None:
+        trouble.log_change(self._trouble, self._settings.lease, log)
         self._trouble = trouble
 
-    def _log(self, level: int, lease: Lease, text: str, detail: object) -> None:
-        extra = about(lease.name, term=lease.term, holder=lease.identity)
+    def _log(self, level: int, lease: Lease, text: str, detail: object, *, event: str = "") -> None:
+        extra = about(lease.name, term=lease.term, holder=lease.identity, event=event)
         log.log(level, f"%s: {text}", lease.name, lease.term, detail, extra=extra)

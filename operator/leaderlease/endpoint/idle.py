@@ -5,6 +5,7 @@ from typing import Final
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import records
 from leaderlease.endpoint.messages import Record, Refusal, Standing, Write
+from leaderlease.errors import CauseCode
 
 IDLE: Final = "this pod lacks the label leaderlease.dev/inject, so its Lease endpoint does not compete"
 
@@ -22,4 +23,4 @@ class Idle:
 
     def standing(self) -> Standing:
         """Return the state, which never changes."""
-        return Standing(phase="free", trouble=IDLE)
+        return Standing(phase="free", trouble=IDLE, cause=CauseCode.INJECTION_MISSED)

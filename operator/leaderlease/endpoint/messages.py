@@ -63,10 +63,11 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Refusal(msgspec.Struct, frozen=True):
-    """The answer to a request that is not accepted."""
+    """The answer to a request that is not accepted. ``cause`` is a ``CauseCode``, if one applies."""
 
     code: Code
     message: str
+    cause: str = ""
 
 
 class Standing(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,6 +80,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
         leader: The holder's name at the quorum, when it was last read. Empty if there is none, or it is unknown.
         remaining_ms: The validity of the lease that this endpoint holds, or 0.
         trouble: Why the quorum does not answer, or empty.
+        cause: The ``CauseCode`` for ``trouble``.
         elected: How often a claim was granted.
         lost: How often a claimed lease was lost.
         is_connected: Whether the endpoint has a session with a node.
@@ -90,6 +92,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     leader: str = ""
     remaining_ms: int = 0
     trouble: str = ""
+    cause: str = ""
     elected: int = 0
     lost: int = 0
     is_connected: bool = False

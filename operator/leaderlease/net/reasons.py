@@ -25,6 +25,8 @@ DISKS_LOST: Final = "disks lost"
 
 The operator matches on this text.
 """
+UNAUTHENTICATED: Final = "unauthenticated"
+"""The code with which a node refuses a client for its token. Up to 0.10.0, it is ``refused``, as for other reasons."""
 
 
 def reason_of(error: BaseException) -> str:

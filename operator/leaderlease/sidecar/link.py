@@ -1,14 +1,51 @@
 """The link of a sidecar or a Lease endpoint to the quorum."""
 
+import logging
 import math
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
+from leaderlease.client.queries import Declaration
 from leaderlease.client.sdk import Client
+from leaderlease.errors import CauseCode, ConnectionFailed, LeaseRefused, OutcomeUnknown, QuorumUnavailable
+from leaderlease.log_fields import LogEvent, about
 from leaderlease.net.tls_reload import ClientTls
 from leaderlease.parsing.files import read_token
 from leaderlease.sidecar.config import LinkConfig
 from leaderlease.sidecar.tasks import Tasks
+from leaderlease.wire.spec import Spec
+
+
+class Trouble(NamedTuple):
+    """Why a request to the quorum has failed, as a code and as a text. Both are empty if it has succeeded."""
+
+    cause: str = ""
+    reason: str = ""
+
+    def log_change(self, before: "Trouble", lease: str, log: logging.Logger) -> None:
+        """Log this outcome if its cause differs from the previous one."""
+        if self.cause != before.cause:
+            text = f"no majority confirms the leader: {self.reason}" if self.cause else "a majority answers again"
+            log.info("%s: %s", lease, text, extra=about(lease, event=LogEvent.QUORUM_CHANGED, cause=self.cause))
+
+
+def trouble_of(error: Exception, declaration: Declaration | None = None) -> Trouble:
+    """Describe a failed request. Nodes have one code for all refusals, so the declaration tells those apart."""
+    cause: str = CauseCode.UNKNOWN
+    if isinstance(error, ConnectionFailed):
+        cause = error.cause
+    elif isinstance(error, QuorumUnavailable | OutcomeUnknown | TimeoutError):
+        cause = CauseCode.NO_MAJORITY
+    elif isinstance(error, LeaseRefused):
+        match declaration:
+            case Declaration(spec=None):
+                cause = CauseCode.NOT_DECLARED
+            case Declaration(spec=Spec(mode=mode)) if mode in (CauseCode.PAUSED, CauseCode.OBSERVE_ONLY):
+                cause = mode
+            case _:
+                cause = CauseCode.NOT_ADMITTED
+    return Trouble(cause, str(error))
 
 
 class Link:

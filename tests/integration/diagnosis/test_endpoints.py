@@ -23,6 +23,7 @@ from leaderlease.endpoint.api import activity
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
+from support.causes import reworded
 from support.certificates import issue_files, write
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare, lease_path
 from support.sidecars import Reply
@@ -73,6 +74,12 @@ class Stage:
         answer = until(f"the report and the log show {reason}", look)
         assert answer.command or reason in ("Held", "NotAdmitted")
         return answer
+
+
+def expect_code(endpoint: LeaseEndpoint, cause: str) -> None:
+    """Wait until the report has this code, and the log has it whatever its texts say."""
+    until("the report has the code", lambda: endpoint.report()["cause"] == cause)
+    until("the log has it", lambda: report_in_log(reworded(endpoint.output, "words"), endpoint.lease).cause == cause)
 
 
 @pytest.fixture(scope="module")
@@ -210,6 +217,7 @@ def test_endpoint_without_a_connection_has_the_reasons_of_a_sidecar(stage: Stage
         endpoint = stage.start(*options)
         assert code_of(endpoint.put("a")) == (409, "NoMajority")
         stage.expect(endpoint, reason)
+        expect_code(endpoint, reason)
         endpoint.kill()
         (tmp_path / "web-0.log").unlink()
 
@@ -227,3 +235,13 @@ def test_endpoint_of_a_pod_without_the_label_is_named(stage: Stage) -> None:
     endpoint = stage.make("--sealed")
     endpoint.variables["LEADERLEASE_POD_LABEL"] = ""
     stage.expect(endpoint.start(), "InjectionMissed", "without the label")
+    expect_code(endpoint, "InjectionMissed")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("options", "code"), [(("--sealed",), "NotOpen"), ((), "NodeRefused")])
+def test_undeclared_lease_has_its_own_code(stage: Stage, options: tuple[str, ...], code: str) -> None:
+    stage.name = "shop/undeclared"
+    endpoint = stage.make(*options).start()
+    endpoint.until_answer((403, code), "a")
+    expect_code(endpoint, "NotDeclared")

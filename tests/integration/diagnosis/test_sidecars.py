@@ -7,14 +7,20 @@ from pathlib import Path
 
 import pytest
 import trustme
+from msgspec.structs import replace
 
 from leaderlease import blocking
+from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.diagnosis.sidecars import FORMER, obstacle_in, parse_report, report_in_log
+from leaderlease.errors import CauseCode
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.wire.spec import Spec
+from support.causes import MISLEADING, reason_for, reworded
 from support.certificates import issue_files, write
 from support.durations import SHORT_LEASE
+from support.endpoints import declare
 from support.sidecars import Sidecar, Sidecars
 from support.tables import first_in_ci
 from support.waiting import until
@@ -32,14 +38,63 @@ def sidecars(tmp_path: Path) -> Iterator[Sidecars]:
 
 
 def expect(sidecar: Sidecar, reason: str, words: str = "") -> None:
-    """Wait until the API and the log both show ``reason``, with ``words`` in the sidecar's own text."""
+    """Wait until the API and the log both show ``reason``, with ``words`` in the sidecar's own text.
+
+    Then check that ``why`` gives that reason whatever the texts say.
+    """
 
     def shows(report: SidecarReport | None) -> bool:
         found, text = obstacle_in(report) if report is not None else (None, "")
         return found == reason and words in text
 
-    until(f"the API shows {reason}", lambda: shows(parse_report(sidecar.ask("GET", "/v1/leases/x").body)))
-    until(f"the log shows {reason}", lambda: shows(report_in_log(sidecar.output, NAME)))
+    def read() -> tuple[bytes, str] | None:
+        body, log = sidecar.ask("GET", "/v1/leases/x").body, sidecar.output
+        return (body, log) if shows(parse_report(body)) and shows(report_in_log(log, NAME)) else None
+
+    body, log = until(f"the API and the log show {reason}", read)
+    assert json.loads(body)["cause"] == reason
+    for text in MISLEADING:
+        for report in (replace(parse_report(body), reason=text), report_in_log(reworded(log, text), NAME)):
+            assert obstacle_in(report)[0] == reason
+            assert reason not in causes.OBSTACLES or reason_for(report) == reason
+
+
+def test_every_code_is_a_reason_of_why() -> None:
+    assert all(getattr(causes, code.name) == code for code in CauseCode)
+
+
+@pytest.mark.slow
+def test_refusal_has_the_code_that_the_declaration_gives_it(sidecars: Sidecars, tmp_path: Path) -> None:
+    def until_cause(cause: str) -> SidecarReport:
+        return until(cause, lambda: (one := parse_report(sidecar.ask("GET", "/").body)).cause == cause and one)
+
+    with LocalQuorum(tmp_path / "nodes", 1, auto_declare=False) as quorum:
+        sidecars.endpoints = quorum.endpoints[0]
+        sidecar = sidecars.start("a", "x")
+        assert reason_for(replace(until_cause("NotDeclared"), reason="other words")) == "OtherCluster"
+        for mode, cause in (("Paused", "Paused"), ("ObserveOnly", "ObserveOnly"), ("Active", "NotAdmitted")):
+            declare(quorum.endpoints, NAME, Spec(60_000, mode=mode, identities=("b",)))
+            until_cause(cause)
+        declare(quorum.endpoints, NAME, Spec(60_000))
+        assert sidecar.until_leader()["cause"] == ""
+
+
+@pytest.mark.slow
+def test_node_without_a_majority_has_its_own_code(sidecars: Sidecars, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path / "nodes", 3) as quorum:
+        sidecars.endpoints = quorum.endpoints[0]
+        sidecar = sidecars.start("a", "x", *HASTY, "--duration", SHORT_LEASE)
+        sidecar.until_leader()
+        for node in quorum.nodes[1:]:
+            quorum.kill(node)
+        expect(sidecar, "NoMajority")
+
+
+@pytest.mark.slow
+def test_sidecar_of_a_pod_without_the_label_has_its_own_code(sidecars: Sidecars) -> None:
+    sidecar = sidecars.make("a", "x")
+    sidecar.variables["LEADERLEASE_POD_LABEL"] = ""
+    assert sidecar.start().until_state("stopped")["cause"] == "InjectionMissed"
 
 
 @pytest.mark.parametrize("log_format", first_in_ci(["text", "json"]))
@@ -48,6 +103,7 @@ def test_log_of_a_failing_health_check_is_read_in_both_formats(sidecars: Sidecar
     sidecar.launch([*COMMAND, *sidecar.options], {})
     until("the log shows it", lambda: obstacle_in(report_in_log(sidecar.output, NAME))[0] == "HealthCheckFailing")
     assert report_in_log(sidecar.output, NAME).reason == "false exited with 1"
+    assert reason_for(report_in_log(reworded(sidecar.output, "other words"), NAME)) == "HealthCheckFailing"
 
 
 @pytest.mark.slow
@@ -72,7 +128,6 @@ def test_one_name_that_does_not_resolve_is_not_a_dns_failure(sidecars: Sidecars)
     expect(sidecars.start("a", "x", *HASTY), "CannotConnect", "connection refused")
 
 
-@pytest.mark.slow
 def test_untrusted_ca_and_refused_token_are_told_apart(sidecars: Sidecars, tmp_path: Path) -> None:
     cert, key, ca = issue_files(trustme.CA(), tmp_path / "tls")
     options = ("--tls-cert", str(cert), "--tls-key", str(key), "--tls-ca", str(ca), "--auth", "tokens")
@@ -102,24 +157,27 @@ def test_log_shows_whether_the_sidecar_leads(sidecars: Sidecars, tmp_path: Path)
     with LocalQuorum(tmp_path / "nodes", 1) as quorum, blocking.connect(quorum.endpoints) as client:
         sidecars.endpoints = quorum.endpoints[0]
         sidecar = sidecars.start("a", "x")
-        leading = SidecarReport("leading", is_leader=True, term=1)
+        leading = SidecarReport("leading", is_leader=True, term=1, cause="")
         until("the log shows the election", lambda: report_in_log(sidecar.output, NAME) == leading)
-        assert report_in_log(sidecar.output, "test/other") == SidecarReport()
+        assert report_in_log(reworded(sidecar.output, "other words"), NAME) == leading
+        assert report_in_log(sidecar.output, "test/other") == SidecarReport(cause="")
         client.declare(NAME, mode="Paused")
         sidecar.ask("POST", "/v1/leases/x/release")
-        until("the log shows the release", lambda: report_in_log(sidecar.output, NAME) == SidecarReport(FORMER))
+        until(
+            "the log shows the release", lambda: report_in_log(sidecar.output, NAME) == SidecarReport(FORMER, cause="")
+        )
 
 
 def test_failed_connection_to_a_second_node_is_no_obstacle() -> None:
     lines = ("connected to node-0:7400", "node-1:7400: unknown host")
     log = "\n".join(json.dumps({"logger": "leaderlease.session", "msg": line}) for line in lines)
-    assert report_in_log(log, NAME) == SidecarReport()
+    assert report_in_log(log, NAME) == SidecarReport(cause="")
 
 
 @pytest.mark.parametrize("body", [b"", b"<html>", b"{}", b"[]", b'{"state": 1}', b'{"state": "\xff"}', b"[" * 100_000])
 def test_answer_of_another_server_is_not_a_report(body: bytes) -> None:
     assert parse_report(body) is None
-    assert report_in_log(body.decode(errors="replace"), NAME) == SidecarReport()
+    assert report_in_log(body.decode(errors="replace"), NAME) == SidecarReport(cause="")
 
 
 def test_report_is_one_bounded_line() -> None:

@@ -17,10 +17,12 @@ from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
+from leaderlease.conventions.sidecar import REASON_CHARS_MAX
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.sidecar.file import FILE_BYTES_MAX, LeaderFile
 from leaderlease.sidecar.identity import boot_id
-from leaderlease.sidecar.view import REASON_CHARS_MAX, View
+from leaderlease.sidecar.link import Trouble
+from leaderlease.sidecar.view import View
 from support.hanging import HangingFile
 from support.slow_disk import SlowDisk
 from support.waiting import PATIENCE_S
@@ -130,10 +132,10 @@ def test_leader_reports_time_since_last_renewal() -> None:
 
 def test_leader_does_not_report_the_error_of_a_read_from_before_its_election() -> None:
     told = Told()
-    told.view.trouble = "could not connect"
-    assert told.view.document().reason == told.view.trouble
+    told.view.trouble = Trouble("CannotConnect", "could not connect")
+    assert (told.view.document().cause, told.view.document().reason) == told.view.trouble
     told.hold()
-    assert told.view.document().reason == ""
+    assert (told.view.document().cause, told.view.document().reason) == ("", "")
 
 
 def test_long_reason_is_truncated() -> None:

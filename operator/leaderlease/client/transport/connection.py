@@ -1,11 +1,12 @@
 """A session's connection to a single node. Handles TCP setup, TLS and message framing."""
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from leaderlease.client.transport.links import Link
-from leaderlease.errors import RemoteProtocolError
+from leaderlease.errors import CauseCode, RemoteProtocolError
 from leaderlease.net.dns import Names
 from leaderlease.net.reasons import CLOSED, reason_of
 from leaderlease.wire.codec import CLIENT
@@ -45,6 +46,8 @@ class Connection(asyncio.Protocol):
 
     Attributes:
         ended: A future that completes when the connection attempt has finished and the socket is closed.
+        cause: The code for a failure before the node's first message.
+        greeting: That message, or None.
     """
 
     def __init__(
@@ -59,6 +62,8 @@ class Connection(asyncio.Protocol):
         loop = asyncio.get_running_loop()
         self.link = link
         self.has_tls = False
+        self.cause = CauseCode.CANNOT_CONNECT
+        self.greeting: object = None
         self.ended: asyncio.Future[None] = loop.create_future()
         self._owner = owner
         self._refresh = refresh
@@ -109,6 +114,8 @@ class Connection(asyncio.Protocol):
             self.drop(str(error))
             return
         self._has_heard = True
+        if self.greeting is None and messages:
+            self.greeting = messages[0]
         self._owner.received(self, messages)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -136,6 +143,10 @@ class Connection(asyncio.Protocol):
             self._reason = self._reason or str(error) or f"could not connect within {limit_s * 1000:.0f} ms"
         except (OSError, UnicodeError) as error:
             self._reason = self._reason or reason_of(error)
+            if isinstance(error, socket.gaierror):
+                self.cause = CauseCode.DNS_FAILURE
+            elif getattr(error, "verify_message", ""):
+                self.cause = CauseCode.UNTRUSTED_CA
 
     def _options(self, tls: "ssl.SSLContext | None") -> dict[str, Any]:
         self.has_tls = tls is not None

@@ -11,6 +11,8 @@ import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from msgspec.structs import replace
+
 from leaderlease.client import arguments
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import Clock, Instant, elapsed_ms
@@ -22,12 +24,12 @@ from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.client.transport.links import Action, Dial, HangUp, Links, Unreachable
 from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Route, Routes
-from leaderlease.errors import ConfigError, ConnectionFailed, LocalProtocolError
+from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.log_fields import about
 from leaderlease.net.dns import Names
-from leaderlease.net.reasons import NO_MAJORITY
+from leaderlease.net.reasons import NO_MAJORITY, UNAUTHENTICATED
 from leaderlease.wire.codec import CLIENT
-from leaderlease.wire.session import Failed
+from leaderlease.wire.session import Failed, Hello, Refused
 
 if TYPE_CHECKING:
     import ssl
@@ -120,6 +122,7 @@ class Session:
         self.pause: Pause | None = None
         self._flush: asyncio.Handle | None = None
         self._reasons: dict[Route, str] = {}
+        self._causes: dict[Route, CauseCode] = {}
         self._names = Names()
         self.log_level = logging.INFO
         """The log level for connect and disconnect messages."""
@@ -209,10 +212,9 @@ class Session:
         if learned := {str(route): self._reasons[route] for route in self.routes.learned if route in self._reasons}:
             why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
         if any("refuses" in reason or "versions" in reason or UPGRADE_NODE in reason for reason in reasons.values()):
-            return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons)
-        return ConnectionFailed(
-            f"could not connect to {names}: {why}; check the address and make sure that the node is running", reasons
-        )
+            return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons, self._cause())
+        advice = "check the address and make sure that the node is running"
+        return ConnectionFailed(f"could not connect to {names}: {why}; {advice}", reasons, self._cause())
 
     def why_waiting(self) -> ConnectionFailed | None:
         """Return why calls get no answer at present, or None if the connected node serves them."""
@@ -222,7 +224,7 @@ class Session:
             return None
         reasons = {str(route): why for route, why in self._reasons.items()} | {str(self.endpoint): obstacle}
         why = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in sorted(reasons.items()))
-        return ConnectionFailed(f"no node can serve this client: {why}", reasons)
+        return ConnectionFailed(f"no node can serve this client: {why}", reasons, CauseCode.NO_MAJORITY)
 
     def pause_behind(self, campaign: Campaign) -> Pause | None:
         """Return the process pause that caused the lease to be lost, or None if no pause explains the loss."""
@@ -326,6 +328,26 @@ class Session:
             return str(error)
         return ""
 
+    def _cause_at(self, connection: Connection) -> CauseCode:
+        """Return the code for the failure of one connection."""
+        why_unusable = self.core.why_unusable
+        match connection.greeting:
+            case Refused(code) if code == UNAUTHENTICATED:
+                return CauseCode.TOKEN_REFUSED
+            case Hello() as hello if why_unusable(hello) and not why_unusable(replace(hello, cluster="")):
+                return CauseCode.OTHER_CLUSTER
+        return connection.cause
+
+    def _cause(self) -> CauseCode:
+        """Return the code for the failure of all routes."""
+        own = {self._causes.get(route) for route in self.routes.own}
+        found = own | {self._causes.get(route) for route in self.routes.learned}
+        # One node proves these, because it has answered. One name that does not resolve is only a node without a pod.
+        for cause in (CauseCode.OTHER_CLUSTER, CauseCode.TOKEN_REFUSED, CauseCode.UNTRUSTED_CA):
+            if cause in found:
+                return cause
+        return CauseCode.DNS_FAILURE if own == {CauseCode.DNS_FAILURE} else CauseCode.CANNOT_CONNECT
+
     def _resolve_ahead(self) -> None:
         self._names.keep(route.endpoint for route in (*self.routes.own, *self.routes.learned))
 
@@ -347,6 +369,7 @@ class Session:
                     if self._reasons.get(link.route) != reason:
                         logger.log(self.log_level, "%s: %s", link.route, reason, extra=about(peer=link.route))
                     self._reasons[link.route] = reason
+                    self._causes[link.route] = self._cause_at(link.owner)
             case Unreachable():
                 self._report_first_attempt(False)
                 if not self.core.is_ready or self.core.calls.obstacle == NO_MAJORITY:
@@ -357,6 +380,7 @@ class Session:
             case Ready():
                 logger.log(self.log_level, "connected to %s", self.endpoint, extra=about(peer=self.endpoint))
                 self._reasons.clear()
+                self._causes.clear()
                 self._report_first_attempt(True)
             case Announced(endpoints):
                 if self._learns and not self._is_closed:
@@ -452,6 +476,7 @@ class Session:
             self._search_began = None
             self._search_ended = now
             self._reasons.clear()
+            self._causes.clear()
         elif self._search_began is None:
             self._search_began = now
             # A new connection interrupts the search until its node turns out to be no better.

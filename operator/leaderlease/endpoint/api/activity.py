@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.messages import STATUS, Refusal
-from leaderlease.log_fields import about
+from leaderlease.log_fields import LogEvent, about
 
 OTHER_LEASES_MAX: Final = 8
 NODE_LEASES: Final = "kube-node-lease/"
@@ -67,7 +67,7 @@ class Activity:
     def note_request(self) -> None:
         """Record the arrival of a request for the served Lease."""
         if not self.requests:
-            log.info("%s: received the first request for its Lease", self._lease, extra=about(self._lease))
+            self._log(logging.INFO, "received the first request for its Lease", event=LogEvent.FIRST_REQUEST)
             if self.lasting is not None and self.lasting.code is Code.UNKNOWN_PATH:
                 self._set_lasting(None)
         self.requests += 1
@@ -78,7 +78,7 @@ class Activity:
         if name in self.other_leases or name.startswith(NODE_LEASES):
             return
         if not self.requests and len(self.other_leases) < OTHER_LEASES_MAX:
-            log.warning("%s: the program asked for another Lease: %s", self._lease, name, extra=about(self._lease))
+            self._log(logging.WARNING, f"the program asked for another Lease: {name}", event=LogEvent.OTHER_LEASE)
         self.other_leases = [*self.other_leases, name][-OTHER_LEASES_MAX:]
 
     def note_success(self, *, is_write: bool) -> None:
@@ -87,7 +87,7 @@ class Activity:
         if not is_write:
             return
         if self._warned is not None:
-            log.info("%s: accepted a write", self._lease, extra=about(self._lease))
+            self._log(logging.INFO, "accepted a write", event=LogEvent.WRITE_ACCEPTED)
         self.refused = self._warned = None
         self._set_lasting(None)
 
@@ -106,8 +106,11 @@ class Activity:
         level = logging.DEBUG
         if refusal.code not in ORDINARY and not self._has_just_warned(self.refused):
             level, self._warned = logging.WARNING, self.refused
-        text = "%s: refused a request (%s): %s"
-        log.log(level, text, self._lease, refusal.code, refusal.message, extra=about(self._lease))
+        text = f"refused a request ({refusal.code}): {refusal.message}"
+        self._log(level, text, event=LogEvent.REQUEST_REFUSED, refusal=refusal.code, cause=refusal.cause)
+
+    def _log(self, level: int, text: str, *, event: LogEvent, refusal: str = "", cause: str = "") -> None:
+        log.log(level, "%s: %s", self._lease, text, extra=about(self._lease, event=event, refusal=refusal, cause=cause))
 
     def _set_lasting(self, refusal: Refusal | None) -> None:
         if refusal is not None or self.lasting is not None:

@@ -73,6 +73,7 @@ class StatusApi:
             "term": standing.term,
             "state": STATES.get(standing.phase, "waiting"),
             "reason": standing.trouble,
+            "cause": standing.cause or (activity.refused.refusal.cause if activity.refused else ""),
             "endpoint": {
                 "serve_as": self._api.serve_as,
                 "phase": standing.phase,

@@ -6,6 +6,7 @@ from leaderlease.bounds import DURATION_MAX_MS
 from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration_s, outlasts_program
 from leaderlease.endpoint.election.state import Settings
 from leaderlease.endpoint.messages import Refusal
+from leaderlease.errors import CauseCode
 from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
@@ -70,7 +71,7 @@ def check_open(spec: Spec | None, settings: Settings) -> Refusal | None:
         return None
     if spec is None:
         remedy = f"create that LeaderLease with spec.replaces: {serve_as}"
-        return Refusal(Code.NOT_OPEN, f"{lease} {NOT_DECLARED}; {remedy}; {_WITHOUT_OPERATOR}")
+        return Refusal(Code.NOT_OPEN, f"{lease} {NOT_DECLARED}; {remedy}; {_WITHOUT_OPERATOR}", CauseCode.NOT_DECLARED)
     if spec.replaces:
         return Refusal(
             Code.OPEN_FOR_OTHER_LEASE,

@@ -314,7 +314,7 @@ def test_other_lease_is_no_warning_once_the_program_uses_the_served_one(caplog: 
 async def test_document_shows_the_latest_refusal_until_a_write_is_accepted() -> None:
     served = Served()
     assert served.document()["endpoint"]["last_request_ms"] is None
-    served.state = Standing(phase="free", leader="pod-b", term=6, trouble="no node answers")
+    served.state = Standing(phase="free", leader="pod-b", term=6, trouble="no node answers", cause="CannotConnect")
     await served.ask(CLAIM, NOT_OPEN)
     served.now_s += 2
     await served.ask(request("GET"))
@@ -327,6 +327,7 @@ async def test_document_shows_the_latest_refusal_until_a_write_is_accepted() -> 
         "term": 6,
         "state": "waiting",
         "reason": "no node answers",
+        "cause": "CannotConnect",
         "endpoint": {
             "serve_as": SERVE_AS,
             "phase": "free",
