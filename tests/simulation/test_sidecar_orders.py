@@ -109,7 +109,7 @@ def _carry_out(world: World, rules: Rules, effect: object) -> World:
         case effects.SaveRecord():
             seen, horizon = world.sidecar.application, machine.horizon_ms(world.sidecar, _context_now(world))
             return replace(world, record=Record(None, horizon, seen.is_listening, seen.is_locked))
-        case effects.MarkRecord(work) if world.record is not None:
+        case effects.MarkReleased(work) if world.record is not None:
             return replace(world, record=replace(world.record, work=work))
         case effects.EraseRecord():
             return replace(world, record=None)

@@ -12,9 +12,9 @@ import msgspec
 
 import leaderlease
 from leaderlease.client.core.clock import Instant
-from leaderlease.sidecar.candidate import Candidate
+from leaderlease.pod.state_dir import SavedLease, StateDir
+from leaderlease.sidecar.candidate import Candidate, with_observations
 from leaderlease.sidecar.config import GateConfig, SidecarConfig
-from leaderlease.sidecar.identity import Record, StateDir
 from leaderlease.sidecar.lease.events import HealthChanged
 from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
@@ -26,17 +26,16 @@ from support.virtual_time import clock
 NAME, ME = "shop/billing", "pod-a"
 
 
-def records(directory: Path) -> list[Record]:
+def records(directory: Path) -> list[SavedLease]:
     """Return the lease records that the sidecar has saved in ``directory`` for use after a restart."""
-    return [msgspec.json.decode(saved, type=Record) for saved in contents(directory.glob("*.nonce")).values()]
+    return [msgspec.json.decode(saved, type=SavedLease) for saved in contents(directory.glob("*.nonce")).values()]
 
 
 def save(state: StateDir, lease: str, identity: str, nonce: str, number: int, left_ms: float, now: Instant) -> None:
     """Save a record of a held lease, without a lock delay, in the state directory."""
     term = Term(nonce=nonce, number=number, is_permanent=math.isinf(left_ms), has_lock_delay=False)
-    state.save(
-        lease, identity, term=term, application=Application(), remaining_ms=left_ms, horizon_ms=math.inf, now=now
-    )
+    record = state.new_record(lease, identity, nonce=nonce, term=number, remaining_ms=left_ms, now=now)
+    state.save(with_observations(record, term, Application(), math.inf))
 
 
 class Boot:

@@ -26,10 +26,9 @@ from leaderlease.errors import CauseCode
 from leaderlease.http.server import Server as PodServer
 from leaderlease.log_fields import LogEvent, about
 from leaderlease.net.reasons import cannot_listen
-from leaderlease.sidecar.identity import DISK_TIMEOUT_S, StateDir
-from leaderlease.sidecar.link import Link
-from leaderlease.sidecar.orphans import reap_orphans
-from leaderlease.sidecar.tasks import Tasks
+from leaderlease.pod.client import PodClient
+from leaderlease.pod.state_dir import DISK_TIMEOUT_S, StateDir
+from leaderlease.pod.tasks import Tasks, reap_orphans
 from leaderlease.wire.session import REPLACES_LEVEL
 
 REQUEST_TIMEOUT_S: Final = 3.0
@@ -64,8 +63,8 @@ class LeaseEndpoint:
             from leaderlease.endpoint.http.pass_through import PassThrough
 
             self._pass_through = PassThrough(config.pass_through, config.state_dir, config.listen.host)
-        self._link = Link(config, timeout_s=REQUEST_TIMEOUT_S)
-        self._client = self._link.client
+        self._pod_client = PodClient(config, timeout_s=REQUEST_TIMEOUT_S)
+        self._client = self._pod_client.client
         require_level(self._client, REPLACES_LEVEL, "the Lease endpoint")
         settings = Settings(
             lease=config.lease,
@@ -114,7 +113,7 @@ class LeaseEndpoint:
         if self._config.is_idle:
             log.warning("%s", IDLE, extra=about(event=LogEvent.IDLE, cause=CauseCode.INJECTION_MISSED))
             return Idle()
-        self._link.start(self._tasks)
+        self._pod_client.start(self._tasks)
         self._elector.begin()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RESUME_WAIT_S):

@@ -4,11 +4,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.sidecar.config import LinkConfig
+from leaderlease.pod.client import ClientConfig
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class EndpointConfig(LinkConfig):
+class EndpointConfig(ClientConfig):
     """The validated settings. The command's ``--help`` describes them.
 
     Attributes:

@@ -9,22 +9,23 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, assert_never
 
+from msgspec.structs import replace
+
 from leaderlease.client.core.clock import Clock
 from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.queries import Declaration
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records
-from leaderlease.endpoint.election.state import Context, Phase, Settings, State
+from leaderlease.endpoint.election.state import Claim, Context, Phase, Settings, State
 from leaderlease.endpoint.messages import Record, Refusal, Standing, Write
 from leaderlease.errors import CauseCode, ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import LogEvent, about
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
-from leaderlease.sidecar.identity import Record as SavedClaim
-from leaderlease.sidecar.identity import StateDir
-from leaderlease.sidecar.link import Trouble, trouble_of
-from leaderlease.sidecar.tasks import Tasks
+from leaderlease.pod.client import Trouble, trouble_of
+from leaderlease.pod.state_dir import SavedLease, StateDir
+from leaderlease.pod.tasks import Tasks
 
 log = logging.getLogger("leaderlease.endpoint")
 
@@ -52,7 +53,7 @@ class Elector:
         self._tasks = tasks
         self._state = State()
         self._lease: Lease | None = None
-        self._saved: SavedClaim | None = None
+        self._saved: SavedLease | None = None
         self._requests = itertools.count(1)
         self._writers: dict[int, asyncio.Future[Record | Refusal]] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -190,7 +191,7 @@ class Elector:
                 claimant = shown(effect.claim.claimant)
                 self._log(logging.INFO, self._held(), "elected, term %d, for %s", claimant, event=LogEvent.ELECTED)
             case effects.Store():
-                self._directory.save_claim(self._held(), claimant=effect.claim.claimant, asked_s=effect.claim.asked_s)
+                self._save(self._held(), effect.claim)
             case effects.Erase():
                 self._directory.erase(self._settings.lease)
             case effects.Release():
@@ -199,6 +200,13 @@ class Elector:
                 self._let_expire(self._drop_lease(), effect.reason)
             case _:
                 assert_never(effect)
+
+    def _save(self, lease: Lease, claim: Claim) -> None:
+        now = self._clock()
+        record = self._directory.new_record(
+            lease.name, lease.identity, nonce=lease.nonce, term=lease.term, remaining_ms=self._remaining_ms(), now=now
+        )
+        self._directory.save(replace(record, claimant=claim.claimant, asked_s=claim.asked_s))
 
     def _answer(self, request: int, answer: Record | Refusal) -> None:
         future = self._writers.pop(request)

@@ -5,9 +5,9 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.atomic_write import write_atomically
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.errors import ConfigError
-from leaderlease.sidecar.identity import write_atomically
 
 NAME: Final = "leaderlease"
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from leaderlease.atomic_write import write_atomically
 from leaderlease.background.worker import Worker
 from leaderlease.client.lease import Lease
 
@@ -75,8 +76,7 @@ class StatusFile:
         """
         fresh = path.with_name(f".{path.name}.{os.getpid()}")
         try:
-            fresh.write_text(json.dumps(content) + "\n")
-            fresh.replace(path)
+            write_atomically(path, json.dumps(content).encode() + b"\n", None, temporary=fresh)
             self._is_failing = False
         except OSError as error:
             for one in (path, fresh):

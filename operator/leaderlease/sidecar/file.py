@@ -20,9 +20,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from leaderlease.atomic_write import write_atomically
 from leaderlease.background.worker import Worker
 from leaderlease.client.core.clock import Clock
-from leaderlease.sidecar.identity import boot_id, write_atomically
+from leaderlease.pod.state_dir import boot_id
 from leaderlease.sidecar.view import View
 
 FILE_BYTES_MAX: Final = 1 << 20

@@ -10,7 +10,7 @@ from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import LeaderLeaseError, NotHolder
 from leaderlease.log_fields import about
-from leaderlease.sidecar.identity import DISK_TIMEOUT_S, StateDir
+from leaderlease.pod.state_dir import DISK_TIMEOUT_S, StateDir
 from leaderlease.sidecar.lease.state import Term
 from leaderlease.sidecar.successor import choose_successor
 from leaderlease.sidecar.view import View

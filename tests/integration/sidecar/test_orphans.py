@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from leaderlease.pod.tasks import REAP_PERIOD_S
 from leaderlease.sidecar.config import parse_gate
 from leaderlease.sidecar.health import check
-from leaderlease.sidecar.orphans import PERIOD_S
 from support.waiting import until, until_async
 from support.wrappers import Runs, end, is_alive, next_line
 
@@ -19,7 +19,7 @@ os.execv(sys.executable, [sys.executable, "-m", "leaderlease", *sys.argv[1:]])
 """
 REAPS = """
 import asyncio, os, subprocess, sys
-from leaderlease.sidecar.orphans import reap_orphans
+from leaderlease.pod.tasks import reap_orphans
 
 own = subprocess.Popen(["sh", "-c", "exit 3"])
 orphan = os.spawnvp(os.P_NOWAIT, "true", ["true"])
@@ -65,4 +65,4 @@ def test_wrapper_reaps_children_it_did_not_start(runs: Runs) -> None:
 
 def test_reaping_orphans_preserves_exit_codes_of_own_subprocesses() -> None:
     done = subprocess.run([sys.executable, "-c", REAPS], capture_output=True, text=True, timeout=60)
-    assert (done.stdout, done.stderr) == (f"3 zombie {PERIOD_S}\n3 reaped {PERIOD_S}\n", "")
+    assert (done.stdout, done.stderr) == (f"3 zombie {REAP_PERIOD_S}\n3 reaped {REAP_PERIOD_S}\n", "")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from leaderlease.paxos.lease import Holder
-from leaderlease.sidecar.identity import StateDir
+from leaderlease.pod.state_dir import StateDir
 from leaderlease.sidecar.lease.events import (
     HealthChanged,
     LockChecked,
@@ -59,7 +59,7 @@ def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float 
     state = StateDir(directory, clock)
     save(state, NAME, ME, NONCE, 1, left_ms, clock())
     if work_s is not None:
-        state.mark(NAME, work_s)
+        state.mark_released(NAME, work_s)
     state.close()
 
 

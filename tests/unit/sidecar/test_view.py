@@ -19,9 +19,9 @@ from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.sidecar import REASON_CHARS_MAX
 from leaderlease.paxos.lease import Holder, validity_ms
+from leaderlease.pod.client import Trouble
+from leaderlease.pod.state_dir import boot_id
 from leaderlease.sidecar.file import FILE_BYTES_MAX, LeaderFile
-from leaderlease.sidecar.identity import boot_id
-from leaderlease.sidecar.link import Trouble
 from leaderlease.sidecar.view import View
 from support.hanging import HangingFile
 from support.slow_disk import SlowDisk

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from leaderlease.endpoint.messages import Standing
-from leaderlease.sidecar.api.exposition import Page, lease_labels
+from leaderlease.pod.exposition import Page, lease_labels
 
 
 def is_leader(standing: Standing) -> bool:

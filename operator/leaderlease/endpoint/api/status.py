@@ -14,7 +14,7 @@ from leaderlease.endpoint.messages import STATUS, Election
 from leaderlease.http import probes
 from leaderlease.http.messages import HttpError, Request, Response, json_response
 from leaderlease.http.router import GET, Route, Router, split_path
-from leaderlease.sidecar.api.exposition import CONTENT_TYPE
+from leaderlease.pod.exposition import CONTENT_TYPE
 
 LEASES: Final = "/v1/leases/"
 STATES: Final = {"claimed": "leading", "closing": "stepping_down"}

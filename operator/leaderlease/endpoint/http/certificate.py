@@ -11,11 +11,11 @@ import sys
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from leaderlease.atomic_write import write_atomically
 from leaderlease.errors import ConfigError
 from leaderlease.net import tls
 from leaderlease.net.pems import Pems, certificates_in
 from leaderlease.parsing.files import read_bytes
-from leaderlease.sidecar.identity import write_atomically
 
 FILE_KEY: Final = "pass-through.pem"
 """Key and certificate in one file, so that they are replaced together."""

@@ -10,6 +10,7 @@ from typing import Final, NoReturn
 
 import h11
 
+from leaderlease.atomic_write import write_atomically
 from leaderlease.background.hangup import repeat
 from leaderlease.background.worker import Worker
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
@@ -21,7 +22,6 @@ from leaderlease.errors import ConfigError
 from leaderlease.net.pems import certificates_in
 from leaderlease.net.tls import PEM_BYTES_MAX
 from leaderlease.parsing.files import read_bytes
-from leaderlease.sidecar.identity import write_atomically
 
 VARIABLE_ACCOUNT: Final = "LEADERLEASE_SERVICE_ACCOUNT_DIR"
 FILE_CA: Final = "ca.crt"

@@ -33,7 +33,8 @@ from leaderlease.http.router import GET, POST, Route, Router, split_path
 from leaderlease.http.server import Server
 from leaderlease.log_fields import about
 from leaderlease.parsing.names import parse_identity, parse_term
-from leaderlease.sidecar.api import exposition, metrics
+from leaderlease.pod import exposition
+from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
 from leaderlease.sidecar.candidate import Candidate
 from leaderlease.sidecar.health import Gate

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from leaderlease.sidecar.api.exposition import Page, lease_labels
+from leaderlease.pod.exposition import Page, lease_labels
 from leaderlease.sidecar.health import Gate
 from leaderlease.sidecar.view import View
 

@@ -24,7 +24,7 @@ class SaveRecord(Struct, frozen=True):
     """Save the lease's record to disk, so that a restarted sidecar can resume the term."""
 
 
-class MarkRecord(Struct, frozen=True):
+class MarkReleased(Struct, frozen=True):
     """Mark the saved record so that a restarted sidecar releases the lease after ``work_ms`` instead of resuming it.
 
     If ``work_ms`` is infinite, the lease is released only once the application is known to have stopped its work.
@@ -56,4 +56,4 @@ class StopRenewing(Struct, frozen=True):
     term: Term
 
 
-Effect = SaveRecord | MarkRecord | EraseRecord | PublishState | ReleaseTerm | StopRenewing
+Effect = SaveRecord | MarkReleased | EraseRecord | PublishState | ReleaseTerm | StopRenewing

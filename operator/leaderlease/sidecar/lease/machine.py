@@ -46,7 +46,7 @@ from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.lease.effects import (
     Effect,
     EraseRecord,
-    MarkRecord,
+    MarkReleased,
     Notice,
     PublishState,
     ReleaseTerm,
@@ -206,7 +206,7 @@ def _resume(state: State, term: Term, context: StepContext) -> StepResult:
 def _handle_failed_resume(state: State, reason: str) -> StepResult:
     """Give up the previous process's term after the quorum has failed to confirm it (rule 6)."""
     if _term(state).is_permanent:
-        return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkRecord(math.inf), PublishState())
+        return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkReleased(math.inf), PublishState())
     return _idle(state, reason), (EraseRecord(), PublishState())
 
 
@@ -290,7 +290,7 @@ def _step_down(state: State, context: StepContext, *, successor: str, reason: st
         return state, ()
     at_ms = _last_deadline_ms(state, context)
     state = replace(state, phase=Phase.STOPPING, release_at_ms=at_ms, is_suspended=False, reason=reason)
-    return state, (MarkRecord(at_ms - context.now_ms), PublishState(Notice.STOPPING))
+    return state, (MarkReleased(at_ms - context.now_ms), PublishState(Notice.STOPPING))
 
 
 def _last_deadline_ms(state: State, context: StepContext) -> float:
@@ -332,7 +332,7 @@ def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult
     at_ms = _last_deadline_ms(state, context) if state.phase is Phase.LEADING else state.release_at_ms
     phase = Phase.STOPPING if state.is_renewing else Phase.ABANDONED
     state = replace(state, phase=phase, release_at_ms=at_ms, has_proof=True, is_suspended=False, reason=reason)
-    return state, (MarkRecord(at_ms - context.now_ms), PublishState())
+    return state, (MarkReleased(at_ms - context.now_ms), PublishState())
 
 
 def _check_time(state: State, context: StepContext) -> StepResult:
@@ -350,7 +350,7 @@ def _check_time(state: State, context: StepContext) -> StepResult:
 
 def _release(state: State, successor: str | None) -> StepResult:
     publish = PublishState(Notice.RELEASED if state.is_renewing else None)
-    return _idle(state, state.reason), (MarkRecord(0.0), publish, ReleaseTerm(_term(state), successor))
+    return _idle(state, state.reason), (MarkReleased(0.0), publish, ReleaseTerm(_term(state), successor))
 
 
 def _terminate(state: State, event: events.TerminationStarted, context: StepContext) -> StepResult:
@@ -368,7 +368,7 @@ def _exit(state: State, has_ended: bool) -> StepResult:
         return state, ()
     if has_ended:
         return _release(replace(state, reason=SHUTDOWN), (state.successor or None) if state.is_renewing else "")
-    record = MarkRecord(math.inf) if state.term.is_permanent else EraseRecord()
+    record = MarkReleased(math.inf) if state.term.is_permanent else EraseRecord()
     return _idle(state, OUTLIVED), (record, PublishState(Notice.STOPPED if state.is_renewing else None))
 
 

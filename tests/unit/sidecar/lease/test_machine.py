@@ -10,7 +10,7 @@ from leaderlease.sidecar.lease import events, machine
 from leaderlease.sidecar.lease.effects import (
     Effect,
     EraseRecord,
-    MarkRecord,
+    MarkReleased,
     Notice,
     PublishState,
     ReleaseTerm,
@@ -194,7 +194,7 @@ def test_h23_lease_is_not_released_early_while_the_leader_file_still_claims_lead
 ) -> None:
     state, effects = _after(_in_phase(phase), WORK_ENDED, now_ms=2_000, is_in_file=True)
     assert (state.phase.name, machine.due_ms(state)) == (after, due_ms)
-    assert effects == [MarkRecord(due_ms - 2_000), PublishState()]
+    assert effects == [MarkReleased(due_ms - 2_000), PublishState()]
 
 
 def test_h18_released_permanent_lock_is_not_resumed_when_the_application_recovers() -> None:
@@ -272,7 +272,7 @@ def test_term_that_is_resumed_after_sigterm_is_not_reported() -> None:
     state = _in_phase("RESUMING")
     state = replace(state, application=replace(state.application, is_locked=False))
     state, effects = _after(state, SIGTERM, events.TermGranted(TIMED))
-    assert (machine.due_ms(state), effects) == (10_000, [MarkRecord(9_000), PublishState(Notice.STOPPING)])
+    assert (machine.due_ms(state), effects) == (10_000, [MarkReleased(9_000), PublishState(Notice.STOPPING)])
 
 
 @pytest.mark.parametrize("term", [DELAYED, PERMANENT])

@@ -1,7 +1,8 @@
-"""The link of a sidecar or a Lease endpoint to the quorum."""
+"""The client of a sidecar or a Lease endpoint, and the codes for its failures."""
 
 import logging
 import math
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -12,8 +13,7 @@ from leaderlease.errors import CauseCode, ConnectionFailed, LeaseRefused, Outcom
 from leaderlease.log_fields import LogEvent, about
 from leaderlease.net.tls_reload import ClientTls
 from leaderlease.parsing.files import read_token
-from leaderlease.sidecar.config import LinkConfig
-from leaderlease.sidecar.tasks import Tasks
+from leaderlease.pod.tasks import Tasks
 from leaderlease.wire.spec import Spec
 
 
@@ -48,7 +48,22 @@ def trouble_of(error: Exception, declaration: Declaration | None = None) -> Trou
     return Trouble(cause, str(error))
 
 
-class Link:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClientConfig:
+    """How a sidecar or a Lease endpoint reaches the quorum, and who it is there.
+
+    Attributes:
+        tls: The paths of the certificate, its key and the CA. If None, the connections are plain TCP.
+    """
+
+    identity: str
+    pod_uid: str = ""
+    endpoints: str | None = None
+    token_file: Path | None = None
+    tls: tuple[str | None, str | None, str] | None = None
+
+
+class PodClient:
     """A client that never gives up connecting, and that follows changes of its token and certificates.
 
     ``timeout_s``, ``priority`` and ``since`` are those of :class:`Client`.
@@ -57,7 +72,7 @@ class Link:
         ConfigError: A TLS file is missing or invalid.
     """
 
-    def __init__(self, config: LinkConfig, *, timeout_s: float, priority: int = 0, since: float = 0.0) -> None:
+    def __init__(self, config: ClientConfig, *, timeout_s: float, priority: int = 0, since: float = 0.0) -> None:
         self._tls = None
         if config.tls is not None:
             cert, key, ca = config.tls

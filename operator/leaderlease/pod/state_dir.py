@@ -17,7 +17,6 @@ If a renewal is not recorded, the record merely expires earlier than the lease.
 """
 
 import contextlib
-import errno
 import fcntl
 import logging
 import math
@@ -28,14 +27,12 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.atomic_write import write_atomically
 from leaderlease.background.worker import Job, Worker
 from leaderlease.client.core.clock import Clock, Instant
-from leaderlease.client.lease import Lease
 from leaderlease.errors import ConfigError
 from leaderlease.log_fields import about
 from leaderlease.paxos.lease import NONCE_HEX
-from leaderlease.sidecar.lease.events import TermInherited
-from leaderlease.sidecar.lease.state import Application, Term
 
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 MACHINE_ID: Final = Path("/etc/machine-id")
@@ -55,10 +52,10 @@ RECORD_BYTES_MAX: Final = 4_096
 FOREVER_MS: Final = 1e15
 """A stand-in for infinity, used as the expiry of a permanent lock."""
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("leaderlease.sidecar.identity")  # users filter logs by this name
 
 
-class Record(msgspec.Struct, frozen=True):
+class SavedLease(msgspec.Struct, frozen=True):
     """The saved state of a lease, which the next sidecar process uses to resume or release the lease.
 
     Attributes:
@@ -103,25 +100,6 @@ class Record(msgspec.Struct, frozen=True):
         if self.kind:
             return self.kind == "permanent"
         return self.until_boot_ms >= FOREVER_MS or self.work_s > 0
-
-    def inherited(self) -> TermInherited:
-        """Return the ``TermInherited`` event that starts the state machine from this record."""
-        work_ms: float | None = None
-        if self.is_released:
-            # The marks of earlier versions hold the grace period, not the published deadline.
-            is_timed = bool(self.kind) and self.work_s * 1000 < FOREVER_MS
-            work_ms = self.work_s * 1000 if is_timed or self.work_s == 0 else math.inf
-        term = Term(
-            nonce=self.nonce, number=self.term, is_permanent=self.is_permanent, has_lock_delay=self.kind != "timed"
-        )
-        return TermInherited(
-            term=term,
-            work_ms=work_ms,
-            horizon_ms=math.inf if self.horizon_ms is None else self.horizon_ms,
-            identity=self.identity,
-            is_listening=self.is_listening,
-            is_locked=self.is_locked,
-        )
 
     def remaining_ms(self, now: Instant) -> float:
         """Return the time left to resume the lease. The result is zero or negative once the record has expired."""
@@ -169,7 +147,7 @@ class StateDir:
         self._boot_id = boot_id()
         self._machine = machine_of(pod_uid)
         self._place = ""
-        self._records: dict[str, Record] = {}
+        self._records: dict[str, SavedLease] = {}
         self._failing: set[str] = set()
         self._lock = -1
         self.worker: Worker | None = None
@@ -204,13 +182,13 @@ class StateDir:
                 write_atomically(path, b"%.3f" % now_s, 0o600)
             return now_s
 
-    def load(self, lease: str, identity: str) -> Record | None:
+    def load(self, lease: str, identity: str) -> SavedLease | None:
         """Load the saved record for a lease. Return None if the record is missing or no longer valid (rule 2)."""
         if self._path is None or not self._boot_id:
             return None
         try:
             with self._file(lease).open("rb") as file:
-                record = msgspec.json.decode(file.read(RECORD_BYTES_MAX), type=Record)
+                record = msgspec.json.decode(file.read(RECORD_BYTES_MAX), type=SavedLease)
         except FileNotFoundError:
             return None
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -225,7 +203,7 @@ class StateDir:
             if (record.is_released and record.work_s == 0) or self._may_continue(record):
                 return record
             if record.is_permanent and self._has_died(record):
-                self.mark(lease, 0.0)
+                self.mark_released(lease, 0.0)
                 return self._records.get(lease)
             if record.is_permanent:
                 log.warning(
@@ -238,7 +216,7 @@ class StateDir:
         self.erase(lease)
         return None
 
-    def _may_continue(self, record: Record) -> bool:
+    def _may_continue(self, record: SavedLease) -> bool:
         """Return whether this process may resume or release the lease in a saved record.
 
         The record must come from the same pod, kernel boot and directory. It must also be unexpired or awaiting
@@ -250,57 +228,24 @@ class StateDir:
             is_here = record.boot_id == self._boot_id or record.until_boot_ms >= FOREVER_MS
         return is_here and (record.is_released or record.remaining_ms(self._clock()) > 0)
 
-    def _has_died(self, record: Record) -> bool:
+    def _has_died(self, record: SavedLease) -> bool:
         """Return whether the record was written on this machine before a reboot, so its writer cannot be running."""
         # Compare only the inode, because a reboot may change the device number.
         is_this = bool(record.machine) and record.machine == self._machine
         inode, own = (place.partition(":")[2] for place in (record.place, self._place))
         return is_this and inode == own and record.boot_id != self._boot_id
 
-    def save(
-        self,
-        lease: str,
-        identity: str,
-        *,
-        term: Term,
-        application: Application,
-        remaining_ms: float,
-        horizon_ms: float,
-        now: Instant,
-    ) -> None:
-        """Save a record for a lease that remains valid for ``remaining_ms`` (rule 1).
+    def new_record(
+        self, lease: str, identity: str, *, nonce: str, term: int, remaining_ms: float, now: Instant
+    ) -> SavedLease:
+        """Return the record of a lease that remains valid for ``remaining_ms``.
 
         Args:
             now: A clock reading taken before ``remaining_ms`` was computed, so that a delay between the two can only
                 make the record expire earlier.
         """
-        record = msgspec.structs.replace(
-            self._new_record(lease, identity, nonce=term.nonce, term=term.number, remaining_ms=remaining_ms, now=now),
-            kind="permanent" if term.is_permanent else "delayed" if term.has_lock_delay else "timed",
-            is_listening=application.is_listening,
-            is_locked=application.is_locked,
-            horizon_ms=None if math.isinf(horizon_ms) else horizon_ms,
-        )
-        self._write(record)
-
-    def save_claim(self, lease: Lease, *, claimant: str, asked_s: int) -> None:
-        """Save a record for a lease that a Lease endpoint holds for ``claimant`` (L8)."""
-        now = self._clock()
-        record = self._new_record(
-            lease.name,
-            lease.identity,
-            nonce=lease.nonce,
-            term=lease.term,
-            remaining_ms=lease.remaining() * 1000,
-            now=now,
-        )
-        self._write(msgspec.structs.replace(record, claimant=claimant, asked_s=asked_s))
-
-    def _new_record(
-        self, lease: str, identity: str, *, nonce: str, term: int, remaining_ms: float, now: Instant
-    ) -> Record:
         left_ms = min(remaining_ms, FOREVER_MS)
-        return Record(
+        return SavedLease(
             lease=lease,
             identity=identity,
             nonce=nonce,
@@ -320,23 +265,24 @@ class StateDir:
         """
         record = self._records.get(lease)
         if record is not None and record.horizon_ms is not None and record.horizon_ms < horizon_ms:
-            self._write(msgspec.structs.replace(record, horizon_ms=None if math.isinf(horizon_ms) else horizon_ms))
+            self.save(msgspec.structs.replace(record, horizon_ms=None if math.isinf(horizon_ms) else horizon_ms))
 
-    def mark(self, lease: str, work_s: float) -> None:
+    def mark_released(self, lease: str, work_s: float) -> None:
         """Mark the lease's record so that the next sidecar process releases the lease after ``work_s`` seconds.
 
         If ``work_s`` is infinite, the lease is released only once the application is known to have stopped its work.
         """
         if (record := self._records.get(lease)) is None:
             return
-        # Earlier versions ignore the mark, so also end the validity.
+        # Earlier versions ignore ``is_released``, so also end the validity.
         marked = msgspec.structs.replace(
             record, until_boot_ms=0.0, until_raw_ms=0.0, is_released=True, work_s=min(work_s, FOREVER_MS / 1000)
         )
         if marked != record:
-            self._write(marked)
+            self.save(marked)
 
-    def _write(self, record: Record) -> None:
+    def save(self, record: SavedLease) -> None:
+        """Replace the record of a lease."""
         if self._path is None:
             return
         self._records[record.lease] = record
@@ -348,7 +294,7 @@ class StateDir:
         else:
             self.worker.submit(job, lease)
 
-    def _replace(self, record: Record) -> None:
+    def _replace(self, record: SavedLease) -> None:
         try:
             write_atomically(self._file(record.lease), msgspec.json.encode(record), 0o600)
             self._failing.discard(record.lease)
@@ -393,17 +339,3 @@ class StateDir:
     def _file(self, lease: str) -> Path:
         assert self._path is not None
         return self._path / f"{lease.replace('/', '_')}.nonce"
-
-
-def write_atomically(path: Path, content: bytes, mode: int) -> None:
-    """Replace a file atomically, so that readers never see partial content. The write may not survive a power loss."""
-    temporary = path.with_name(f".{path.name}.tmp")
-    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
-    try:
-        # Override the umask: other users must be able to read some of these files.
-        os.fchmod(handle, mode)
-        if os.write(handle, content) < len(content):
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-    finally:
-        os.close(handle)
-    temporary.replace(path)

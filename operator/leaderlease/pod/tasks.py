@@ -1,9 +1,17 @@
 """The background tasks of a sidecar or a Lease endpoint."""
 
 import asyncio
+import contextlib
 import logging
+import os
 from collections.abc import Callable, Coroutine
-from typing import Any
+from functools import partial
+from typing import Any, Final
+
+from leaderlease.background.worker import Worker
+from leaderlease.run.processes import children
+
+REAP_PERIOD_S: Final = 5.0
 
 
 class Tasks:
@@ -46,3 +54,31 @@ class Tasks:
         self._running.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             self.fail(error)
+
+
+async def reap_orphans() -> None:
+    """Reap the processes that PID 1 inherits from probes, ``kubectl exec`` and health checks, until cancelled.
+
+    Only a process that has been a zombie for a whole period is reaped, because our own children are awaited elsewhere.
+    """
+    seen: set[int] = set()
+    worker = Worker("orphans")
+    while True:
+        seen = await worker.call(partial(_reap, seen))
+        await asyncio.sleep(REAP_PERIOD_S)
+
+
+def _reap(seen: set[int]) -> set[int]:
+    """Reap the children that had already exited at the previous check, and return the PIDs of all exited children."""
+    ended = {pid for pid in children(os.getpid()) if _has_ended(pid)}
+    for pid in ended & seen:
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(pid, os.WNOHANG)
+    return ended
+
+
+def _has_ended(pid: int) -> bool:
+    try:
+        return os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+    except ChildProcessError:
+        return False

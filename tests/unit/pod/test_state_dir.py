@@ -15,9 +15,9 @@ import pytest
 from leaderlease.background.worker import Worker
 from leaderlease.client.core.clock import Instant
 from leaderlease.errors import ConfigError
-from leaderlease.sidecar import identity
+from leaderlease.pod import state_dir
+from leaderlease.pod.state_dir import SavedLease, StateDir
 from leaderlease.sidecar.file import LeaderFile
-from leaderlease.sidecar.identity import Record, StateDir
 from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
 from support import messages as said
@@ -99,7 +99,7 @@ def test_mismatched_or_malformed_nonce_file_is_discarded(
 ) -> None:
     """The identity, lease and boot ID must all match. Clock readings are not comparable across reboots (H33)."""
     path = _content(tmp_path)
-    record = msgspec.json.decode(path.read_bytes(), type=Record)
+    record = msgspec.json.decode(path.read_bytes(), type=SavedLease)
     path.write_bytes(msgspec.json.encode(msgspec.structs.replace(record, **change)))
     assert state.load(LEASE, "pod-a") is None
     assert not path.exists()
@@ -124,8 +124,8 @@ class Place:
         self.clock = Clock()
         self._boot = directory / "boot_id"
         self._boot.write_text("first\n")
-        monkeypatch.setattr(identity, "BOOT_ID", self._boot)
-        monkeypatch.setattr(identity, "SYSTEMD", directory / "none")
+        monkeypatch.setattr(state_dir, "BOOT_ID", self._boot)
+        monkeypatch.setattr(state_dir, "SYSTEMD", directory / "none")
 
     def write(self, pod_uid: str = "pod-1", remaining_ms: float = float("inf")) -> None:
         """Write the record that a killed sidecar in this pod would leave."""
@@ -171,7 +171,7 @@ def test_permanent_lock_recorded_by_older_version_is_resumed_after_reboot(place:
     """Older versions record neither machine nor directory, and keep a permanent lock across reboots."""
     place.write()
     (path,) = place.directory.glob("*.nonce")
-    record = msgspec.json.decode(path.read_bytes(), type=Record)
+    record = msgspec.json.decode(path.read_bytes(), type=SavedLease)
     path.write_bytes(msgspec.json.encode(msgspec.structs.replace(record, machine="", place="")))
     place.boot()
     assert place.find() == "goes on"
@@ -182,7 +182,7 @@ def test_h18_permanent_lock_from_previous_boot_is_marked_for_release(place: Plac
     place.write()
     place.boot()
     assert place.find() == "releases it"
-    assert msgspec.json.decode(_content(place.directory).read_bytes(), type=Record).work_s == 0
+    assert msgspec.json.decode(_content(place.directory).read_bytes(), type=SavedLease).work_s == 0
     place.write(remaining_ms=600_000)
     place._boot.write_text("third\n")
     assert place.find() == "nothing"
@@ -213,10 +213,10 @@ def test_h18_lease_marked_for_release_is_never_resumed(place: Place) -> None:
     place.write()
     state = StateDir(place.directory, place.clock, "pod-1")
     assert state.load(LEASE, "pod-a") is not None
-    state.mark(LEASE, 2.0)
+    state.mark_released(LEASE, 2.0)
     state.close()
     assert place.find() == "releases it"
-    record = msgspec.json.decode(_content(place.directory).read_bytes(), type=Record)
+    record = msgspec.json.decode(_content(place.directory).read_bytes(), type=SavedLease)
     assert (record.work_s, record.until_boot_ms, record.until_raw_ms) == (2, 0, 0)
 
 
@@ -227,7 +227,7 @@ def test_h23_new_pod_releases_an_inherited_lease_only_if_the_old_application_has
     place.write()
     with contextlib.closing(StateDir(place.directory, place.clock, "pod-1")) as state:
         state.load(LEASE, "pod-a")
-        state.mark(LEASE, work_s)
+        state.mark_released(LEASE, work_s)
     assert place.find("pod-2") == found
 
 
@@ -243,12 +243,12 @@ def test_term_and_application_state_can_be_saved_and_loaded(state: StateDir, clo
 
 @pytest.mark.parametrize(
     ("until_ms", "work_s", "is_permanent", "work_ms"),
-    [(3_000, 0, False, None), (identity.FOREVER_MS, 0, True, None), (0, 0, False, 0), (0, 1, True, math.inf)],
+    [(3_000, 0, False, None), (state_dir.FOREVER_MS, 0, True, None), (0, 0, False, 0), (0, 1, True, math.inf)],
 )
 def test_h23_saved_lease_of_unknown_type_is_treated_as_a_permanent_lock(
     until_ms: float, work_s: int, is_permanent: bool, work_ms: float | None
 ) -> None:
-    found = Record(
+    found = SavedLease(
         LEASE, "pod-a", NONCE, 7, until_ms, until_ms, "", is_released=not until_ms, work_s=work_s
     ).inherited()
     assert (found.term.is_permanent, found.work_ms) == (is_permanent, work_ms)
@@ -257,7 +257,7 @@ def test_h23_saved_lease_of_unknown_type_is_treated_as_a_permanent_lock(
 def test_h18_writes_to_the_nonce_file_are_coalesced_while_the_disk_is_stalled(state: StateDir, clock: Clock) -> None:
     state.worker = disk = SlowDisk()
     with disk.stalled():
-        state.mark(LEASE, 0)
+        state.mark_released(LEASE, 0)
         state.erase(LEASE)
         save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
         assert disk.backlog == 2
@@ -328,21 +328,21 @@ def test_nonce_file_is_removed_if_it_cannot_be_updated(
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     with monkeypatch.context() as patch:
-        patch.setattr(identity, "write_atomically", full)
+        patch.setattr(state_dir, "write_atomically", full)
         for _ in range(3):
             save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
     names(caplog.text, LEASE, os.strerror(errno.ENOSPC))
     assert len(caplog.records) == 1, "the failure must be logged only once"
     assert state.load(LEASE, "pod-a") is None
     save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
-    monkeypatch.setattr(identity, "write_atomically", full)
+    monkeypatch.setattr(state_dir, "write_atomically", full)
     save(state, LEASE, "pod-a", NONCE, 8, 3_000.0, clock())
     assert len(caplog.records) == 2, "a failure after recovery must be logged again"
 
 
 def test_h18_saved_nonce_is_not_reused_without_boot_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Clock readings are comparable only if the machine has not rebooted between them (R6, H33)."""
-    monkeypatch.setattr(identity, "BOOT_ID", tmp_path / "there is none")
+    monkeypatch.setattr(state_dir, "BOOT_ID", tmp_path / "there is none")
     clock = lambda: Instant(1_000.0, 1_000.0)  # noqa: E731
     state = StateDir(tmp_path, clock)
     save(state, "shop/a", "me", "a" * 32, 1, 5_000, clock())
@@ -368,11 +368,11 @@ def test_h18_sidecar_outside_kubernetes_assumes_a_reboot_only_if_the_machine_id_
     """Two machines that both lack a machine ID are not treated as the same machine (R6, H33)."""
     for name in ("one", "two"):
         (tmp_path / name).write_text(name)
-    monkeypatch.setattr(identity, "SYSTEMD", tmp_path)
-    monkeypatch.setattr(identity, "MACHINE_ID", tmp_path / before)
+    monkeypatch.setattr(state_dir, "SYSTEMD", tmp_path)
+    monkeypatch.setattr(state_dir, "MACHINE_ID", tmp_path / before)
     place.write("")
     place.boot()
-    monkeypatch.setattr(identity, "MACHINE_ID", tmp_path / after)
+    monkeypatch.setattr(state_dir, "MACHINE_ID", tmp_path / after)
     assert place.find("") == found
 
 
@@ -380,7 +380,7 @@ def test_h18_marking_lease_for_release_does_not_recreate_deleted_nonce_file(stat
     """A restarted sidecar must not find an erased nonce (R6). Erasing a record twice is harmless."""
     state.erase(LEASE)
     state.erase(LEASE)
-    state.mark(LEASE, 0.0)
+    state.mark_released(LEASE, 0.0)
     assert state.load(LEASE, "pod-a") is None
 
 
@@ -430,16 +430,16 @@ def test_partial_write_leaves_file_intact_and_next_write_succeeds(
     with monkeypatch.context() as patch:
         patch.setattr(os, "write", lambda handle, content: write(handle, content[:-1]))
         with raises(OSError, str(errno.ENOSPC), os.strerror(errno.ENOSPC)):
-            identity.write_atomically(file, b"much longer", 0o600)
+            state_dir.write_atomically(file, b"much longer", 0o600)
     assert file.read_bytes() == b"old"
-    identity.write_atomically(file, b"new", 0o600)
+    state_dir.write_atomically(file, b"new", 0o600)
     assert file.read_bytes() == b"new"
 
 
 def test_oversized_nonce_file_is_ignored(state: StateDir, tmp_path: Path) -> None:
     """Only a bounded part of the file is read."""
     path = _content(tmp_path)
-    path.write_bytes(b" " * identity.RECORD_BYTES_MAX + path.read_bytes())
+    path.write_bytes(b" " * state_dir.RECORD_BYTES_MAX + path.read_bytes())
     assert state.load(LEASE, "pod-a") is None
 
 
@@ -447,7 +447,7 @@ def test_private_file_has_owner_only_permissions_from_creation(tmp_path: Path, m
     """If the permissions were set after creation, another user could open the file first and read the nonce later."""
     modes: list[int] = []
     monkeypatch.setattr(os, "fchmod", lambda handle, _: modes.append(os.fstat(handle).st_mode & 0o777))
-    identity.write_atomically(tmp_path / "file", b"secret", 0o600)
+    state_dir.write_atomically(tmp_path / "file", b"secret", 0o600)
     assert modes == [0o600]
 
 
