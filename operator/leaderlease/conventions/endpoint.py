@@ -64,6 +64,12 @@ class Code(StrEnum):
     UNSUPPORTED_MEDIA_TYPE = "UnsupportedMediaType"
 
 
+ORDINARY: Final = frozenset(
+    {Code.HELD_ELSEWHERE, Code.BUSY, Code.OTHER_CLAIMANT, Code.NO_HOLDER, Code.OUTDATED_VERSION, Code.ALREADY_EXISTS}
+)
+"""The refusals of a healthy election."""
+
+
 def is_kubernetes_lease(text: str) -> bool:
     """Return whether ``text`` is a valid ``NAMESPACE/NAME`` of a ``coordination.k8s.io`` Lease."""
     namespace, _, name = text.partition("/")

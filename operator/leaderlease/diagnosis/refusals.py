@@ -10,17 +10,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from leaderlease.conventions.endpoint import Code, is_kubernetes_lease
+from leaderlease.conventions.endpoint import ORDINARY, Code, is_kubernetes_lease
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts, RefusalReport
 from leaderlease.diagnosis.sidecars import obstacle_in
 from leaderlease.wire.session import EndpointRefusal, Spec
 
-ORDINARY: Final = frozenset(
-    {Code.HELD_ELSEWHERE, Code.BUSY, Code.OTHER_CLAIMANT, Code.NO_HOLDER, Code.OUTDATED_VERSION, Code.ALREADY_EXISTS}
-)
-"""The refusals of a healthy election."""
 STOP_A_HOLDER: Final = frozenset({Code.OTHER_CLAIMANT, Code.OUTDATED_VERSION, Code.NO_MAJORITY})
 """A standby gets past these refusals. A holder's endpoint can keep the lease while its program gets nothing else."""
 SHOWN_BY_FRESHER_FACTS: Final = frozenset({Code.NO_MAJORITY, Code.NOT_OPEN, Code.OPEN_FOR_OTHER_LEASE})

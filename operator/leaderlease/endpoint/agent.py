@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import logging
 import signal
-from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
@@ -25,7 +24,6 @@ from leaderlease.endpoint.reporter import report_refusals
 from leaderlease.errors import CauseCode
 from leaderlease.http.server import Server as PodServer
 from leaderlease.log_fields import LogEvent, about
-from leaderlease.net.reasons import cannot_listen
 from leaderlease.pod.client import PodClient
 from leaderlease.pod.state_dir import DISK_TIMEOUT_S, StateDir
 from leaderlease.pod.tasks import Tasks, reap_orphans
@@ -131,7 +129,7 @@ class LeaseEndpoint:
             self._tasks.start(report_refusals(api.activity, self._client, config))
         server = Server(api, pass_through, on_connect=self._elector.notice_client)
         self._servers.append(server)
-        await _open("--listen", config.listen, partial(server.listen, on_bound=self._write_kubeconfig))
+        await self._tasks.listen("--listen", config.listen, partial(server.listen, on_bound=self._write_kubeconfig))
         if config.listen_pod is not None:
             status = StatusApi(
                 api,
@@ -142,7 +140,7 @@ class LeaseEndpoint:
             )
             pod_server = PodServer(status.handle)
             self._servers.append(pod_server)
-            await _open("--listen-pod", config.listen_pod, pod_server.listen)
+            await self._tasks.listen("--listen-pod", config.listen_pod, pod_server.listen)
         log.info("%s: serving the Lease %s", config.lease, config.serve_as, extra=about(config.lease))
         return server
 
@@ -166,11 +164,3 @@ class LeaseEndpoint:
                 return
             await asyncio.sleep(DISCONNECT_POLL_S)
         await self._elector.close_and_release()
-
-
-async def _open(flag: str, address: Endpoint, listen: Callable[[str, int], Awaitable[int]]) -> None:
-    try:
-        port = await listen(address.host, address.port)
-    except OSError as error:
-        raise cannot_listen(flag, address, error) from error
-    log.info("listening on %s:%d (%s)", address.host or "*", port, flag)

@@ -1,12 +1,12 @@
 """Checks the origin of HTTP requests to prevent cross-site request forgery.
 
 The sidecar uses ``check_origin``, which accepts all non-browser clients and pages served from this machine. Nodes apply
-a stricter check to membership changes, requiring both ``is_addressed_to_loopback`` and ``is_json``.
+a stricter check to membership changes, requiring both ``is_addressed_to_loopback`` and ``is_json``. The page and the
+Lease endpoint build their own policies on ``names_loopback``.
 """
 
-import ipaddress
+import re
 from typing import Final
-from urllib.parse import urlsplit
 
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request
 from leaderlease.parsing import hosts
@@ -16,6 +16,7 @@ BROWSER_HEADERS: Final = ("origin", "referer", "sec-fetch-site")
 
 Browsers send Origin with every POST, and a page cannot remove it. Other clients send none of these headers.
 """
+_AUTHORITY: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([^\[\]:/@]+))(?::[0-9]{1,5})?")
 
 
 def check_origin(request: Request, listens_at: str) -> None:
@@ -50,15 +51,20 @@ def is_json(request: Request) -> bool:
     return request.headers.get("content-type", "").partition(";")[0].strip() == "application/json"
 
 
+def names_loopback(authority: str) -> bool:
+    """Return whether ``host`` or ``host:port`` is ``localhost`` or a loopback address."""
+    return hosts.is_loopback(f"{_host_in(authority)}:0")
+
+
+def _host_in(authority: str) -> str:
+    found = _AUTHORITY.fullmatch(authority.lower())
+    return (found[1] or found[2]) if found else ""
+
+
 def _host(url: str) -> str:
-    try:
-        return urlsplit(url).hostname or ""
-    except ValueError:
-        return ""
+    authority = url.partition("//")[2].partition("/")[0]
+    return _host_in(authority) or authority
 
 
 def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost" or host.endswith(".localhost")
+    return hosts.is_loopback(f"{host}:0") or host.endswith(".localhost")

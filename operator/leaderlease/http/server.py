@@ -309,18 +309,14 @@ class _Connection(asyncio.BufferedProtocol):
 
     def _answer(self) -> None:
         assert self._head is not None
-        if self._head.http_version not in (b"1.0", b"1.1"):
-            self._refuse(HttpError(505, f"HTTP/{self._head.http_version.decode()} is not supported; use HTTP/1.1"))
+        if problem := describe_version(self._head):
+            self._refuse(HttpError(505, problem))
             return
         answer: Answer | Awaitable[Answer]
         try:
             answer = self._server.handler(_request(self._head, bytes(self._body)))
-        except HttpError as error:
-            answer = error.response()
-        except Exception:
-            # A bug in a handler must not cause this process to lose its lease.
-            log.exception("a request failed")
-            answer = error_response(500, BUG)
+        except Exception as error:  # noqa: BLE001
+            answer = _response_to(error)
         if isinstance(answer, Response | Stream):
             self._respond(answer)
             return
@@ -330,12 +326,8 @@ class _Connection(asyncio.BufferedProtocol):
     async def _finish(self, answering: Awaitable[Answer]) -> None:
         try:
             answer = await answering
-        except HttpError as error:
-            answer = error.response()
-        except Exception:
-            # A bug in a handler must not cause this process to lose its lease.
-            log.exception("a request failed")
-            answer = error_response(500, BUG)
+        except Exception as error:  # noqa: BLE001
+            answer = _response_to(error)
         self.task = None
         if self._is_open:
             self._respond(answer)
@@ -421,6 +413,14 @@ class _Connection(asyncio.BufferedProtocol):
         self._transport.write(b"".join(parts))
 
 
+def _response_to(error: Exception) -> Response:
+    if isinstance(error, HttpError):
+        return error.response()
+    # A bug in a handler must not cause this process to lose its lease.
+    log.error("a request failed", exc_info=error)
+    return error_response(500, BUG)
+
+
 def reason_phrase(status: int) -> bytes:
     """Return the text that follows the status code in a response."""
     return HTTPStatus(status).phrase.encode()
@@ -432,26 +432,39 @@ def describe_malformed(error: h11.RemoteProtocolError) -> str:
     return f"not a valid HTTP/1.1 request: {reason}"
 
 
-def origin_form(target: str) -> str:
-    """Return the path and the query of a request's target."""
+def describe_version(head: h11.Request) -> str:
+    """Return why the HTTP version of a request is not supported, or an empty string."""
+    version = head.http_version.decode()
+    return "" if version in ("1.0", "1.1") else f"HTTP/{version} is not supported; use HTTP/1.1"
+
+
+def parse_head(head: h11.Request) -> tuple[Request, str]:
+    """Return a request that still lacks its query and its body, and its target as ``path?query``."""
+    target = head.target.decode("ascii")
     if target.lower().startswith(("http://", "https://")):
         # The absolute form, meant for proxies, which every server must accept (RFC 9112, 3.2.2).
         authority, slash, rest = target.partition("://")[2].partition("/")
         target = slash + rest if slash else "/" + "".join(authority.partition("?")[1:])
-    return target
+    headers = {name.decode("ascii").lower(): value.decode("latin-1") for name, value in head.headers.raw_items()}
+    path = unquote(target.partition("?")[0])
+    return Request(method=head.method.decode("ascii"), path=path, query={}, headers=headers, body=b""), target
+
+
+def parse_query(target: str, fields_max: int) -> list[tuple[str, str]]:
+    """Return the parameters in a request's target, or raise ``HttpError`` if there are too many."""
+    try:
+        return parse_qsl(target.partition("?")[2], keep_blank_values=True, max_num_fields=fields_max)
+    except ValueError:
+        raise HttpError(400, f"the query string must have at most {fields_max} parameters") from None
 
 
 def _request(head: h11.Request, body: bytes) -> Request:
-    path, _, query = origin_form(head.target.decode("ascii")).partition("?")
-    try:
-        fields = parse_qsl(query, keep_blank_values=True, max_num_fields=QUERY_FIELDS_MAX)
-    except ValueError:
-        raise HttpError(400, f"the query string must have at most {QUERY_FIELDS_MAX} parameters") from None
+    request, target = parse_head(head)
+    fields = parse_query(target, QUERY_FIELDS_MAX)
     names = [name for name, _ in fields]
     for name in names:
         if names.count(name) > 1:
             raise HttpError(400, f"query parameter {name[:QUOTED_CHARS_MAX]!r} was specified more than once")
-    headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
-    return Request(
-        method=head.method.decode("ascii"), path=unquote(path), query=dict(fields), headers=headers, body=body
-    )
+    request.query = dict(fields)
+    request.body = body
+    return request

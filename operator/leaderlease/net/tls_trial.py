@@ -86,13 +86,14 @@ def _failure(pems: Pems, trial: Trial, trusted: str) -> str:
         judge.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         judge.load_verify_locations(cadata=trusted or pems.cert.decode("ascii", "ignore"))
-        _shake_hands(server, client, trial.name)
+        shake_hands(server, client, trial.name)
     except (ssl.SSLError, ValueError) as error:
         return getattr(error, "verify_message", "") or getattr(error, "reason", "") or str(error)
     return ""
 
 
-def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, name: str) -> None:
+def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, name: str) -> None:
+    """Do a handshake in memory, and raise ``ssl.SSLError`` if either side rejects the other."""
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = client.wrap_bio(down, up, server_hostname=name or None), server.wrap_bio(up, down, server_side=True)
     for end in ends * FLIGHTS:

@@ -4,11 +4,13 @@ import asyncio
 import contextlib
 import logging
 import os
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
 from leaderlease.background.worker import Worker
+from leaderlease.client.transport.endpoints import Endpoint
+from leaderlease.net.reasons import cannot_listen
 from leaderlease.run.processes import children
 
 REAP_PERIOD_S: Final = 5.0
@@ -38,6 +40,14 @@ class Tasks:
         self._running.add(task)
         task.add_done_callback(self._on_done)
         return task
+
+    async def listen(self, flag: str, address: Endpoint, listen: Callable[[str, int], Awaitable[int]]) -> None:
+        """Start a server and log its port, or raise ``ConfigError``."""
+        try:
+            port = await listen(address.host, address.port)
+        except OSError as error:
+            raise cannot_listen(flag, address, error) from error
+        self._log.info("listening on %s:%d (%s)", address.host or "*", port, flag)
 
     def fail(self, error: BaseException) -> None:
         """Log a fatal error, and begin the shutdown."""

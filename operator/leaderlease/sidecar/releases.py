@@ -121,12 +121,9 @@ class Releases:
             async with asyncio.timeout(DISK_TIMEOUT_S):
                 await self._until_written()
         except TimeoutError:
+            extra = about(self._view.name, term=term.number, holder=self._view.identity)
             log.warning(
-                "%s: the release of term %d is delayed: %s",
-                self._view.name,
-                term.number,
-                DISK_HANGS,
-                extra=about(self._view.name, term=term.number, holder=self._view.identity),
+                "%s: the release of term %d is delayed: %s", self._view.name, term.number, DISK_HANGS, extra=extra
             )
             if lease is not None and not term.is_permanent:
                 self._client.let_expire(lease)
@@ -173,6 +170,7 @@ class Releases:
 
     async def _try_release(self, term: Term, lease: Lease | None, successor: str) -> str:
         name = self._view.name
+        extra = about(name, term=term.number, holder=self._view.identity)
         problem = ""
         try:
             if lease is None:
@@ -180,22 +178,11 @@ class Releases:
             elif not await lease.release(successor):
                 problem = "no node confirmed it in time"
         except NotHolder:
-            log.info(
-                "%s: term %d has already ended",
-                name,
-                term.number,
-                extra=about(name, term=term.number, holder=self._view.identity),
-            )
+            log.info("%s: term %d has already ended", name, term.number, extra=extra)
         except LeaderLeaseError as error:
             problem = str(error)
         if problem:
-            log.warning(
-                "%s: the release of term %d is not confirmed: %s",
-                name,
-                term.number,
-                problem,
-                extra=about(name, term=term.number, holder=self._view.identity),
-            )
+            log.warning("%s: the release of term %d is not confirmed: %s", name, term.number, problem, extra=extra)
         else:
             self._directory.erase(name, term.nonce)
         return problem

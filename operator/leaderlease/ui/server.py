@@ -13,7 +13,7 @@ from leaderlease.errors import ConfigError
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request, Response, json_response
 from leaderlease.http.router import GET, Route, Router
 from leaderlease.parsing.names import parse_lease
-from leaderlease.ui import guard
+from leaderlease.ui import origin
 from leaderlease.ui.answers import Answers
 from leaderlease.ui.monitor import Monitor
 from leaderlease.ui.scenes.api import catalog, play
@@ -51,14 +51,14 @@ class Site:
     async def handle(self, request: Request) -> Response:
         """Return the response to a request. Errors have the security headers, too."""
         try:
-            guard.check_request(request)
+            origin.check_request(request)
             answer = self._router.handle(request)
             response = answer if isinstance(answer, Response) else await answer
         except HttpError as error:
             response = error.response()
         except ConfigError as error:
             response = HttpError(400, str(error)).response()
-        response.headers += guard.HEADERS
+        response.headers += origin.HEADERS
         return response
 
     def _file(self, request: Request, name: str) -> Response:

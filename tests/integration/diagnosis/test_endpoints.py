@@ -19,7 +19,6 @@ from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Explanation
 from leaderlease.diagnosis.facts import PodFacts, Replacement
 from leaderlease.diagnosis.sidecars import parse_report, report_in_log
-from leaderlease.endpoint.api import activity
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
@@ -98,7 +97,6 @@ def stage(tmp_path: Path, node: str) -> Iterator[Stage]:
 def test_every_code_has_exactly_one_kind_of_explanation() -> None:
     kinds = (refusals.ORDINARY, refusals.SHOWN_BY_FRESHER_FACTS, refusals.ABOUT_THE_DECLARATION, refusals.ADVICE)
     assert sorted(code for kind in kinds for code in kind) == sorted(Code)
-    assert refusals.ORDINARY == activity.ORDINARY, "the log hides exactly the refusals that are no obstacle"
 
 
 BAD_REQUESTS: dict[Code, Callable[[LeaseEndpoint], Reply]] = {

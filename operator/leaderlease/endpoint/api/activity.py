@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from leaderlease.conventions.endpoint import Code
+from leaderlease.conventions.endpoint import ORDINARY, Code
 from leaderlease.endpoint.messages import STATUS, Refusal
 from leaderlease.log_fields import LogEvent, about
 
@@ -15,10 +15,6 @@ NODE_LEASES: Final = "kube-node-lease/"
 """These Leases are the heartbeats of kubelets, and hold no election."""
 WARNING_REPEAT_S: Final = 60.0
 """The shortest time between two equal warnings, if only ordinary refusals lie between them."""
-ORDINARY: Final = frozenset(
-    {Code.HELD_ELSEWHERE, Code.BUSY, Code.OTHER_CLAIMANT, Code.NO_HOLDER, Code.OUTDATED_VERSION, Code.ALREADY_EXISTS}
-)
-"""The refusals that occur in a healthy election."""
 FROM_THE_NODES: Final = frozenset({Code.HELD_ELSEWHERE, Code.NODE_REFUSED})
 """The refusals of a write that has passed all checks of the endpoint."""
 

@@ -12,7 +12,7 @@ from leaderlease.endpoint.api.activity import Activity
 from leaderlease.endpoint.api.answers import METHODS, lease_response, status_response
 from leaderlease.endpoint.api.bodies import read_write
 from leaderlease.endpoint.api.fields import API_VERSION, quoted
-from leaderlease.endpoint.http.sender import check_sender
+from leaderlease.endpoint.http.origin import check_sender
 from leaderlease.endpoint.messages import Election, Record, Refusal
 from leaderlease.http.messages import Request, Response
 from leaderlease.log_fields import about

@@ -15,6 +15,7 @@ from leaderlease.atomic_write import write_atomically
 from leaderlease.errors import ConfigError
 from leaderlease.net import tls
 from leaderlease.net.pems import Pems, certificates_in
+from leaderlease.net.tls_trial import shake_hands
 from leaderlease.parsing.files import read_bytes
 
 FILE_KEY: Final = "pass-through.pem"
@@ -87,18 +88,7 @@ def _load(pair: bytes, host: str) -> Own:
     # A request says itself where it ends, and a client that has half closed its connection still gets the answer.
     context.options |= ssl.OP_NO_RENEGOTIATION | OP_IGNORE_UNEXPECTED_EOF
     tls.load_pair(context, Pems((None, None, None), cert=certificate, key=pair))
-    _try_handshake(context, certificate, host)
-    return Own(context, certificate)
-
-
-def _try_handshake(context: ssl.SSLContext, certificate: bytes, host: str) -> None:
-    """Raise ``ssl.SSLError`` unless a client that trusts the certificate accepts it for ``host``."""
     trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     trusting.load_verify_locations(cadata=certificate.decode("ascii"))
-    to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client = trusting.wrap_bio(to_client, to_server, server_hostname=host)
-    server = context.wrap_bio(to_server, to_client, server_side=True)
-    for side in (client, server, client, server):
-        with contextlib.suppress(ssl.SSLWantReadError):
-            side.do_handshake()
-    client.do_handshake()
+    shake_hands(context, trusting, host)
+    return Own(context, certificate)

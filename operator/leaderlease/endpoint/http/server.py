@@ -14,7 +14,6 @@ import socket
 import ssl
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
-from urllib.parse import parse_qsl, unquote
 
 import h11
 
@@ -22,12 +21,12 @@ from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.http.channel import Channel, is_end_of_input
 from leaderlease.endpoint.http.limits import CLIENTS_MAX, raise_descriptor_limit
 from leaderlease.endpoint.http.local import BODY_BYTES_MAX, Local
+from leaderlease.endpoint.http.origin import check_sender
 from leaderlease.endpoint.http.peer import Peer
-from leaderlease.endpoint.http.sender import check_sender
 from leaderlease.endpoint.http.turns import Turns
 from leaderlease.endpoint.messages import Refusal
-from leaderlease.http.messages import Request, Response
-from leaderlease.http.server import describe_malformed, origin_form
+from leaderlease.http.messages import HttpError, Request, Response
+from leaderlease.http.server import describe_malformed, describe_version, parse_head, parse_query
 
 if TYPE_CHECKING:
     from leaderlease.endpoint.http.pass_through import PassThrough
@@ -219,17 +218,14 @@ class Server:
                 await asyncio.sleep(0)
 
     async def _route(self, client: Peer, head: h11.Request) -> None:
-        target = origin_form(head.target.decode("ascii"))
-        path, _, query = target.partition("?")
-        method, path = head.method.decode("ascii"), unquote(path)
-        headers = {name.decode("ascii").lower(): value.decode("latin-1") for name, value in head.headers.raw_items()}
+        request, target = parse_head(head)
         if refusal := _refuse_protocol(head):
             response = self._local.refuse(refusal)
-        elif self._local.serves(path) or self._pass_through is None:
+        elif self._local.serves(request.path) or self._pass_through is None:
             self._electors.add(client)
             self._is_elector_cut_off = False
-            response = await self._answer(client, method=method, path=path, query=query, headers=headers)
-        elif refusal := check_sender(headers):
+            response = await self._answer(client, request, target)
+        elif refusal := check_sender(request.headers):
             response = self._local.refuse(refusal)
         else:
             self._unused.pop(client, None)
@@ -241,18 +237,17 @@ class Server:
             return
         await client.respond(response, method=head.method)
 
-    async def _answer(self, client: Peer, *, method: str, path: str, query: str, headers: dict[str, str]) -> Response:
-        body = await _read_body(client, int(headers.get("content-length", 0)))
+    async def _answer(self, client: Peer, request: Request, target: str) -> Response:
+        body = await _read_body(client, int(request.headers.get("content-length", 0)))
         if body is None:
             return self._local.refuse(Refusal(Code.TOO_LARGE, f"the request body exceeds {BODY_BYTES_MAX} bytes"))
         try:
-            fields = parse_qsl(query, keep_blank_values=True, max_num_fields=QUERY_FIELDS_MAX)
-        except ValueError:
-            message = f"the query string must have at most {QUERY_FIELDS_MAX} parameters"
-            return self._local.refuse(Refusal(Code.MALFORMED, message))
+            fields = parse_query(target, QUERY_FIELDS_MAX)
+        except HttpError as error:
+            return self._local.refuse(Refusal(Code.MALFORMED, str(error)))
         # Of a repeated parameter, a value counts more than none: `dryRun=All&dryRun=` is a dry run.
-        values = dict(sorted(fields, key=lambda field: bool(field[1])))
-        request = Request(method=method, path=path, query=values, headers=headers, body=body)
+        request.query = dict(sorted(fields, key=lambda field: bool(field[1])))
+        request.body = body
         self._unused.pop(client, None)
         self._answering.add(client)
         for turns in self._giving_way:
@@ -267,8 +262,8 @@ class Server:
 
 
 def _refuse_protocol(head: h11.Request) -> Refusal | None:
-    if head.http_version not in (b"1.0", b"1.1"):
-        return Refusal(Code.MALFORMED, f"HTTP/{head.http_version.decode()} is not supported; use HTTP/1.1")
+    if problem := describe_version(head):
+        return Refusal(Code.MALFORMED, problem)
     if head.method == b"CONNECT":
         return Refusal(Code.METHOD_NOT_ALLOWED, "CONNECT is not allowed; the Lease endpoint is not a general proxy")
     return None

@@ -9,7 +9,7 @@ Rule 3: the page runs only its own files, connects only to this server, and cann
 from typing import Final
 
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request
-from leaderlease.parsing.hosts import is_loopback
+from leaderlease.http.origin import names_loopback
 
 POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
@@ -26,14 +26,13 @@ HEADERS: Final = (
 
 
 def check_request(request: Request) -> None:
-    """Refuse a request that breaks rule 1 or 2.
+    """Refuse a request for another host, or from another site.
 
     Raises:
         HttpError: With status 403.
     """
     host = request.headers.get("host", "").lower()
-    has_port = host.rpartition(":")[2].isdigit()
-    if not is_loopback(host if has_port else f"{host}:80"):
+    if not names_loopback(host):
         raise HttpError(403, f"Host: {host[:QUOTED_CHARS_MAX]!r} is not allowed; use localhost or a loopback address")
     is_own_site = request.headers.get("sec-fetch-site", "none") in ("none", "same-origin")
     is_own_origin = request.headers.get("origin", f"http://{host}") == f"http://{host}"

@@ -3,7 +3,6 @@
 The endpoint authenticates nobody. It listens only on loopback, but a forwarded port or a browser in the pod reaches it.
 """
 
-import ipaddress
 import re
 from collections.abc import Mapping
 from functools import lru_cache
@@ -11,13 +10,14 @@ from typing import Final
 
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.messages import Refusal
+from leaderlease.http.origin import names_loopback
 from leaderlease.parsing.values import shown
 
 OWN_SITES: Final = ("none", "same-origin", "same-site")
 AUTHORITIES_KEPT: Final = 4
 """For how many values of Host and Origin the result is kept. A program always sends the same one."""
 
-_AUTHORITY: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([0-9a-z.]+))(?::[0-9]{1,5})?")
+_is_loopback: Final = lru_cache(maxsize=AUTHORITIES_KEPT)(names_loopback)
 _SCHEME: Final = re.compile(r"\Ahttps?://")
 
 
@@ -26,7 +26,7 @@ def check_sender(headers: Mapping[str, str]) -> Refusal | None:
     host, origin, site = headers.get("host"), headers.get("origin"), headers.get("sec-fetch-site")
     allowed = "it must name localhost or a loopback address"
     # After DNS rebinding, a page is its own origin, and only Host shows where it came from.
-    if host is not None and not _is_loopback(host.lower()):
+    if host is not None and not _is_loopback(host):
         return Refusal(Code.FOREIGN_ORIGIN, f"the header Host is {shown(host)}; {allowed}")
     # WebSocket libraries send an Origin too: the address that they connect to.
     if origin is not None and not _is_loopback(_SCHEME.sub("", origin.lower())):
@@ -35,14 +35,3 @@ def check_sender(headers: Mapping[str, str]) -> Refusal | None:
         message = f"the header Sec-Fetch-Site is {shown(site)}; it must be one of {', '.join(OWN_SITES)}"
         return Refusal(Code.FOREIGN_ORIGIN, message)
     return None
-
-
-@lru_cache(maxsize=AUTHORITIES_KEPT)
-def _is_loopback(authority: str) -> bool:
-    if (found := _AUTHORITY.fullmatch(authority)) is None:
-        return False
-    host = found[1] or found[2]
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
