@@ -1,4 +1,4 @@
-"""Finds the clients and pods that compete for a lease or are meant to, and what each of them lacks."""
+"""Finds the clients, pods and workloads that compete for a lease or are meant to, and what each of them lacks."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -24,6 +24,10 @@ DIRECT: Final = "direct"
 """Its value for an injected pod whose program connects to the nodes itself."""
 EXCLUDED_BY_DEFAULT: Final = ("kube-system", "kube-public", "kube-node-lease")
 """The namespaces that the chart's webhook skips, unless ``webhook.namespaceSelector`` is set."""
+REMOVE_FAILURE: Final = (
+    "Remove what keeps its pods from being created. If you have, Kubernetes tries again within 17 minutes, or at once "
+    "after `kubectl rollout restart`. To see the latest attempt"
+)
 
 
 def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
@@ -49,6 +53,25 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
         if pod.uid not in seen and pod.name not in names and (cause := _pod_cause(facts, pod)) is not None:
             others.append((pod.name, cause))
     return found + sorted(others, key=lambda one: one[0])
+
+
+def workload_causes(facts: Facts) -> Iterator[tuple[str, Cause]]:
+    """Yield the name of each workload that was meant to compete but has no pod that does, and its mistake."""
+    short = facts.short_name
+    for one in facts.workloads:
+        if short in one.own_leases and short not in one.leases:
+            message = f"has the label {LABEL}, but its pod template does not"
+            advice = "Move the label to spec.template.metadata.labels"
+            yield one.name, Cause(causes.LABEL_ON_WORKLOAD, message, advice, commands.kubectl(facts, "edit", one.name))
+        elif one.has_pods or not (short in one.leases or one.is_selected):
+            continue
+        elif one.is_scaled_to_zero:
+            scale = commands.kubectl(facts, "scale", one.name, "--replicas=1")
+            yield one.name, Cause(causes.NO_PODS, "is scaled to zero", "If it should be running, scale it up", scale)
+        else:
+            message = f"cannot create pods: {one.failure}" if one.failure else "has no pods"
+            events = commands.kubectl(facts, "get", "events", "--field-selector=reason=FailedCreate")
+            yield one.name, Cause(causes.NO_PODS, message, REMOVE_FAILURE, events)
 
 
 def pods_to_ask(facts: Facts) -> set[str]:

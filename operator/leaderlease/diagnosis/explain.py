@@ -12,18 +12,24 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.diagnosis import causes, commands, endpoints
-from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes
+from leaderlease.diagnosis.candidates import LABEL, RESTART, candidate_causes, workload_causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Candidate, Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts
 from leaderlease.diagnosis.quorum import quorum_cause
 from leaderlease.diagnosis.refusals import relayed_causes
-from leaderlease.diagnosis.seal import DELETING, seal_cause, seal_warning, serving
+from leaderlease.diagnosis.seal import (
+    DELETING,
+    is_unsealing,
+    seal_cause,
+    seal_warning,
+    serving,
+    without_api_server_time,
+    without_unsealer,
+)
 from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import combined
-from leaderlease.diagnosis.unsealing import is_unsealing, without_api_server_time, without_unsealer
-from leaderlease.diagnosis.workloads import workload_causes
 from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
 from leaderlease.wire.session import Spec

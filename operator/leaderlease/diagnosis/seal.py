@@ -2,8 +2,12 @@
 
 from typing import Final
 
+from msgspec.structs import replace
+
+from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
+from leaderlease.diagnosis.explanation import Term
 from leaderlease.diagnosis.facts import Facts
 
 DELETING: Final = "the LeaderLease is being deleted, which waits until no pod has its endpoint and the seal is removed"
@@ -59,6 +63,28 @@ def seal_warning(facts: Facts) -> Cause | None:
 def serving(lease: str) -> str:
     """Return what follows the name and the term of a leader that holds the lease through an endpoint."""
     return f", through its endpoint for the Lease {lease} (`transfer` is ignored; delete the pod instead)"
+
+
+def is_unsealing(facts: Facts) -> bool:
+    """Return whether the declaration admits only the operator, which wins a term to remove a seal (L23)."""
+    return facts.is_managed and facts.spec is not None and facts.spec.identities == (UNSEALER,)
+
+
+def without_unsealer(facts: Facts) -> Facts:
+    """Return the facts with a vacant lease, if the operator holds it. After that term, the API server elects."""
+    lease = facts.lease
+    if lease is None or lease.holder is None or lease.holder.name != UNSEALER or not facts.is_managed:
+        return facts
+    return replace(facts, lease=replace(lease, holder=None))
+
+
+def without_api_server_time(facts: Facts, terms: tuple[Term, ...]) -> tuple[Term, ...]:
+    """Return the terms, without a time before those that follow the operator's term, or may follow it."""
+    holders = {term.term: term.holder for term in terms}
+    doubtful = (UNSEALER, "") if facts.replaces else (UNSEALER,)
+    return tuple(
+        replace(one, leaderless_ms=None) if holders.get(one.term - 1, "") in doubtful else one for one in terms
+    )
 
 
 def _describe(facts: Facts) -> str:

@@ -15,9 +15,8 @@ from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.api.status import StatusApi
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.endpoint.election.state import Phase, Settings
-from leaderlease.endpoint.elector import Elector
+from leaderlease.endpoint.elector import IDLE, Elector, Idle
 from leaderlease.endpoint.http.server import Server
-from leaderlease.endpoint.idle import IDLE, Idle
 from leaderlease.endpoint.kubeconfig import write_kubeconfig
 from leaderlease.endpoint.messages import Election
 from leaderlease.endpoint.reporter import report_refusals

@@ -32,6 +32,7 @@ log = logging.getLogger("leaderlease.endpoint")
 TIMER_MIN_S: Final = 0.001
 """The event loop's timers have this resolution, so a shorter one could fire before its time, again and again."""
 READ_TOO_LATE: Final = f"the nodes took longer than {format_duration(machine.WAIT_MS)} to answer a read"
+IDLE: Final = "this pod lacks the label leaderlease.dev/inject, so its Lease endpoint does not compete"
 
 
 class Elector:
@@ -349,3 +350,19 @@ class Elector:
     def _log(self, level: int, lease: Lease, text: str, detail: object, *, event: str = "") -> None:
         extra = about(lease.name, term=lease.term, holder=lease.identity, event=event)
         log.log(level, f"%s: {text}", lease.name, lease.term, detail, extra=extra)
+
+
+class Idle:
+    """The ``Election`` of a pod that must not compete, such as a copy that ``kubectl debug`` has made."""
+
+    async def read(self) -> Record:
+        """Answer a GET: somebody else holds the Lease."""
+        return records.foreign(records.UNKNOWN, 0)
+
+    async def write(self, write: Write) -> Refusal:
+        """Refuse a PUT or PATCH."""
+        return Refusal(Code.NODE_REFUSED, IDLE)
+
+    def standing(self) -> Standing:
+        """Return the state, which never changes."""
+        return Standing(phase="free", trouble=IDLE, cause=CauseCode.INJECTION_MISSED)

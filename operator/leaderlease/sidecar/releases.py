@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Coroutine, Iterable
 from typing import Any, Final, NamedTuple, TypeVar
 
 from leaderlease.backoff import grown
@@ -12,8 +12,7 @@ from leaderlease.errors import LeaderLeaseError, NotHolder
 from leaderlease.log_fields import about
 from leaderlease.pod.state_dir import DISK_TIMEOUT_S, StateDir
 from leaderlease.sidecar.lease.state import Term
-from leaderlease.sidecar.successor import choose_successor
-from leaderlease.sidecar.view import View
+from leaderlease.sidecar.view import Outlet, View
 
 RETRY_FIRST_S: Final = 0.25
 RETRY_MAX_S: Final = 5.0
@@ -50,19 +49,10 @@ class Releases:
 
     Args:
         preference: How to choose a successor if the lease itself declares no preference.
-        leave_file: A coroutine function that waits until no pending ``leader.json`` write can report the lease as held.
     """
 
-    def __init__(
-        self,
-        view: View,
-        client: Client,
-        directory: StateDir,
-        *,
-        preference: str,
-        leave_file: Callable[[], Awaitable[None]],
-    ) -> None:
-        self._leave_file = leave_file
+    def __init__(self, view: View, client: Client, directory: StateDir, *, preference: str, outlet: Outlet) -> None:
+        self._outlet = outlet
         self._view = view
         self._client = client
         self._directory = directory
@@ -138,7 +128,7 @@ class Releases:
         Marking the record prevents the next sidecar process from resuming a released term.
         """
         await self._directory.is_written()
-        await self._leave_file()
+        await self._outlet.leave_file(self._view)
 
     async def _release_later(self, term: Term, lease: Lease | None, successor: str | None) -> None:
         # One such task is enough: a later term proves that the earlier one has ended.
@@ -201,3 +191,34 @@ class Releases:
             return ""
         names = [name for name in info.candidates if name not in info.unready]
         return choose_successor(self._preference, self._view.identity, names)
+
+
+def choose_successor(preference: str, identity: str, candidates: Iterable[str]) -> str:
+    """Return the preferred successor, or an empty string to let the quorum choose.
+
+    The sidecar knows only the names of the pods. Those of a StatefulSet are ``app-<ordinal>``, and those of a
+    Deployment ``app-<template hash>-<suffix>``. A pod that is terminated during a rollout belongs to the old
+    ReplicaSet, so a candidate with another template hash belongs to the new one.
+
+    Args:
+        preference: ``none``, ``newest-replicaset`` or ``lowest-ordinal``.
+        identity: The identity of the holder that is releasing the lease.
+        candidates: The waiting candidates, in queue order.
+    """
+    others = [name for name in candidates if name != identity]
+    if preference == "lowest-ordinal":
+        numbered = [(int(tail), name) for name in others if (tail := name.rpartition("-")[2]).isdecimal()]
+        return min(numbered)[1] if numbered else ""
+    if preference == "newest-replicaset":
+        app, own_hash = _deployment(identity)
+        for name in others:
+            their_app, their_hash = _deployment(name)
+            if own_hash and their_hash and their_app == app and their_hash != own_hash:
+                return name
+    return ""
+
+
+def _deployment(pod: str) -> tuple[str, str]:
+    """Return the Deployment name and template hash from a pod name, or two empty strings if it does not match."""
+    parts = pod.rsplit("-", 2)
+    return (parts[0], parts[1]) if len(parts) == 3 else ("", "")

@@ -204,8 +204,7 @@ class StopHook:
         """Return whether the hook has reported that the pod has ordinary init containers."""
         return await self._worker.call(partial(os.access, self._path.with_name(FILE_INIT_CONTAINERS), os.F_OK))
 
-    async def watch(self, report: Callable[[], None]) -> None:
-        """Call ``report`` once the hook has run."""
+    async def wait(self) -> None:
+        """Wait until the hook has run."""
         while not await self.has_run():  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
-        report()

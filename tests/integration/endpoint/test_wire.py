@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from kubernetes import client, config
 
-from leaderlease.endpoint.http.local import BODY_BYTES_MAX
+from leaderlease.endpoint.http.server import BODY_BYTES_MAX
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.spec import Spec
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, declare

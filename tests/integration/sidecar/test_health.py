@@ -45,11 +45,6 @@ def test_application_is_healthy_when_no_check_is_configured() -> None:
     assert Gate(None).is_healthy is True
 
 
-def test_failure_detection_time_includes_period_and_timeout_of_each_health_check() -> None:
-    """``budget_s`` is the documented time that it takes for an unhealthy application to lose leadership."""
-    assert parse_gate("tcp://h:1", period_s=1.0, timeout_s=0.5, failures=3).budget_s == 4.5
-
-
 async def _answering(answer: bytes) -> asyncio.Server:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")

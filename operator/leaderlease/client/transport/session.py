@@ -84,7 +84,7 @@ class Session:
     Attributes:
         pause: The most recently detected process pause.
         routes: The endpoints that the session can connect to.
-        on_learned: Called when a node has sent the member list.
+        on_learned: If set, called when a node has sent the member list.
     """
 
     def __init__(
@@ -108,7 +108,7 @@ class Session:
         self._token = token
         self._refresh = refresh
         self._learns = learns
-        self.on_learned: Callable[[], None] = lambda: None
+        self.on_learned: Callable[[], None] | None = None
         self.routes = Routes(self.endpoints, has_tls=tls() is not None)
         first = random.choice(self.routes.own) if spread else self.routes.own[0]
         # Without TLS, a new connection costs no more than a few renewals.
@@ -386,7 +386,8 @@ class Session:
                 if self._learns and not self._is_closed:
                     self.routes.learn(endpoints)
                     self._resolve_ahead()
-                    self.on_learned()
+                    if self.on_learned is not None:
+                        self.on_learned()
             case Replied(request, message):
                 if request.owner is not None and not request.owner.done():
                     request.owner.set_result(message)

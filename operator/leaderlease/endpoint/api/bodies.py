@@ -10,7 +10,7 @@ from typing import Final
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api import json_body, protobuf
 from leaderlease.endpoint.api.fields import API_VERSION, KIND, Fields, MalformedError, quoted
-from leaderlease.endpoint.http.local import BODY_BYTES_MAX
+from leaderlease.endpoint.http.server import BODY_BYTES_MAX
 from leaderlease.endpoint.messages import Refusal, Write
 from leaderlease.http.messages import Request
 

@@ -13,14 +13,13 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 import h11
 
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.http.channel import Channel, is_end_of_input
 from leaderlease.endpoint.http.limits import CLIENTS_MAX, raise_descriptor_limit
-from leaderlease.endpoint.http.local import BODY_BYTES_MAX, Local
 from leaderlease.endpoint.http.origin import check_sender
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.turns import Turns
@@ -37,8 +36,26 @@ ACCEPT_PAUSE_S: Final = 0.05
 """The pause after the kernel could not accept a connection."""
 HANDSHAKES_PER_ITERATION: Final = 2
 QUERY_FIELDS_MAX: Final = 64
+BODY_BYTES_MAX: Final = 64 << 10
+"""The largest body of a request that is answered here (L13)."""
 
 log = logging.getLogger("leaderlease.endpoint")
+
+
+class Local(Protocol):
+    """Answers the requests that are not passed to the API server."""
+
+    def serves(self, path: str) -> bool:
+        """Return whether the request stays here (L17). ``path`` is decoded and has no query.
+
+        The server calls this once for each request, before it reads the body.
+        """
+
+    async def handle(self, request: Request) -> Response:
+        """Answer a request."""
+
+    def refuse(self, refusal: Refusal) -> Response:
+        """Return the answer to a request that the server itself refuses."""
 
 
 class Server:
@@ -49,7 +66,7 @@ class Server:
     """
 
     def __init__(
-        self, local: Local, pass_through: "PassThrough | None" = None, *, on_connect: Callable[[], None] = lambda: None
+        self, local: Local, pass_through: "PassThrough | None" = None, *, on_connect: Callable[[], None]
     ) -> None:
         self._on_connect = on_connect
         self._local = local
@@ -71,7 +88,7 @@ class Server:
             self._giving_way.append(pass_through.upstream.turns)
         self._handshake_failure = ""
 
-    async def listen(self, host: str, port: int, on_bound: Callable[[int], None] = lambda port: None) -> int:
+    async def listen(self, host: str, port: int, on_bound: Callable[[int], None]) -> int:
         """Start listening on a loopback address or ``localhost``, and return the port.
 
         Args:

@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from leaderlease.endpoint.http import limits, server
-from leaderlease.endpoint.http.local import BODY_BYTES_MAX
 from leaderlease.endpoint.http.peer import HEAD_BYTES_MAX
+from leaderlease.endpoint.http.server import BODY_BYTES_MAX
 from support.pass_through import CLAIM, LEASE, Served, chunk, request
 from support.waiting import until
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.bodies import read_write
-from leaderlease.endpoint.http.local import BODY_BYTES_MAX
+from leaderlease.endpoint.http.server import BODY_BYTES_MAX
 from leaderlease.endpoint.messages import Refusal, Write
 from leaderlease.http.messages import Request
 from support.lease_bodies import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaderlease.sidecar.successor import choose_successor
+from leaderlease.sidecar.releases import choose_successor
 
 
 @pytest.mark.parametrize(
