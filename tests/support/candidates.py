@@ -14,7 +14,7 @@ import leaderlease
 from leaderlease.client.core.clock import Instant
 from leaderlease.pod.state_dir import SavedLease, StateDir
 from leaderlease.sidecar.candidate import Candidate, with_observations
-from leaderlease.sidecar.config import GateConfig, SidecarConfig
+from leaderlease.sidecar.config import HealthCheck, SidecarConfig
 from leaderlease.sidecar.lease.events import HealthChanged
 from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
@@ -112,9 +112,9 @@ async def living(
 ) -> AsyncIterator[Boot]:
     """Run a candidate, and simulate a crash of its process when the context exits."""
     async with leaderlease.connect([quorum.nodes[0].endpoint]) as client:
-        gate = GateConfig("tcp", "127.0.0.1", 1) if is_checked else None
+        health = HealthCheck("tcp", "127.0.0.1", 1) if is_checked else None
         config = SidecarConfig(
-            (NAME,), identity=ME, duration=duration, step_down_grace_s=grace_s, gate=gate, **settings
+            (NAME,), identity=ME, duration=duration, step_down_grace_s=grace_s, health=health, **settings
         )
         life = Boot(client, directory, config, is_lock_new)
         try:

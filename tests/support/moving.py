@@ -1,4 +1,4 @@
-"""Connects a client's ``Links`` to the production node logic in a simulated ``Cluster``, in virtual time."""
+"""Connects a client's ``Failover`` to the production node logic in a simulated ``Cluster``, in virtual time."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from leaderlease.client.core.events import Failure, Replied
 from leaderlease.client.core.requests import Request
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.client.transport.links import Dial, HangUp, Link, Links, Unreachable
+from leaderlease.client.transport.failover import Contact, Dial, Failover, HangUp, Unreachable
 from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Routes
 from leaderlease.paxos.lease import Holder
@@ -21,15 +21,17 @@ LATENCY_MS = 1
 class Cable:
     """One simulated connection. Messages in both directions are delayed while the node hangs."""
 
-    def __init__(self, client: "Mover", link: Link, node: str) -> None:
-        self.client, self.link, self.node = client, link, node
+    def __init__(self, client: "Mover", contact: Contact, node: str) -> None:
+        self.client, self.contact, self.node = client, contact, node
         self.session: Any = None
         self.is_open = True
         self.sent: list[Any] = []
 
     def push(self, message: Any) -> None:
         """Deliver a message from the node to the client."""
-        self.client.through(self.node, lambda: self.is_open and self.client.links.receive(self.link, message, self.now))
+        self.client.through(
+            self.node, lambda: self.is_open and self.client.failover.receive(self.contact, message, self.now)
+        )
 
     def send(self, message: Any) -> None:
         """Deliver a message from the client to the node."""
@@ -88,7 +90,7 @@ class Mover:
         self.core = SessionCore(rho_ppm=500, is_pinned=is_pinned)
         routes = Routes([Endpoint(name, 0) for name in endpoints], has_tls=False)
         reserve = None if turns is None else Reserve(routes, turns, lambda: 0.5)
-        self.links = Links(self.core, routes, routes.own[0], lambda: 0.5, reserve)
+        self.failover = Failover(self.core, routes, routes.own[0], lambda: 0.5, reserve)
         self.hung: set[str] = set()
         self.refusing: set[str] = set()
         self.dark: set[str] = set()
@@ -109,7 +111,7 @@ class Mover:
     @property
     def node(self) -> str:
         """The name of the node to which the client is currently connected."""
-        return self.links.current.owner.node if self.links.current is not None else ""
+        return self.failover.current.owner.node if self.failover.current is not None else ""
 
     @property
     def lost(self) -> int:
@@ -153,7 +155,7 @@ class Mover:
         for cable in self.cables:
             if cable.node == node and cable.is_open:
                 cable.is_open = False
-                self.links.lost(cable.link, "reset", self.now)
+                self.failover.lost(cable.contact, "reset", self.now)
         self.cluster.crash(node)
 
     def hang(self, node: str) -> None:
@@ -174,32 +176,34 @@ class Mover:
             for call in due:
                 call()
             if self.cluster.now_ms >= self._tick_ms:
-                self.links.tick(self.now)
+                self.failover.tick(self.now)
             if due or self.cluster.now_ms >= self._tick_ms or self.core.outgoing or not self.core.is_open:
                 self._pump()
 
     def _pump(self) -> None:
-        self.links.settle(self.now)
-        while self.links.actions:
-            match self.links.actions.pop(0):
-                case Dial(link, limit_ms):
-                    self._dial(link, limit_ms)
-                case HangUp(link):
-                    link.owner.end()
+        self.failover.settle(self.now)
+        while self.failover.actions:
+            match self.failover.actions.pop(0):
+                case Dial(contact, limit_ms):
+                    self._dial(contact, limit_ms)
+                case HangUp(contact):
+                    contact.owner.end()
                 case Unreachable():
                     self.unreachable += 1
-        for link, messages in self.links.writes():
+        for contact, messages in self.failover.writes():
             for message in messages:
-                link.owner.send(message)
-        self._tick_ms = self.cluster.now_ms + self.links.due_ms(self.now)
+                contact.owner.send(message)
+        self._tick_ms = self.cluster.now_ms + self.failover.due_ms(self.now)
 
-    def _dial(self, link: Link, limit_ms: float) -> None:
-        host = link.route.endpoint.host
-        link.owner = Cable(self, link, self.balanced.pop(0) if host == "lb" else host)
-        self.cables.append(link.owner)
+    def _dial(self, contact: Contact, limit_ms: float) -> None:
+        host = contact.route.endpoint.host
+        contact.owner = Cable(self, contact, self.balanced.pop(0) if host == "lb" else host)
+        self.cables.append(contact.owner)
         if host in self.dark:
-            self.cluster.at(limit_ms, lambda: self.through("", lambda: self.links.lost(link, "timeout", self.now)))
-        elif link.owner.node in self.refusing:
-            self.through("", lambda: self.links.lost(link, "refused", self.now))
+            self.cluster.at(
+                limit_ms, lambda: self.through("", lambda: self.failover.lost(contact, "timeout", self.now))
+            )
+        elif contact.owner.node in self.refusing:
+            self.through("", lambda: self.failover.lost(contact, "refused", self.now))
         else:
-            self.through("", lambda: self.links.opened(link, self.now))
+            self.through("", lambda: self.failover.opened(contact, self.now))

@@ -20,8 +20,8 @@ import trustme
 
 from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.http.pass_through import PassThrough
-from leaderlease.endpoint.http.server import Server
-from leaderlease.endpoint.messages import Record, Standing, Write
+from leaderlease.endpoint.http.server import LeaseServer
+from leaderlease.endpoint.messages import ElectionStatus, Record, Write
 from support.certificates import write
 from support.waiting import PATIENCE_S, until_async
 
@@ -197,8 +197,8 @@ class GatedElection:
         self.accepted.append(write)
         return Record(holder=write.holder or "", duration_s=15, term=1)
 
-    def standing(self) -> Standing:
-        return Standing(phase="free")
+    def status(self) -> ElectionStatus:
+        return ElectionStatus(phase="free")
 
 
 def point_at(api: ScriptedApiServer, folder: Path, monkeypatch: pytest.MonkeyPatch, host: str = "127.0.0.1") -> Path:
@@ -221,7 +221,7 @@ class Served:
         self.election = GatedElection()
         self.election.gate.set()
         self.api = LeaseApi(self.election, lease="team/one", serve_as="team/controller", passes_through=bool(passing))
-        self.server = Server(self.api, passing)
+        self.server = LeaseServer(self.api, passing)
         self.loop = stack.enter_context(_loop_in_thread())
         self.host = host
         self.port = self.run(self.server.listen(host, 0))

@@ -16,12 +16,12 @@ from leaderlease.endpoint.api.status import StatusApi
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.endpoint.election.state import Phase, Settings
 from leaderlease.endpoint.elector import IDLE, Elector, Idle
-from leaderlease.endpoint.http.server import Server
+from leaderlease.endpoint.http.server import LeaseServer
 from leaderlease.endpoint.kubeconfig import write_kubeconfig
 from leaderlease.endpoint.messages import Election
 from leaderlease.endpoint.reporter import report_refusals
 from leaderlease.errors import CauseCode
-from leaderlease.http.server import Server as PodServer
+from leaderlease.http.server import Server
 from leaderlease.log_fields import LogEvent, about
 from leaderlease.pod.client import PodClient
 from leaderlease.pod.state_dir import DISK_TIMEOUT_S, StateDir
@@ -76,7 +76,7 @@ class LeaseEndpoint:
         self._elector = Elector(
             settings, client=self._client, directory=self._directory, clock=clock, tasks=self._tasks
         )
-        self._servers: list[Server | PodServer] = []
+        self._servers: list[LeaseServer | Server] = []
 
     async def run(self) -> None:
         """Serve until SIGTERM or SIGINT. After a second signal, the endpoint exits without waiting for a release.
@@ -117,7 +117,7 @@ class LeaseEndpoint:
                 await self._elector.wait_while(Phase.CLAIMING)
         return self._elector
 
-    async def _listen(self, election: Election) -> Server:
+    async def _listen(self, election: Election) -> LeaseServer:
         """Open the ports, and return the server for the program."""
         config = self._config
         pass_through = self._pass_through
@@ -126,7 +126,7 @@ class LeaseEndpoint:
         api = LeaseApi(election, lease=config.lease, serve_as=config.serve_as, passes_through=pass_through is not None)
         if not config.is_idle:
             self._tasks.start(report_refusals(api.activity, self._client, config))
-        server = Server(api, pass_through, on_connect=self._elector.notice_client)
+        server = LeaseServer(api, pass_through, on_connect=self._elector.notice_client)
         self._servers.append(server)
         await self._tasks.listen("--listen", config.listen, partial(server.listen, on_bound=self._write_kubeconfig))
         if config.listen_pod is not None:
@@ -137,7 +137,7 @@ class LeaseEndpoint:
                 identity=config.identity,
                 upstream_connections=None if pass_through is None else server.upstream_connections,
             )
-            pod_server = PodServer(status.handle)
+            pod_server = Server(status.handle)
             self._servers.append(pod_server)
             await self._tasks.listen("--listen-pod", config.listen_pod, pod_server.listen)
         log.info("%s: serving the Lease %s", config.lease, config.serve_as, extra=about(config.lease))
@@ -150,7 +150,7 @@ class LeaseEndpoint:
             namespace = config.serve_as.partition("/")[0]
             write_kubeconfig(config.kubeconfig, address=address, namespace=namespace, account=config.pass_through)
 
-    async def _release(self, server: Server) -> None:
+    async def _release(self, server: LeaseServer) -> None:
         """Release the lease, unless the program is still connected: then the signal was for the endpoint alone."""
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + DISCONNECT_WAIT_S

@@ -18,7 +18,7 @@ from leaderlease.client.sdk import Client
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records
 from leaderlease.endpoint.election.state import Claim, Context, Phase, Settings, State
-from leaderlease.endpoint.messages import Record, Refusal, Standing, Write
+from leaderlease.endpoint.messages import ElectionStatus, Record, Refusal, Write
 from leaderlease.errors import CauseCode, ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import LogEvent, about
 from leaderlease.parsing.times import format_duration
@@ -87,12 +87,12 @@ class Elector:
         self._handle(events.Written(request, write))
         return await answer
 
-    def standing(self) -> Standing:
+    def status(self) -> ElectionStatus:
         """Return the present state."""
         state = self._state
         is_held = state.claim is not None and state.phase in (Phase.CLAIMED, Phase.CLOSING)
         reading = self._reading or records.Reading(is_vacant=False)
-        return Standing(
+        return ElectionStatus(
             phase=state.phase.value,
             claimant=state.claim.claimant if state.claim is not None else "",
             term=state.claim.term if state.claim is not None and is_held else reading.term,
@@ -363,6 +363,6 @@ class Idle:
         """Refuse a PUT or PATCH."""
         return Refusal(Code.NODE_REFUSED, IDLE)
 
-    def standing(self) -> Standing:
+    def status(self) -> ElectionStatus:
         """Return the state, which never changes."""
-        return Standing(phase="free", trouble=IDLE, cause=CauseCode.INJECTION_MISSED)
+        return ElectionStatus(phase="free", trouble=IDLE, cause=CauseCode.INJECTION_MISSED)

@@ -70,7 +70,7 @@ class Refusal(msgspec.Struct, frozen=True):
     cause: str = ""
 
 
-class Standing(msgspec.Struct, frozen=True, kw_only=True):
+class ElectionStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The state of the election, for people and for metrics.
 
     Attributes:
@@ -107,5 +107,5 @@ class Election(Protocol):
     async def write(self, write: Write) -> Record | Refusal:
         """Answer a PUT or PATCH."""
 
-    def standing(self) -> Standing:
+    def status(self) -> ElectionStatus:
         """Return the present state."""

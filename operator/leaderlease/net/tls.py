@@ -34,7 +34,7 @@ Stamp = tuple[tuple[int, int, int], ...]
 PEM_BYTES_MAX: Final = 1 << 20
 """Maximum size of a certificate file or key file, in bytes."""
 _BEGIN: Final = re.compile(rb"^-----BEGIN ", re.MULTILINE)
-_KEY_MARKS: Final = ("PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
+_KEY_LABELS: Final = ("PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
 _CLOSE_ON_EXEC: Final = 1
 _DESCRIPTORS: Final = Path("/proc/self/fd")
 
@@ -126,12 +126,12 @@ def read(files: Files, *, waits: bool = True) -> Pems:
     bundle = read_ca_bundle(ca, waits=waits) if ca is not None else ""
     if cert is None or key is None:
         return Pems(files, ca=bundle)
-    chain, _ = _read(flag=CERT_FLAG, path=cert, marks=("CERTIFICATE",), what="certificate", waits=waits)
-    secret, text = _read(flag=KEY_FLAG, path=key, marks=_KEY_MARKS, what="private key", waits=waits)
+    chain, _ = _read(flag=CERT_FLAG, path=cert, labels=("CERTIFICATE",), what="certificate", waits=waits)
+    secret, text = _read(flag=KEY_FLAG, path=key, labels=_KEY_LABELS, what="private key", waits=waits)
     for flag, path, content in ((CERT_FLAG, cert, chain), (KEY_FLAG, key, secret)):
         if not _BEGIN.search(content):
             raise ConfigError(
-                f"{flag} {path} must start with '-----BEGIN', with no leading byte-order mark or spaces; save the "
+                f"{flag} {path} must start with '-----BEGIN', with no leading byte-order label or spaces; save the "
                 "file as plain ASCII text"
             )
     if "ENCRYPTED" in text:
@@ -145,7 +145,7 @@ def read_ca_bundle(ca: Path, *, waits: bool = True) -> str:
     Raises:
         ConfigError: The file cannot be read, or contains no certificate.
     """
-    _, text = _read(flag=CA_FLAG, path=ca, marks=("CERTIFICATE",), what="certificate", waits=waits)
+    _, text = _read(flag=CA_FLAG, path=ca, labels=("CERTIFICATE",), what="certificate", waits=waits)
     if not (bundle := "".join(certificates_in(text))):
         raise ConfigError(f"{CA_FLAG} {ca} must contain a certificate in PEM format")
     return bundle
@@ -219,14 +219,14 @@ def _load(context: "ssl.SSLContext", pems: Pems) -> None:
         load_pair(context, pems)
 
 
-def _read(flag: str, path: Path, marks: tuple[str, ...], what: str, *, waits: bool) -> tuple[bytes, str]:
+def _read(flag: str, path: Path, labels: tuple[str, ...], what: str, *, waits: bool) -> tuple[bytes, str]:
     """Read a PEM file, check that it contains the expected block type, and return its bytes and decoded text.
 
     The check is done here because OpenSSL's errors identify neither the file nor the problem.
     """
     content = read_bytes(path, flag, PEM_BYTES_MAX, waits=waits)
     text = decode(content, what=f"{flag} {path}", most=PEM_BYTES_MAX, errors="replace")
-    if not any(f"-----BEGIN {mark}-----" in text for mark in marks):
+    if not any(f"-----BEGIN {label}-----" in text for label in labels):
         raise ConfigError(f"{flag} {path} must contain a {what} in PEM format")
     return content, text
 

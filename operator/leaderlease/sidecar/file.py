@@ -46,12 +46,12 @@ class _Change(NamedTuple):
 
     Attributes:
         content: The new file content. If None, the file is removed.
-        standing: For each lease, the term in which the file may report leadership, as returned by ``_standing_term``.
+        allowed: For each lease, the term in which the file may report leadership, as returned by ``_allowed_term``.
     """
 
     content: bytes | None
     claims: list[Claim]
-    standing: dict[str, int | None]
+    allowed: dict[str, int | None]
 
 
 class _Content(msgspec.Struct):
@@ -92,13 +92,13 @@ class LeaderFile:
         if self._path is None:
             return
         is_starting = any(view.state == "starting" for view in self._views)
-        standing = {view.name: _standing_term(view) for view in self._views}
-        if is_starting and not _is_wrong(self._possible_claims(), standing):
+        allowed = {view.name: _allowed_term(view) for view in self._views}
+        if is_starting and not _is_wrong(self._possible_claims(), allowed):
             return
         leases = {view.name.partition("/")[2]: self._describe(view) for view in self._views}
         content = msgspec.json.encode({**next(iter(leases.values())), "leases": leases})
         claims = [msgspec.convert(one, Claim) for one in leases.values() if one["is_leader"]]
-        self._submit(_Change(content + b"\n", claims, standing))
+        self._submit(_Change(content + b"\n", claims, allowed))
 
     def retry(self) -> None:
         """Write ``leader.json`` again if the previous write failed."""
@@ -139,7 +139,7 @@ class LeaderFile:
             except OSError as error:
                 if not self._is_failing:
                     log.warning("--file %s cannot be written: %s", self._path, error)
-                is_useless = not before or _is_wrong(before, change.standing)
+                is_useless = not before or _is_wrong(before, change.allowed)
                 after = [] if is_useless and self._unlink(self._path) else before
                 self._is_failing = True
             else:
@@ -166,7 +166,7 @@ class LeaderFile:
         return {**document, "valid_until_boottime_ms": until_ms, "boot_id": self._boot_id}
 
 
-def _standing_term(view: View) -> int | None:
+def _allowed_term(view: View) -> int | None:
     """Return the term in which ``leader.json`` may report this sidecar as the leader.
 
     Return 0 if the sidecar is not the leader. Return None while the lease is being resumed, when any term is allowed.
@@ -176,9 +176,9 @@ def _standing_term(view: View) -> int | None:
     return view.term if view.is_leader() else 0
 
 
-def _is_wrong(claims: list[Claim], standing: dict[str, int | None]) -> bool:
+def _is_wrong(claims: list[Claim], allowed: dict[str, int | None]) -> bool:
     """Return whether any of the ``leader.json`` entries reports a term in which this sidecar no longer leads."""
-    return any(standing.get(claim.lease) not in (None, claim.term) for claim in claims)
+    return any(allowed.get(claim.lease) not in (None, claim.term) for claim in claims)
 
 
 def _read_claims(path: Path) -> list[Claim]:

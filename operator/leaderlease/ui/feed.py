@@ -39,7 +39,7 @@ READS_MAX: Final = 100
 """Maximum number of leases that one list reads from a majority (rule 3). The others keep their rows."""
 
 
-class Feed:
+class TableFeed:
     """Keeps ``table`` up to date.
 
     Args:

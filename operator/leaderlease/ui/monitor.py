@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
-from leaderlease.ui.feed import Feed
+from leaderlease.ui.feed import TableFeed
 from leaderlease.ui.probe import FRESH_S, PERIOD_S, Connect, Probe
 from leaderlease.ui.quorum import Health, Learner, Node, describe_learner, describe_nodes
 from leaderlease.ui.table import Batch, Table
@@ -55,7 +55,7 @@ class Monitor:
         ask_standings: Returns the lifecycle state of each endpoint's node.
         judge: Returns the verdict about the quorum.
         advise: Adapts the commands in a message to the program that the user has called.
-        prefix, own_prefix: See ``Feed``.
+        prefix, own_prefix: See ``TableFeed``.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class Monitor:
     ) -> None:
         self._probes = [Probe(endpoint, connect) for endpoint in endpoints]
         self._table = Table()
-        self._feed = Feed(self._table, self._probes, prefix=prefix, own_prefix=own_prefix)
+        self._feed = TableFeed(self._table, self._probes, prefix=prefix, own_prefix=own_prefix)
         self._ask_standings = ask_standings
         self._judge = judge
         self._advise = advise

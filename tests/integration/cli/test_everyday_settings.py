@@ -67,13 +67,13 @@ def test_sidecar_ignores_whitespace_around_drain_and_health_options() -> None:
     assert _sidecar("--drain", "None ").drain == "none"
     config = _sidecar("--drain", " health\n", "--health", " tcp://127.0.0.1:1 ")
     assert config.drain == "health"
-    assert config.gate is not None
+    assert config.health is not None
     assert _sidecar("--drain", " tcp://127.0.0.1:1").drain_at == ("127.0.0.1", 1)
-    assert _sidecar("--health", "http://127.0.0.1:1/ready \n").gate.path == "/ready"  # type: ignore[union-attr]
+    assert _sidecar("--health", "http://127.0.0.1:1/ready \n").health.path == "/ready"  # type: ignore[union-attr]
 
 
 def test_sidecar_ignores_health_check_timing_options_if_no_check_is_configured() -> None:
-    assert _sidecar("--health-period", "0", "--health-timeout", "-1").gate is None
+    assert _sidecar("--health-period", "0", "--health-timeout", "-1").health is None
 
 
 def test_trailing_newline_is_stripped_from_sidecar_identity() -> None:

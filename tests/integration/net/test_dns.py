@@ -10,7 +10,7 @@ import leaderlease
 from leaderlease.net import dns
 from leaderlease.net.dns import GONE_MAX_S, REFRESH_S, Known, Names, after, refresh_in_s, resolve_any
 from leaderlease.sidecar import health
-from leaderlease.sidecar.config import GateConfig
+from leaderlease.sidecar.config import HealthCheck
 from leaderlease.wire import session as wire
 from support.durations import LONG_LEASE
 from support.fakenode import FakeQuorum
@@ -186,7 +186,7 @@ async def test_holder_can_switch_to_another_node_while_dns_lookups_hang(resolver
 
 
 async def test_health_check_passes_while_dns_lookups_hang(resolver: Resolver, port: int) -> None:
-    config = GateConfig("tcp", NAME, port, timeout_s=5)
+    config = HealthCheck("tcp", NAME, port, timeout_s=5)
     assert await health.check(config) == ""
     resolver.answering.clear()
     assert await health.check(config) == ""

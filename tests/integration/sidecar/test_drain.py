@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leaderlease.sidecar.config import GateConfig, parse_gate
+from leaderlease.sidecar.config import HealthCheck, parse_health_check
 from leaderlease.sidecar.health import has_ended
 from support import messages as said
 from support.program import free_ports
@@ -35,22 +35,22 @@ def closed() -> int:
 
 async def test_application_is_considered_stopped_only_if_the_connection_is_refused(busy: int, closed: int) -> None:
     """A full accept queue, a DNS failure or a timeout does not prove that the application has exited."""
-    assert await has_ended(GateConfig("tcp", "127.0.0.1", closed))
-    assert await has_ended(GateConfig("tcp", "localhost", closed))
-    assert await has_ended(GateConfig("http", "127.0.0.1", closed))
-    assert not await has_ended(GateConfig("tcp", "127.0.0.1", busy, timeout_s=0.1))
-    assert not await has_ended(GateConfig("http", "127.0.0.1", busy, timeout_s=0.1))
-    assert not await has_ended(GateConfig("tcp", "no..host", closed))
+    assert await has_ended(HealthCheck("tcp", "127.0.0.1", closed))
+    assert await has_ended(HealthCheck("tcp", "localhost", closed))
+    assert await has_ended(HealthCheck("http", "127.0.0.1", closed))
+    assert not await has_ended(HealthCheck("tcp", "127.0.0.1", busy, timeout_s=0.1))
+    assert not await has_ended(HealthCheck("http", "127.0.0.1", busy, timeout_s=0.1))
+    assert not await has_ended(HealthCheck("tcp", "no..host", closed))
 
 
 @pytest.mark.slow
 async def test_application_is_considered_stopped_only_if_the_check_command_exits_nonzero() -> None:
     """A check that hangs or cannot be started does not prove that the application has exited."""
     python = sys.executable
-    assert await has_ended(parse_gate(f'exec:{python} -c "raise SystemExit(1)"', timeout_s=30))
-    assert not await has_ended(parse_gate(f'exec:{python} -c ""', timeout_s=30))
-    assert not await has_ended(parse_gate(f'exec:{python} -c "import time; time.sleep(60)"', timeout_s=0.1))
-    assert not await has_ended(parse_gate("exec:/nonexistent", timeout_s=30))
+    assert await has_ended(parse_health_check(f'exec:{python} -c "raise SystemExit(1)"', timeout_s=30))
+    assert not await has_ended(parse_health_check(f'exec:{python} -c ""', timeout_s=30))
+    assert not await has_ended(parse_health_check(f'exec:{python} -c "import time; time.sleep(60)"', timeout_s=0.1))
+    assert not await has_ended(parse_health_check("exec:/nonexistent", timeout_s=30))
 
 
 @pytest.mark.slow

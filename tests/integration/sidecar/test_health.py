@@ -8,19 +8,19 @@ import sys
 
 import pytest
 
-from leaderlease.sidecar.config import GateConfig, parse_gate
-from leaderlease.sidecar.health import Gate, check
+from leaderlease.sidecar.config import HealthCheck, parse_health_check
+from leaderlease.sidecar.health import HealthMonitor, check
 from support import messages as said
 from support.refusals import names
 
 
-def _verdicts(config: GateConfig, results: str) -> str:
-    gate = Gate(config)
+def _verdicts(config: HealthCheck, results: str) -> str:
+    monitor = HealthMonitor(config)
     letters = {None: "?", True: "h", False: "u"}
     found = ""
     for result in results:
-        gate.note("" if result == "+" else "it failed")
-        found += letters[gate.is_healthy]
+        monitor.note("" if result == "+" else "it failed")
+        found += letters[monitor.is_healthy]
     return found
 
 
@@ -37,12 +37,12 @@ def _verdicts(config: GateConfig, results: str) -> str:
 def test_health_changes_only_after_enough_consecutive_results(
     failures: int, successes: int, results: str, verdicts: str
 ) -> None:
-    config = GateConfig("tcp", "h", 1, failures=failures, successes=successes)
+    config = HealthCheck("tcp", "h", 1, failures=failures, successes=successes)
     assert _verdicts(config, results) == verdicts
 
 
 def test_application_is_healthy_when_no_check_is_configured() -> None:
-    assert Gate(None).is_healthy is True
+    assert HealthMonitor(None).is_healthy is True
 
 
 async def _answering(answer: bytes) -> asyncio.Server:
@@ -74,25 +74,25 @@ async def _answering(answer: bytes) -> asyncio.Server:
 async def test_http_check_passes_only_on_2xx_or_3xx(answer: bytes, reason: str) -> None:
     async with await _answering(answer) as server:
         port = server.sockets[0].getsockname()[1]
-        assert await check(parse_gate(f"http://127.0.0.1:{port}/healthz", timeout_s=10)) == reason
+        assert await check(parse_health_check(f"http://127.0.0.1:{port}/healthz", timeout_s=10)) == reason
 
 
 async def test_failed_or_timed_out_check_returns_reason() -> None:
     python = sys.executable
-    names(await check(parse_gate(f'exec:{python} -c "import time; time.sleep(60)"', timeout_s=0.2)), "0.2 s")
-    names(await check(parse_gate(f'exec:{python} -c "raise SystemExit(3)"', timeout_s=30)), "3")
-    assert await check(parse_gate(f'exec:{python} -c ""', timeout_s=30)) == ""
-    names(await check(parse_gate("exec:/nonexistent", timeout_s=30)), os.strerror(errno.ENOENT))
+    names(await check(parse_health_check(f'exec:{python} -c "import time; time.sleep(60)"', timeout_s=0.2)), "0.2 s")
+    names(await check(parse_health_check(f'exec:{python} -c "raise SystemExit(3)"', timeout_s=30)), "3")
+    assert await check(parse_health_check(f'exec:{python} -c ""', timeout_s=30)) == ""
+    names(await check(parse_health_check("exec:/nonexistent", timeout_s=30)), os.strerror(errno.ENOENT))
     with socket.create_server(("127.0.0.1", 0)) as server:
         at = f"127.0.0.1:{server.getsockname()[1]}"
-        assert await check(parse_gate(f"tcp://{at}", timeout_s=10)) == ""
-        names(await check(parse_gate(f"http://{at}/", timeout_s=0.2)), "0.2 s")
-    assert await check(parse_gate(f"tcp://{at}", timeout_s=10)) != ""
+        assert await check(parse_health_check(f"tcp://{at}", timeout_s=10)) == ""
+        names(await check(parse_health_check(f"http://{at}/", timeout_s=0.2)), "0.2 s")
+    assert await check(parse_health_check(f"tcp://{at}", timeout_s=10)) != ""
 
 
 @pytest.mark.parametrize("command", ["PGPASSWORD=hunter2 pg_isready", "'curl -u me:hunter2 localhost'"])
 async def test_health_check_that_fails_to_start_does_not_leak_secrets_from_its_command(command: str) -> None:
     """The error message is logged and is visible to any client that can reach the pod."""
-    reason = await check(parse_gate(f"exec:{command}", timeout_s=30))
+    reason = await check(parse_health_check(f"exec:{command}", timeout_s=30))
     names(reason, os.strerror(errno.ENOENT))
     assert "hunter2" not in reason

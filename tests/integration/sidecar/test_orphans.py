@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.pod.tasks import REAP_PERIOD_S
-from leaderlease.sidecar.config import parse_gate
+from leaderlease.sidecar.config import parse_health_check
 from leaderlease.sidecar.health import check
 from support.waiting import until, until_async
 from support.wrappers import Runs, end, is_alive, next_line
@@ -46,7 +46,7 @@ Both processes exit before the first check.
 async def test_background_processes_are_killed_when_check_exits_or_times_out(tmp_path: Path, is_in_time: bool) -> None:
     file = tmp_path / "pid"
     wait = "" if is_in_time else "; wait"
-    reason = await check(parse_gate(f"exec:sh -c 'sleep 1000 & echo $! > {file}{wait}'", timeout_s=5))
+    reason = await check(parse_health_check(f"exec:sh -c 'sleep 1000 & echo $! > {file}{wait}'", timeout_s=5))
     assert bool(reason) is not is_in_time
     await until_async(lambda: not is_alive(int(file.read_text())))
 

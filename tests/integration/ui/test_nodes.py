@@ -17,7 +17,7 @@ from leaderlease.load.members import write_released
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.paxos.unloaded import VACANT_KEPT
 from leaderlease.ui import monitor, probe
-from leaderlease.ui.feed import Feed
+from leaderlease.ui.feed import TableFeed
 from leaderlease.ui.table import Table
 from support.program import free_ports
 from support.ui import Tab, Ui
@@ -157,7 +157,7 @@ async def test_table_is_not_current_as_soon_as_frozen_nodes_are_late(
     with LocalQuorum(tmp_path, 3) as quorum:
         connection = Connection(tuple(quorum.endpoints), None, 3_600.0)
         probes = [probe.Probe(endpoint, connection.connected) for endpoint in quorum.endpoints]
-        feed = Feed(Table(), probes, prefix="", own_prefix="")
+        feed = TableFeed(Table(), probes, prefix="", own_prefix="")
         tasks = [asyncio.create_task(one.run()) for one in (*probes, feed)]
         try:
             await until_async(lambda: feed.is_current and all(one.has_majority for one in probes))

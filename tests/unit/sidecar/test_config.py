@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.sidecar.config import parse_gate, parse_listen
+from leaderlease.sidecar.config import parse_health_check, parse_listen
 
 
 @pytest.mark.parametrize(
@@ -12,7 +12,7 @@ from leaderlease.sidecar.config import parse_gate, parse_listen
 )
 def test_invalid_health_check_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="--health: "):
-        parse_gate(text)
+        parse_health_check(text)
 
 
 def test_listen_address_accepts_empty_host_and_bracketed_ipv6() -> None:

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
-from leaderlease.client.transport.links import Link
+from leaderlease.client.transport.failover import Contact
 from leaderlease.errors import CauseCode, RemoteProtocolError
 from leaderlease.net.dns import Names
 from leaderlease.net.reasons import CLOSED, reason_of
@@ -53,14 +53,14 @@ class Connection(asyncio.Protocol):
     def __init__(
         self,
         owner: Owner,
-        link: Link,
+        contact: Contact,
         names: Names,
         limit_s: float,
         tls: "Callable[[], ssl.SSLContext | None]",
         refresh: Refresh | None = None,
     ) -> None:
         loop = asyncio.get_running_loop()
-        self.link = link
+        self.contact = contact
         self.has_tls = False
         self.cause = CauseCode.CANNOT_CONNECT
         self.greeting: object = None
@@ -71,7 +71,7 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._reason = ""
         self._has_heard = self._is_dropped = False
-        self._dialing = loop.create_task(self._dial(names, limit_s, tls), name=f"leaderlease dial {link.route}")
+        self._dialing = loop.create_task(self._dial(names, limit_s, tls), name=f"leaderlease dial {contact.route}")
         self._dialing.add_done_callback(self._end_if_over)
 
     def write(self, frames: bytes) -> None:
@@ -136,7 +136,7 @@ class Connection(asyncio.Protocol):
             if self._refresh is not None:
                 await self._refresh(limit_s)
             options = self._options(tls())
-            connected = await names.connect(*self.link.route.endpoint, limit_s)
+            connected = await names.connect(*self.contact.route.endpoint, limit_s)
             self._owner.reached(self)
             await asyncio.get_running_loop().create_connection(lambda: self, sock=connected, **options)
         except TimeoutError as error:
@@ -154,7 +154,7 @@ class Connection(asyncio.Protocol):
             return {}
         from leaderlease.net.tls_dial import dial_options
 
-        route = self.link.route
+        route = self.contact.route
         if route.certified:
             return {"ssl": tls, "server_hostname": route.certified}
         return dict(dial_options(tls, route.endpoint.host))

@@ -1,4 +1,4 @@
-"""The asyncio I/O layer of a session, which handles sockets, TLS and timers. The logic is in ``links`` and ``core``.
+"""The asyncio I/O layer of a session, which handles sockets, TLS and timers. The logic is in ``failover`` and ``core``.
 
 The session tries endpoints in list order, so the nearest node should come first. With ``spread``, it starts at a random
 endpoint. It stays connected to a node for as long as the node is healthy. Member endpoints learned from the nodes are
@@ -21,7 +21,7 @@ from leaderlease.client.core.greeting import UPGRADE_NODE
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.connection import Connection, Refresh
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.client.transport.links import Action, Dial, HangUp, Links, Unreachable
+from leaderlease.client.transport.failover import Action, Dial, Failover, HangUp, Unreachable
 from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Route, Routes
 from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed, LocalProtocolError
@@ -113,7 +113,7 @@ class Session:
         first = random.choice(self.routes.own) if spread else self.routes.own[0]
         # Without TLS, a new connection costs no more than a few renewals.
         reserve = Reserve(self.routes, _turns, random.random) if tls() is not None else None
-        self._links = Links(core, self.routes, first, random.random, reserve)
+        self._failover = Failover(core, self.routes, first, random.random, reserve)
         self._connections: set[Connection] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
@@ -137,7 +137,7 @@ class Session:
     @property
     def endpoint(self) -> Endpoint | None:
         """The connected node's address, or None if the session is disconnected."""
-        current = self._links.current
+        current = self._failover.current
         return current.route.endpoint if current is not None and self.core.is_ready else None
 
     async def start(self, wait_s: float = 0.0) -> None:
@@ -183,7 +183,7 @@ class Session:
             self._flush.cancel()
             self._flush = None
             self._write()
-        current = self._links.current
+        current = self._failover.current
         for connection in list(self._connections):
             if current is not None and connection is current.owner:
                 connection.close()
@@ -195,7 +195,7 @@ class Session:
                 # close.
                 await asyncio.wait([connection.ended for connection in self._connections], timeout=CLOSE_TIMEOUT_S)
         finally:
-            self._links.stop(CLOSED_HERE, self._now())
+            self._failover.stop(CLOSED_HERE, self._now())
             self.pump()
             self._planned = None
             if self._connections:
@@ -249,7 +249,7 @@ class Session:
 
     def reached(self, connection: Connection) -> None:
         """Record that the TCP connection has been established."""
-        self._links.reached(connection.link, self._now())
+        self._failover.reached(connection.contact, self._now())
         self.pump()
 
     def opened(self, connection: Connection) -> None:
@@ -257,21 +257,21 @@ class Session:
         if self._token is not None and (problem := self._renew_token(self._token)):
             connection.drop(f"could not read the token: {problem}")
             return
-        link = connection.link
-        self._links.opened(link, self._now(), sends_token=link.route.may_get_token(has_tls=connection.has_tls))
+        contact = connection.contact
+        self._failover.opened(contact, self._now(), sends_token=contact.route.may_get_token(has_tls=connection.has_tls))
         self.pump()
 
     def received(self, connection: Connection, messages: Sequence[Any]) -> None:
-        """Pass received messages to ``links``, with the current clock reading."""
+        """Pass received messages to ``failover``, with the current clock reading."""
         now = self._now()
         for message in messages:
-            self._links.receive(connection.link, message, now)
+            self._failover.receive(connection.contact, message, now)
         self.pump()
 
     def ended(self, connection: Connection, reason: str) -> None:
         """Record that a connection attempt has failed or an open connection has closed."""
         self._connections.discard(connection)
-        self._links.lost(connection.link, reason, self._now())
+        self._failover.lost(connection.contact, reason, self._now())
         self.pump()
 
     # --- internals -------------------------------------------------------------------------------------------
@@ -281,10 +281,10 @@ class Session:
         if self._is_reporting:
             return
         self._is_reporting = True
-        links = self._links
+        failover = self._failover
         try:
-            while links.actions or self.core.events:
-                actions, links.actions = links.actions, []
+            while failover.actions or self.core.events:
+                actions, failover.actions = failover.actions, []
                 events, self.core.events = self.core.events, []
                 for action in actions:
                     self._carry_out(action)
@@ -295,22 +295,22 @@ class Session:
 
     def _flush_now(self) -> None:
         """Choose the connections, write to them, and set the timer."""
-        links = self._links
+        failover = self._failover
         try:
             while True:
                 now = self._now()
-                links.settle(now)
-                if not links.actions and not self.core.events:
+                failover.settle(now)
+                if not failover.actions and not self.core.events:
                     break
                 self._report()
         finally:
             self._flush = None
         self._write()
-        if links.is_searching or self._search_began is not None:
+        if failover.is_searching or self._search_began is not None:
             self._log_long_search(now)
         if self._released is not None and not self.core.has_releases:
             self._stop_waiting_for_releases()
-        self._due = (now, links.due_ms(now))
+        self._due = (now, failover.due_ms(now))
         self._arm(now)
 
     def _renew_token(self, read: Callable[[], str | None]) -> str:
@@ -353,23 +353,23 @@ class Session:
 
     def _carry_out(self, action: Action) -> None:
         match action:
-            case Dial(link, limit_ms):
-                link.owner = Connection(
+            case Dial(contact, limit_ms):
+                contact.owner = Connection(
                     owner=self,
-                    link=link,
+                    contact=contact,
                     names=self._names,
                     limit_s=limit_ms / 1000,
                     tls=self._tls,
                     refresh=self._refresh,
                 )
-                self._connections.add(link.owner)
-            case HangUp(link, reason):
-                link.owner.drop(reason)
+                self._connections.add(contact.owner)
+            case HangUp(contact, reason):
+                contact.owner.drop(reason)
                 if reason and not self._is_closed:
-                    if self._reasons.get(link.route) != reason:
-                        logger.log(self.log_level, "%s: %s", link.route, reason, extra=about(peer=link.route))
-                    self._reasons[link.route] = reason
-                    self._causes[link.route] = self._cause_at(link.owner)
+                    if self._reasons.get(contact.route) != reason:
+                        logger.log(self.log_level, "%s: %s", contact.route, reason, extra=about(peer=contact.route))
+                    self._reasons[contact.route] = reason
+                    self._causes[contact.route] = self._cause_at(contact.owner)
             case Unreachable():
                 self._report_first_attempt(False)
                 if not self.core.is_ready or self.core.calls.obstacle == NO_MAJORITY:
@@ -407,12 +407,12 @@ class Session:
             self._released = None
 
     def _write(self) -> None:
-        for link, messages in self._links.writes():
+        for contact, messages in self._failover.writes():
             try:
                 frames = CLIENT.encode_many(messages)
             except LocalProtocolError:
                 frames = b"".join(map(self._encode_alone, messages))
-            link.owner.write(frames)
+            contact.owner.write(frames)
 
     def _encode_alone(self, message: Any) -> bytes:
         """Encode a single message as a frame.
@@ -449,11 +449,11 @@ class Session:
         if self._left_ms(now) > 0:
             self._arm(now)
             return
-        self._links.tick(now)
+        self._failover.tick(now)
         self.pump()
 
     def _left_ms(self, now: Instant) -> float:
-        """Return the milliseconds until ``Links.tick`` is next due."""
+        """Return the milliseconds until ``Failover.tick`` is next due."""
         since, due_ms = self._due
         return due_ms - elapsed_ms(since, now)
 
@@ -473,7 +473,7 @@ class Session:
 
         Without the warning, the client would appear to hang.
         """
-        if not self._links.is_searching:
+        if not self._failover.is_searching:
             self._search_began = None
             self._search_ended = now
             self._reasons.clear()

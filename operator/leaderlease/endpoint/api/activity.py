@@ -21,7 +21,7 @@ FROM_THE_NODES: Final = frozenset({Code.HELD_ELSEWHERE, Code.NODE_REFUSED})
 log = logging.getLogger("leaderlease.endpoint.api")
 
 
-class Refused(NamedTuple):
+class TimedRefusal(NamedTuple):
     """A refusal and its time."""
 
     refusal: Refusal
@@ -47,14 +47,14 @@ class Activity:
     def __init__(self, lease: str, clock: Callable[[], float]) -> None:
         self.requests = 0
         self.requested_s: float | None = None
-        self.refused: Refused | None = None
+        self.refused: TimedRefusal | None = None
         self.lasting: Refusal | None = None
         self.lasting_changed = asyncio.Event()
         self.other_leases: list[str] = []
         self.answers: Counter[tuple[int, str]] = Counter()
         self._lease = lease
         self._clock = clock
-        self._warned: Refused | None = None
+        self._warned: TimedRefusal | None = None
 
     def age_ms(self, at_s: float) -> int:
         """Return how long ago a recorded time was."""
@@ -96,7 +96,7 @@ class Activity:
             self._set_lasting(None)
         elif not is_harmless and refusal.code is not Code.NO_MAJORITY:
             self._set_lasting(refusal)
-        previous, self.refused = self.refused, Refused(refusal, self._clock())
+        previous, self.refused = self.refused, TimedRefusal(refusal, self._clock())
         if previous is not None and previous.refusal == refusal:
             return
         level = logging.DEBUG
@@ -113,7 +113,7 @@ class Activity:
             self.lasting = refusal
             self.lasting_changed.set()
 
-    def _has_just_warned(self, refused: Refused) -> bool:
+    def _has_just_warned(self, refused: TimedRefusal) -> bool:
         # A client that names another Lease alternates between a GET and a POST for as long as it runs.
         warned = self._warned
         return (

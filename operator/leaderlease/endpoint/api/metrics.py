@@ -2,17 +2,17 @@
 
 from collections.abc import Mapping
 
-from leaderlease.endpoint.messages import Standing
+from leaderlease.endpoint.messages import ElectionStatus
 from leaderlease.pod.exposition import Page, lease_labels
 
 
-def is_leader(standing: Standing) -> bool:
+def is_leader(election: ElectionStatus) -> bool:
     """Return whether the program may act as leader now."""
-    return standing.phase == "claimed" and standing.remaining_ms > 0
+    return election.phase == "claimed" and election.remaining_ms > 0
 
 
 def render(
-    lease: str, standing: Standing, answers: Mapping[tuple[int, str], int], upstream_connections: int | None
+    lease: str, election: ElectionStatus, answers: Mapping[tuple[int, str], int], upstream_connections: int | None
 ) -> bytes:
     """Return the current values of all metrics in the Prometheus text format.
 
@@ -21,17 +21,17 @@ def render(
         upstream_connections: None without pass-through.
     """
     labels = lease_labels(lease)
-    leads = is_leader(standing)
+    leads = is_leader(election)
     page = Page()
     page.add_leases(
         is_leader=[(labels, leads)],
-        term=[(labels, standing.term)],
-        remaining_s=[(labels, standing.remaining_ms / 1000 if leads else 0)],
-        elected=[(labels, standing.elected)],
-        lost=[(labels, standing.lost)],
+        term=[(labels, election.term)],
+        remaining_s=[(labels, election.remaining_ms / 1000 if leads else 0)],
+        elected=[(labels, election.elected)],
+        lost=[(labels, election.lost)],
     )
     page.add(
-        "lease_fresh", "gauge", "1 unless the latest request to the quorum failed.", [(labels, not standing.trouble)]
+        "lease_fresh", "gauge", "1 unless the latest request to the quorum failed.", [(labels, not election.trouble)]
     )
     page.add(
         "endpoint_responses_total",
@@ -46,4 +46,4 @@ def render(
             "Open connections to the API server.",
             [({}, upstream_connections)],
         )
-    return page.finish(is_connected=standing.is_connected)
+    return page.finish(is_connected=election.is_connected)

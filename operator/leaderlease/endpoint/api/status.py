@@ -63,21 +63,21 @@ class StatusApi:
     def _document(self, request: Request, name: str) -> Response:
         if name not in (self._lease, self._lease.partition("/")[2]):
             raise HttpError(404, f"lease {quoted(name)} is not managed by this endpoint; its lease is {self._lease}")
-        standing = self._election.standing()
+        election = self._election.status()
         activity = self._api.activity
         document = {
             "lease": self._lease,
             "identity": self._identity,
-            "is_leader": metrics.is_leader(standing),
-            "leader": standing.leader,
-            "term": standing.term,
-            "state": STATES.get(standing.phase, "waiting"),
-            "reason": standing.trouble,
-            "cause": standing.cause or (activity.refused.refusal.cause if activity.refused else ""),
+            "is_leader": metrics.is_leader(election),
+            "leader": election.leader,
+            "term": election.term,
+            "state": STATES.get(election.phase, "waiting"),
+            "reason": election.trouble,
+            "cause": election.cause or (activity.refused.refusal.cause if activity.refused else ""),
             "endpoint": {
                 "serve_as": self._api.serve_as,
-                "phase": standing.phase,
-                "claimant": standing.claimant,
+                "phase": election.phase,
+                "claimant": election.claimant,
                 "requests": activity.requests,
                 "last_request_ms": None if activity.requested_s is None else activity.age_ms(activity.requested_s),
                 "refusal": self._refusal(),
@@ -100,7 +100,7 @@ class StatusApi:
 
     def _metrics(self, request: Request) -> Response:
         connections = None if self._upstream_connections is None else self._upstream_connections()
-        body = metrics.render(self._lease, self._election.standing(), self._api.activity.answers, connections)
+        body = metrics.render(self._lease, self._election.status(), self._api.activity.answers, connections)
         return Response(200, body, CONTENT_TYPE)
 
 

@@ -58,7 +58,7 @@ class Local(Protocol):
         """Return the answer to a request that the server itself refuses."""
 
 
-class Server:
+class LeaseServer:
     """Serves plain HTTP, or TLS if there is a pass-through.
 
     Args:

@@ -37,7 +37,7 @@ from leaderlease.pod import exposition
 from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
 from leaderlease.sidecar.candidate import Candidate
-from leaderlease.sidecar.health import Gate
+from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 
 QUORUM_TIMEOUT_S: Final = 3.0
@@ -54,7 +54,7 @@ class Parts(Protocol):
     """The parts of the sidecar that the API uses."""
 
     client: Client
-    gate: Gate
+    health: HealthMonitor
     feed: Feed
     candidates: dict[str, Candidate]
     servers: list[Server]
@@ -164,7 +164,7 @@ class Api:
                 responses[status] = responses.get(status, 0) + count
         body = metrics.render(
             [one.view for one in parts.candidates.values()],
-            parts.gate,
+            parts.health,
             is_connected=bool(parts.client.endpoint),
             responses=responses,
             streams=sum(server.streams for server in parts.servers),

@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Mapping
 
 from leaderlease.pod.exposition import Page, lease_labels
-from leaderlease.sidecar.health import Gate
+from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 
 
 def render(
-    views: Iterable[View], gate: Gate, *, is_connected: bool, responses: Mapping[int, int], streams: int
+    views: Iterable[View], health: HealthMonitor, *, is_connected: bool, responses: Mapping[int, int], streams: int
 ) -> bytes:
     """Return the current values of all metrics in the Prometheus text format."""
     named = [(lease_labels(view.name), view) for view in views]
@@ -32,18 +32,18 @@ def render(
         "Changes of the leader seen by this process.",
         ((labels, view.changes) for labels, view in named),
     )
-    if gate.config is not None:
+    if health.config is not None:
         page.add(
             "app_healthy",
             "gauge",
             "1 while the application is healthy, 0 while it is unhealthy or not checked yet.",
-            [({}, float(bool(gate.is_healthy)))],
+            [({}, float(bool(health.is_healthy)))],
         )
         page.add(
             "app_checks_total",
             "counter",
             "Health checks of the application.",
-            (({"result": result}, count) for result, count in gate.checks.items()),
+            (({"result": result}, count) for result, count in health.checks.items()),
         )
     codes = (({"code": str(code)}, count) for code, count in sorted(responses.items()))
     page.add("http_responses_total", "counter", "Responses of the HTTP API.", codes)

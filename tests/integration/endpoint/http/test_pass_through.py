@@ -17,7 +17,7 @@ from leaderlease.endpoint.http import pass_through
 from leaderlease.endpoint.http.certificate import FILE_KEY
 from leaderlease.endpoint.http.pass_through import PassThrough
 from leaderlease.endpoint.http.self_signed import issue
-from leaderlease.endpoint.http.server import Server
+from leaderlease.endpoint.http.server import LeaseServer
 from leaderlease.errors import ConfigError
 from support.certificates import write
 from support.pass_through import LEASE, ScriptedApiServer, Served, logged, request
@@ -255,6 +255,6 @@ def test_l16_endpoint_is_not_its_own_upstream(
     listens_at: str,
 ) -> None:
     monkeypatch.setenv(HOST, named)
-    server = Server(served.api, PassThrough(tmp_path / "shared", state_dir, listens_at))
+    server = LeaseServer(served.api, PassThrough(tmp_path / "shared", state_dir, listens_at))
     with pytest.raises(ConfigError, match=HOST):
         served.run(server.listen(listens_at, api.port))

@@ -17,7 +17,7 @@ from leaderlease.endpoint.api.answers import lease_response
 from leaderlease.endpoint.api.bodies import read_write
 from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.api.status import StatusApi
-from leaderlease.endpoint.messages import STATUS, Record, Refusal, Standing, Write
+from leaderlease.endpoint.messages import STATUS, ElectionStatus, Record, Refusal, Write
 from leaderlease.http.messages import HttpError, Request, Response
 from support.lease_bodies import COLLECTION, PATH, PROTOBUF, SERVE_AS, request
 
@@ -34,7 +34,7 @@ class Served:
 
     def __init__(self, *, passes_through: bool = False) -> None:
         self.answer: Record | Refusal | Exception = HELD
-        self.state = Standing(phase="free")
+        self.state = ElectionStatus(phase="free")
         self.writes: list[Write] = []
         self.now_s = 100.0
         self.api = LeaseApi(
@@ -54,7 +54,7 @@ class Served:
             raise self.answer
         return self.answer
 
-    def standing(self) -> Standing:
+    def status(self) -> ElectionStatus:
         return self.state
 
     async def ask(self, asked: Request, answer: Record | Refusal | Exception = HELD) -> Response:
@@ -314,7 +314,9 @@ def test_other_lease_is_no_warning_once_the_program_uses_the_served_one(caplog: 
 async def test_document_shows_the_latest_refusal_until_a_write_is_accepted() -> None:
     served = Served()
     assert served.document()["endpoint"]["last_request_ms"] is None
-    served.state = Standing(phase="free", leader="pod-b", term=6, trouble="no node answers", cause="CannotConnect")
+    served.state = ElectionStatus(
+        phase="free", leader="pod-b", term=6, trouble="no node answers", cause="CannotConnect"
+    )
     await served.ask(CLAIM, NOT_OPEN)
     served.now_s += 2
     await served.ask(request("GET"))
@@ -356,7 +358,7 @@ def test_only_a_claimed_and_valid_lease_counts_as_leading(
     phase: str, remaining_ms: int, state: str, leads: bool
 ) -> None:
     served = Served()
-    served.state = Standing(phase=phase, remaining_ms=remaining_ms)
+    served.state = ElectionStatus(phase=phase, remaining_ms=remaining_ms)
     assert (served.document()["state"], served.document()["is_leader"]) == (state, leads)
     assert served.metrics()["is_leader", "shop", "billing"] == leads
     assert served.metrics()["lease_remaining_seconds", "shop", "billing"] == (9 if leads else 0)
@@ -364,7 +366,7 @@ def test_only_a_claimed_and_valid_lease_counts_as_leading(
 
 async def test_metrics_count_answers_by_status_and_code() -> None:
     served = Served(passes_through=True)
-    served.state = Standing(phase="free", term=2**40 + 7, elected=2, lost=1, is_connected=True)
+    served.state = ElectionStatus(phase="free", term=2**40 + 7, elected=2, lost=1, is_connected=True)
     for answer in (HELD, NOT_OPEN, NOT_OPEN):
         await served.ask(CLAIM, answer)
     expected = {
@@ -383,7 +385,7 @@ async def test_metrics_count_answers_by_status_and_code() -> None:
 
 def test_endpoint_is_ready_without_a_quorum() -> None:
     served = Served()
-    served.state = Standing(phase="free", trouble="no node answers")
+    served.state = ElectionStatus(phase="free", trouble="no node answers")
     assert [served.status.handle(request("GET", path=path)).status for path in ("/livez", "/readyz")] == [200, 200]
     assert served.metrics()["lease_fresh", "shop", "billing"] == served.metrics()["connected",] == 0
 

@@ -9,7 +9,7 @@ Rule 3: the session switches only to a node that has reached a majority. Nodes b
 Rule 4: a session without a node takes the first one that sends a hello.
 Rule 5: a holder with a ``Reserve`` keeps one idle connection to another member, and tries that connection first.
 
-The I/O layer reports the events on each ``Link``. After each event, and after every call to the session core, it must
+The I/O layer reports the events on each ``Contact``. After each event, and after every call to the session core, it must
 call ``settle``, process ``actions`` and ``writes``, and schedule a call to ``tick`` after ``due_ms``.
 """
 
@@ -56,7 +56,7 @@ class Stage(IntEnum):
     ENDED = 4
 
 
-class Link:
+class Contact:
     """A connection attempt and the resulting connection.
 
     Attributes:
@@ -94,7 +94,7 @@ class Dial:
     ``limit_ms`` is the TCP connect timeout. Timeouts for the later stages are enforced by this module.
     """
 
-    link: Link
+    contact: Contact
     limit_ms: float
 
 
@@ -105,7 +105,7 @@ class HangUp:
     ``reason`` describes the failure. It is empty if the connection is simply no longer needed.
     """
 
-    link: Link
+    contact: Contact
     reason: str
 
 
@@ -117,7 +117,7 @@ class Unreachable:
 Action = Dial | HangUp | Unreachable
 
 
-class Links:
+class Failover:
     """Manages a session's connections so that the session stays connected to a node.
 
     Args:
@@ -131,8 +131,8 @@ class Links:
     ) -> None:
         self._reserve = reserve
         self.core = core
-        self.current: Link | None = None
-        self.spares: list[Link] = []
+        self.current: Contact | None = None
+        self.spares: list[Contact] = []
         """All connections and connection attempts other than ``current``."""
         self.actions: list[Action] = []
         self._dialing = Dialing(routes, first, chance, self._on_all_failed, is_pinned=core.is_pinned)
@@ -142,54 +142,54 @@ class Links:
 
     # --- what the driver reports -----------------------------------------------------------------------------
 
-    def reached(self, link: Link, now: Instant) -> None:
+    def reached(self, contact: Contact, now: Instant) -> None:
         """Record that the TCP connection has been established."""
-        if link.stage is Stage.DIALED:
-            link.stage = Stage.REACHED
-            link.since = now
+        if contact.stage is Stage.DIALED:
+            contact.stage = Stage.REACHED
+            contact.since = now
             if not self.core.is_holder:
                 # No lease is at stake, so spare a busy quorum a second handshake for a while.
                 self._dialing.delay(self.core.idle_hello_timeout_ms / 2, now)
 
-    def opened(self, link: Link, now: Instant, *, sends_token: bool = True) -> None:
+    def opened(self, contact: Contact, now: Instant, *, sends_token: bool = True) -> None:
         """Send the client's hello message on a newly established connection."""
-        if link.stage >= Stage.OPEN:
+        if contact.stage >= Stage.OPEN:
             return
-        link.stage = Stage.OPEN
-        link.since = now
+        contact.stage = Stage.OPEN
+        contact.since = now
         if self.current is None:
-            self._make_current(link)
+            self._make_current(contact)
             self.core.open(now, sends_token=sends_token)
         else:
-            link.outgoing.append(self.core.own_hello(sends_token=sends_token))
+            contact.outgoing.append(self.core.own_hello(sends_token=sends_token))
 
-    def receive(self, link: Link, message: Any, now: Instant) -> None:
+    def receive(self, contact: Contact, message: Any, now: Instant) -> None:
         """Handle one message from a node."""
-        if link is self.current:
+        if contact is self.current:
             self.core.receive(message, now)
-        elif link.stage is not Stage.ENDED and (reason := self._handle_spare_message(link, message, now)):
-            self._hang_up(link, reason)
+        elif contact.stage is not Stage.ENDED and (reason := self._handle_spare_message(contact, message, now)):
+            self._hang_up(contact, reason)
 
-    def lost(self, link: Link, reason: str, now: Instant) -> None:
+    def lost(self, contact: Contact, reason: str, now: Instant) -> None:
         """Record that a connection attempt has failed or an open connection has closed."""
-        if link is self.current:
+        if contact is self.current:
             self.core.close(reason, now)
-        elif link.stage is not Stage.ENDED:
-            self._hang_up(link, reason)
+        elif contact.stage is not Stage.ENDED:
+            self._hang_up(contact, reason)
 
     def tick(self, now: Instant) -> None:
         """Process the session core's expired timers, and close spare connections that have timed out."""
         self.core.tick(now)
-        for link in list(self.spares):
-            if self._patience_ms(link, now) <= 0:
-                self._hang_up(link, f"no {_AWAITED[link.stage]} within {self.core.hello_timeout_ms} ms")
+        for contact in list(self.spares):
+            if self._patience_ms(contact, now) <= 0:
+                self._hang_up(contact, f"no {_AWAITED[contact.stage]} within {self.core.hello_timeout_ms} ms")
 
     def stop(self, reason: str, now: Instant) -> None:
         """Close all connections. The next call to ``settle`` reconnects."""
         self.core.close(reason, now)
-        for link in [*self.spares, *filter(None, [self.current])]:
-            self._hang_up(link, "")
-            self._dialing.begin(link.route)
+        for contact in [*self.spares, *filter(None, [self.current])]:
+            self._hang_up(contact, "")
+            self._dialing.begin(contact.route)
         self.is_searching = False
 
     # --- what the driver takes -------------------------------------------------------------------------------
@@ -205,14 +205,18 @@ class Links:
         else:
             self._ask_others(now)
 
-    def writes(self) -> list[tuple[Link, list[Any]]]:
+    def writes(self) -> list[tuple[Contact, list[Any]]]:
         """Remove and return the queued outgoing messages, grouped by connection."""
         if self.current is not None:
             self.current.outgoing += self.core.outgoing
             self.core.outgoing = []
-        found = [(link, link.outgoing) for link in (self.current, *self.spares) if link is not None and link.outgoing]
-        for link, _ in found:
-            link.outgoing = []
+        found = [
+            (contact, contact.outgoing)
+            for contact in (self.current, *self.spares)
+            if contact is not None and contact.outgoing
+        ]
+        for contact, _ in found:
+            contact.outgoing = []
         return found
 
     def due_ms(self, now: Instant) -> float:
@@ -223,42 +227,42 @@ class Links:
         due = min(due, self._next_choice_ms(now) if self.is_searching else self.core.doubt_ms(now))
         if self._reserve is not None:
             due = min(due, self._reserve.due_ms(now))
-        for link in self.spares:
-            due = min(due, self._patience_ms(link, now))
+        for contact in self.spares:
+            due = min(due, self._patience_ms(contact, now))
         return max(0.0, due)
 
     # --- spares ----------------------------------------------------------------------------------------------
 
-    def _handle_spare_message(self, link: Link, message: Any, now: Instant) -> str:
+    def _handle_spare_message(self, contact: Contact, message: Any, now: Instant) -> str:
         """Handle a message on a spare connection.
 
         Return an error message if the connection is unusable, or an empty string otherwise.
         """
-        link.is_probed = False
+        contact.is_probed = False
         match message:
-            case wire.Hello() if link.hello is None:
-                link.stage = Stage.GREETED
-                link.since = now
-                link.hello = message
+            case wire.Hello() if contact.hello is None:
+                contact.stage = Stage.GREETED
+                contact.since = now
+                contact.hello = message
                 return self.core.why_unusable(message)
             case wire.Refused():
                 return f"{REFUSES}: {message.text}"
-            case _ if link.hello is None:
+            case _ if contact.hello is None:
                 return NO_HELLO
             case wire.GoAway():
                 return f"{SENT_AWAY}: {message.reason}"
-            case wire.Resumed() if message.request in link.resumes:
-                self.core.count(link.resumes, message, now)
+            case wire.Resumed() if message.request in contact.resumes:
+                self.core.count(contact.resumes, message, now)
                 return "" if message.has_majority else NO_MAJORITY
-            case wire.Failed() if message.request in link.resumes:
+            case wire.Failed() if message.request in contact.resumes:
                 return message.text or message.code
             case Endpoints():
                 self.core.receive_endpoints(message)
         return ""
 
-    def _patience_ms(self, link: Link, now: Instant) -> float:
-        since = link.resumes.waiting_since if link.stage is Stage.GREETED else link.since
-        if since is None or link.stage is Stage.DIALED:
+    def _patience_ms(self, contact: Contact, now: Instant) -> float:
+        since = contact.resumes.waiting_since if contact.stage is Stage.GREETED else contact.since
+        if since is None or contact.stage is Stage.DIALED:
             return math.inf
         return self.core.hello_timeout_ms - elapsed_ms(since, now)
 
@@ -268,9 +272,11 @@ class Links:
             self._reserve.cancel()
         if self.core.is_holder or self.core.is_ready:
             self._doubted = now
-        for link in self.spares:
-            if link.can_resume and (not link.resumes.is_repeating or self.core.resume_due_ms(link.resumes, now) <= 0):
-                link.outgoing += self.core.resume_all(link.resumes, now)
+        for contact in self.spares:
+            if contact.can_resume and (
+                not contact.resumes.is_repeating or self.core.resume_due_ms(contact.resumes, now) <= 0
+            ):
+                contact.outgoing += self.core.resume_all(contact.resumes, now)
         self._search(self.core.search_ms(now) if self.core.is_holder else self._connect_ms(), now)
 
     def _close_idle_spares(self, now: Instant) -> None:
@@ -284,15 +290,15 @@ class Links:
             kept = self._keep_reserve(self._reserve, now) if self._reserve is not None else None
         elif self._reserve is not None:
             self._reserve.cancel()
-        for link in list(self.spares):
-            link.resumes.stop()
-            if link is not kept and (self._doubted is None or elapsed_ms(self._doubted, now) >= SPARE_KEPT_MS):
-                self._hang_up(link, "")
+        for contact in list(self.spares):
+            contact.resumes.stop()
+            if contact is not kept and (self._doubted is None or elapsed_ms(self._doubted, now) >= SPARE_KEPT_MS):
+                self._hang_up(contact, "")
         if self.is_searching and not self.spares:
             self._dialing.delay(0, now)
         self.is_searching = False
 
-    def _keep_reserve(self, reserve: Reserve, now: Instant) -> Link | None:
+    def _keep_reserve(self, reserve: Reserve, now: Instant) -> Contact | None:
         """Maintain the idle backup connection, opening or probing it when due.
 
         Return the connection, which may still be connecting, or None if there is no usable backup connection.
@@ -301,20 +307,20 @@ class Links:
         assert self.core.hello is not None
         member = self.core.hello.member
         fit = (one for one in self.spares if one.hello is None or (one.can_resume and one.hello.member != member))
-        link = max(fit, key=lambda one: one.stage, default=None)
-        if link is None:
+        contact = max(fit, key=lambda one: one.stage, default=None)
+        if contact is None:
             route = reserve.next(self.current.route, now)
             return None if route is None else self._dial(route, now)
         reserve.cancel()
-        if link.stage is Stage.GREETED and elapsed_ms(link.since, now) >= IDLE_PERIOD_MS:
-            if link.is_probed:
+        if contact.stage is Stage.GREETED and elapsed_ms(contact.since, now) >= IDLE_PERIOD_MS:
+            if contact.is_probed:
                 return None
             # Send a probe, because nodes close idle connections.
-            link.outgoing.append(wire.ResumeRequest(0, ()))
-            link.since = now
-            link.is_probed = True
+            contact.outgoing.append(wire.ResumeRequest(0, ()))
+            contact.since = now
+            contact.is_probed = True
             reserve.found()
-        return link
+        return contact
 
     # --- dialing ---------------------------------------------------------------------------------------------
 
@@ -325,13 +331,13 @@ class Links:
             self.is_searching = True
             if current is not None and is_stable:
                 self._dialing.begin(current.route)
-            if any(link is not None and link.resumes.is_fresh(now) for link in (*self.spares, current)):
+            if any(contact is not None and contact.resumes.is_fresh(now) for contact in (*self.spares, current)):
                 self._dialing.give_head_start(within_ms, now)
         if not self._wants_more() or self._dialing.due_ms(now) > 0:
             return
         attempts = (*self.spares, None if self.core.is_ready else current)
         route = self._dialing.next(
-            [link.route for link in attempts if link is not None],
+            [contact.route for contact in attempts if contact is not None],
             None if current is None else current.route,
             within_ms,
             now,
@@ -346,34 +352,34 @@ class Links:
         for call in list(self.core.calls.held):
             self.core.stop_holding(call, now)
 
-    def _dial(self, route: Route, now: Instant) -> Link:
-        link = Link(route, now)
-        self.spares.append(link)
-        self.actions.append(Dial(link, self._connect_ms()))
-        return link
+    def _dial(self, route: Route, now: Instant) -> Contact:
+        contact = Contact(route, now)
+        self.spares.append(contact)
+        self.actions.append(Dial(contact, self._connect_ms()))
+        return contact
 
     def _wants_more(self) -> bool:
-        return not any(link.resumes.has_renewed_all or link.can_serve for link in self.spares)
+        return not any(contact.resumes.has_renewed_all or contact.can_serve for contact in self.spares)
 
     def _connect_ms(self) -> float:
         return min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
 
-    def _is_stable(self, current: Link, now: Instant) -> bool:
+    def _is_stable(self, current: Contact, now: Instant) -> bool:
         return elapsed_ms(current.since, now) > STABLE_MS and self.core.is_greeted
 
     # --- moving ----------------------------------------------------------------------------------------------
 
-    def _choose_replacement(self, now: Instant) -> Link | None:
+    def _choose_replacement(self, now: Instant) -> Contact | None:
         """Return the spare connection to switch to, or None if the session should not switch now (rule 3)."""
         core = self.core
-        greeted = [link for link in self.spares if link.stage is Stage.GREETED]
-        best = max(greeted, key=lambda link: (link.resumes.renewed or 0, link.resumes.failed), default=None)
+        greeted = [contact for contact in self.spares if contact.stage is Stage.GREETED]
+        best = max(greeted, key=lambda contact: (contact.resumes.renewed or 0, contact.resumes.failed), default=None)
         if best is None or not core.is_ready:
             return best
         if core.calls_doubt_ms(now) <= 0:
-            for link in greeted:
-                if link.can_serve if link.can_resume else not core.is_holder:
-                    return link
+            for contact in greeted:
+                if contact.can_serve if contact.can_resume else not core.is_holder:
+                    return contact
         if not core.is_holder:
             return None
         if best.resumes.failed and core.is_late(now):
@@ -386,55 +392,55 @@ class Links:
             return None
         # No spare has renewed any lease. New ballots may be needed, and only the current node starts them.
         grace_ms = 0 if core.trust.sent_away else core.pace.answer_ms / GRACE_SHARE
-        for link in greeted:
-            if link.resumes.renewed == 0 if link.can_resume else elapsed_ms(link.since, now) >= grace_ms:
-                return link
+        for contact in greeted:
+            if contact.resumes.renewed == 0 if contact.can_resume else elapsed_ms(contact.since, now) >= grace_ms:
+                return contact
         return None
 
     def _next_choice_ms(self, now: Instant) -> float:
         """Return the milliseconds until the next renewal on a spare connection, or the next failover timeout."""
         pace = self.core.pace
         times = list(self.core.patience_ms(now))
-        for link in self.spares:
-            if link.can_resume:
-                times.append(self.core.resume_due_ms(link.resumes, now))
-            elif link.stage is Stage.GREETED:
-                times.append(pace.answer_ms / GRACE_SHARE - elapsed_ms(link.since, now))
+        for contact in self.spares:
+            if contact.can_resume:
+                times.append(self.core.resume_due_ms(contact.resumes, now))
+            elif contact.stage is Stage.GREETED:
+                times.append(pace.answer_ms / GRACE_SHARE - elapsed_ms(contact.since, now))
         return min((time_ms for time_ms in times if time_ms > 0), default=math.inf)
 
-    def _move_to(self, link: Link, now: Instant) -> None:
-        assert link.hello is not None
-        if text := self.core.why_unusable(link.hello):
+    def _move_to(self, contact: Contact, now: Instant) -> None:
+        assert contact.hello is not None
+        if text := self.core.why_unusable(contact.hello):
             # The session has moved to a later era since this hello arrived.
-            self._hang_up(link, text)
+            self._hang_up(contact, text)
             return
         if self.current is not None:
             self.core.close(
                 self.core.reason_to_leave(now) or self.core.obstacle(now) or "another node has answered first", now
             )
             self._leave(self.current, self.core.reason, now)
-        self._make_current(link)
-        link.since = now
-        self.core.adopt(link.hello, link.resumes, now)
+        self._make_current(contact)
+        contact.since = now
+        self.core.adopt(contact.hello, contact.resumes, now)
 
-    def _make_current(self, link: Link) -> None:
-        self.spares.remove(link)
-        self.current = link
+    def _make_current(self, contact: Contact) -> None:
+        self.spares.remove(contact)
+        self.current = contact
 
-    def _leave(self, link: Link, reason: str, now: Instant) -> None:
-        if not self.is_searching and self._is_stable(link, now):
-            self._dialing.begin(link.route)
-        self._hang_up(link, reason)
+    def _leave(self, contact: Contact, reason: str, now: Instant) -> None:
+        if not self.is_searching and self._is_stable(contact, now):
+            self._dialing.begin(contact.route)
+        self._hang_up(contact, reason)
 
-    def _hang_up(self, link: Link, reason: str) -> None:
-        if link is self.current:
+    def _hang_up(self, contact: Contact, reason: str) -> None:
+        if contact is self.current:
             self.current = None
         else:
-            self.spares.remove(link)
-        link.stage = Stage.ENDED
+            self.spares.remove(contact)
+        contact.stage = Stage.ENDED
         if reason:
-            self._dialing.failed(link.route)
-        self.actions.append(HangUp(link, reason))
+            self._dialing.failed(contact.route)
+        self.actions.append(HangUp(contact, reason))
 
 
 _AWAITED: Final = {Stage.REACHED: "TLS handshake", Stage.OPEN: "hello", Stage.GREETED: "answer"}

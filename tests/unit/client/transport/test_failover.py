@@ -6,7 +6,7 @@ import pytest
 
 from leaderlease.client.core import resumes
 from leaderlease.client.core import session as core
-from leaderlease.client.transport.links import SPARE_KEPT_MS, STABLE_MS
+from leaderlease.client.transport.failover import SPARE_KEPT_MS, STABLE_MS
 from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.paxos.lease import Holder, validity_ms
 from leaderlease.paxos.messages import Prepare, Renew
