@@ -1,8 +1,8 @@
 """Turns everything that the process writes into JSON records on standard error.
 
-Rule 1: a record is one line of ASCII, and is written or dropped as a whole.
-Rule 2: secrets are redacted before a text is shortened or encoded.
-Rule 3: the file descriptors stay as they are, so the output of child processes is untouched.
+- A record is one line of ASCII, and is written or dropped as a whole.
+- Secrets are redacted before a text is shortened or encoded, which is why this is not a library's handler.
+- The file descriptors stay as they are, so the output of child processes is untouched.
 
 Keep this module's imports minimal, because ``leaderlease run`` loads it before forking the watchdog process.
 """

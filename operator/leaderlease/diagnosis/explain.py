@@ -1,9 +1,9 @@
 """Turns the facts about a lease into the reason why it has, or lacks, a leader. Performs no I/O.
 
-Rule 1: of several causes, the one that must be removed first is reported: that of the quorum, then that of the lease,
-        then that which affects the most candidates.
-Rule 2: a holder whose time has run out does not lead, although the nodes store it until its lock delay has passed.
-Rule 3: a fact that could not be read is never guessed. The reason is then ``Unknown``.
+- Of several causes, the one that must be removed first is reported: that of the quorum, then that of the lease, then
+  that which affects the most candidates.
+- A holder whose time has run out does not lead, although the nodes store it until its lock delay has passed.
+- A fact that could not be read is never guessed. The reason is then ``Unknown``.
 """
 
 from collections import Counter

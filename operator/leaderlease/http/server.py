@@ -1,12 +1,15 @@
 """An HTTP/1.1 server built on asyncio and h11 that limits every resource a client can consume.
 
-Rule 1: an invalid request receives one error response, and its connection is closed. Other connections are unaffected.
-Rule 2: a request that needs the quorum runs as a task. A connection runs at most one task at a time, and stops reading
-        until that task finishes.
-Rule 3: a streaming response continues until the client disconnects or reads too slowly.
-Rule 4: at most one request is handled per event loop iteration, so that requests cannot starve other work.
-Rule 5: the next request on a connection is not handled until the client has read the previous response.
-Rule 6: error messages never quote a header line or a whole query string, because these can contain tokens.
+- An invalid request receives one error response, and its connection is closed. Other connections are unaffected.
+- A request that needs the quorum runs as a task. A connection runs at most one task at a time, and stops reading until
+  that task finishes.
+- A streaming response continues until the client disconnects or reads too slowly.
+- At most one request is handled per event loop iteration, so that requests cannot starve other work.
+- The next request on a connection is not handled until the client has read the previous response.
+- Error messages never quote a header line or a whole query string, because these can contain tokens.
+
+With aiohttp instead, a running sidecar needs 42.6 MiB, not 30.0, which is above its memory request, and twice the CPU
+time to start.
 """
 
 import asyncio
@@ -111,7 +114,7 @@ class Server:
             connection.close()
 
     def take_turn(self, connection: "_Connection") -> None:
-        """Queue a connection for processing. One connection is processed per event loop iteration (rule 4)."""
+        """Queue a connection for processing. One connection is processed per event loop iteration."""
         self._ready.append(connection)
         if len(self._ready) == 1:
             asyncio.get_running_loop().call_soon(self._turn)
@@ -197,7 +200,7 @@ class _Connection(asyncio.BufferedProtocol):
         return True
 
     def pause_writing(self) -> None:
-        """Stop processing requests until the client has read the pending response (rule 5)."""
+        """Stop processing requests until the client has read the pending response."""
         self._is_unread = True
 
     def resume_writing(self) -> None:
@@ -258,7 +261,7 @@ class _Connection(asyncio.BufferedProtocol):
             self._transport.resume_reading()
 
     def advance(self) -> None:
-        """Parse the buffered input and handle at most one request (rule 4)."""
+        """Parse the buffered input and handle at most one request."""
         self._is_in_turn = False
         try:
             while self._is_free:
@@ -384,7 +387,7 @@ class _Connection(asyncio.BufferedProtocol):
             stream.stop()
 
     def _refuse(self, error: HttpError) -> None:
-        """Send an error response and close the connection (rule 1)."""
+        """Send an error response and close the connection."""
         if self._transport is None or not self._is_open:
             return
         answer = error.response()
@@ -427,7 +430,7 @@ def reason_phrase(status: int) -> bytes:
 
 
 def describe_malformed(error: h11.RemoteProtocolError) -> str:
-    """Return what is wrong with a request, without quoting it (rule 6)."""
+    """Return what is wrong with a request, without quoting it."""
     reason = _QUOTED_BYTES.sub("", str(error))
     return f"not a valid HTTP/1.1 request: {reason}"
 

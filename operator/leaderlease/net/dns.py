@@ -1,11 +1,11 @@
 """Caches DNS results so that connections do not have to wait for a name server.
 
-Rule 1: host names are resolved in advance, and refreshed every ``REFRESH_S``.
-Rule 2: a connection attempt tries cached addresses immediately, and new addresses as soon as a lookup returns them.
-Rule 3: cached addresses survive a failed lookup. They are dropped once the name has not existed for ``GONE_MAX_S``.
-Rule 4: a lookup outlives the connection attempt that started it, so the next attempt can use a late response.
-Rule 5: if a name is not cached and its lookup is slow, a result from another cache in this process is used, provided
-        that it is at most ``REFRESH_S`` old. Short-lived clients, such as those that poll each node, depend on this.
+- Host names are resolved in advance, and refreshed every ``REFRESH_S``.
+- A connection attempt tries cached addresses immediately, and new addresses as soon as a lookup returns them.
+- Cached addresses survive a failed lookup. They are dropped once the name has not existed for ``GONE_MAX_S``.
+- A lookup outlives the connection attempt that started it, so the next attempt can use a late response.
+- If a name is not cached and its lookup is slow, a result from another cache in this process is used, provided that it
+  is at most ``REFRESH_S`` old. Short-lived clients, such as those that poll each node, depend on this.
 
 Lookups run in daemon threads, at most one per name. The event loop's thread pool is avoided because the application may
 have exhausted it, and because its threads block process exit.
@@ -65,7 +65,7 @@ class Known:
 
 
 def after(known: Known, answer: Answer, now_s: float) -> Known:
-    """Return the cache entry updated with the result of a lookup (rule 3)."""
+    """Return the cache entry updated with the result of a lookup."""
     if isinstance(answer, list):
         return Known(answer)
     if getattr(answer, "errno", None) != socket.EAI_NONAME:
@@ -87,7 +87,7 @@ def refresh_in_s(failures: int, chance: float) -> float:
 class _Name:
     known: Known = field(default_factory=Known)
     lookup: "asyncio.Future[Answer] | None" = None
-    """The lookup in progress. It is never cancelled (rule 4)."""
+    """The lookup in progress. It is never cancelled."""
     asked_s: float = 0.0
     refresh: asyncio.TimerHandle | None = None
 
@@ -111,7 +111,7 @@ class Names:
         self._kept: set[Place] = set()
 
     def keep(self, endpoints: Iterable[Place]) -> None:
-        """Set the endpoints to resolve in advance and keep refreshed (rule 1). Must be called on the event loop."""
+        """Set the endpoints to resolve in advance and keep refreshed. Must be called on the event loop."""
         before = self._kept
         self._kept = {(host, port) for host, port in endpoints if _is_name(host)}
         for place in before - self._kept:
@@ -124,7 +124,7 @@ class Names:
         self.keep(())
 
     async def connect(self, host: str, port: int, limit_s: float, *, ip: str = "") -> socket.socket:
-        """Connect to one of the host's addresses and return the socket (rule 2). This method is safe to cancel.
+        """Connect to one of the host's addresses and return the socket. This method is safe to cancel.
 
         If no address is cached, wait up to ``LOOKUP_MAX_S`` for the DNS lookup. If the cached addresses fail, wait only
         until the lookup has been running for ``limit_s``, so that the caller can retry those addresses.
@@ -196,7 +196,7 @@ class Names:
 
 
 async def resolve_any(endpoints: Iterable[Place]) -> None:
-    """Wait until any endpoint is resolved or all lookups fail. Later connections can reuse the result (rule 5)."""
+    """Wait until any endpoint is resolved or all lookups fail. Later connections can reuse the result."""
     names = Names()
     lookups = [asyncio.create_task(names.addresses(host, port)) for host, port in endpoints]
     try:

@@ -1,8 +1,8 @@
 """Chooses the addresses on which a server listens.
 
-Rule 1: an empty host and ``::`` mean all addresses of every family that the kernel has. In most dual-stack clusters,
-        probes and Services use IPv4, and asyncio would open ``::`` for IPv6 alone.
-Rule 2: ``0.0.0.0`` means IPv4 alone, because the firewall of such a machine may not cover IPv6.
+- An empty host and ``::`` mean all addresses of every family that the kernel has. In most dual-stack clusters, probes
+  and Services use IPv4, and asyncio would open ``::`` for IPv6 alone.
+- ``0.0.0.0`` means IPv4 alone, because the firewall of such a machine may not cover IPv6.
 """
 
 import socket

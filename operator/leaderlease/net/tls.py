@@ -1,12 +1,12 @@
 """TLS 1.3 between members, and between clients and nodes.
 
-Policy 1: every certificate signed by the CA is trusted. A node that has a CA verifies every certificate presented to
-it. With ``require_client``, the node rejects connections that present no certificate.
-Policy 2: the connecting side also checks the server's DNS name against the SAN (see ``tls_dial``). IP addresses are not
-checked, because pod addresses change. A process that connects by IP address therefore trusts every *server* certificate
-from the CA, so client certificates have only the clientAuth extended key usage.
-Policy 3: private keys are unencrypted files. The ``reload`` module loads renewed files, for new connections only.
-Policy 4: each file is read once and then loaded from memory, so the content cannot change between validation and use.
+- Every certificate signed by the CA is trusted. A node that has a CA verifies every certificate presented to it. With
+  ``require_client``, the node rejects connections that present no certificate.
+- The connecting side also checks the server's DNS name against the SAN (see ``tls_dial``). IP addresses are not
+  checked, because pod addresses change. A process that connects by IP address therefore trusts every *server*
+  certificate from the CA, so client certificates have only the clientAuth extended key usage.
+- Private keys are unencrypted files. The ``tls_reload`` module loads renewed files, for new connections only.
+- Each file is read once and then loaded from memory, so the content cannot change between validation and use.
 
 ``ssl`` is imported lazily, so that clients without TLS avoid the import cost.
 """
@@ -70,7 +70,7 @@ def server_context(cert: Path, key: Path, ca: Path | None, *, require_client: bo
 def client_context(cert: Path | None, key: Path | None, ca: Path) -> "RenewableContext":
     """Create a TLS context for outgoing connections.
 
-    The context verifies host names, so use it through ``tls_dial.dial_options`` (policy 2).
+    The context verifies host names, so use it through ``tls_dial.dial_options``.
 
     Args:
         cert: A PEM file containing the client certificate. If None, no certificate is presented, and servers that set

@@ -1,6 +1,6 @@
 """Builds the TLS arguments for outgoing connections. Host name verification applies to DNS names, not IP addresses.
 
-This implements policy 2 of the ``tls`` module. Clients, members and bootstrapping nodes all use these arguments.
+Pods change their addresses. Clients, members and bootstrapping nodes all use these arguments.
 """
 
 import functools

@@ -1,12 +1,11 @@
 """Polls the TLS files, and uses renewed certificates for new connections.
 
-Rule 1: existing connections are unaffected, so a certificate renewal never causes a lease to be lost.
-Rule 2: a new CA is trusted in addition to the previous CAs, because nodes switch one at a time. This applies even if
-        the accompanying certificate is rejected.
-Rule 3: if the new files are unusable (see ``tls_trial``), the old certificates remain in use, and the error is logged
-        once per version of the files. The files are retried on every poll, because a certificate can become valid
-        later.
-Rule 4: the files are never read on an event loop. If a read hangs, the files are treated as unusable.
+- Existing connections are unaffected, so a certificate renewal never causes a lease to be lost.
+- A new CA is trusted in addition to the previous CAs, because nodes switch one at a time. This applies even if the
+  accompanying certificate is rejected.
+- If the new files are unusable (see ``tls_trial``), the old certificates remain in use, and the error is logged once
+  per version of the files. The files are retried on every poll, because a certificate can become valid later.
+- The files are never read on an event loop. If a read hangs, the files are treated as unusable.
 """
 
 import dataclasses
@@ -73,7 +72,7 @@ class Reloader:
         await hangup.repeat(self.check, PERIOD_S)
 
     async def check(self) -> bool:
-        """Check the TLS files for changes in a background thread, so that the event loop is not blocked (rule 4)."""
+        """Check the TLS files for changes in a background thread, so that the event loop is not blocked."""
         try:
             return await self.reader.result(STUCK_S)
         except OSError as error:
@@ -82,7 +81,7 @@ class Reloader:
             return False
 
     def poll(self) -> bool:
-        """Reload the TLS files if they have changed, and return whether new certificates were loaded (rule 3).
+        """Reload the TLS files if they have changed, and return whether new certificates were loaded.
 
         This method can block indefinitely on file I/O.
         """
@@ -106,7 +105,7 @@ class Reloader:
         return is_new
 
     def _add_new_cas(self) -> None:
-        """Trust the CAs that are now in the CA file, while keeping the current certificate (rule 2)."""
+        """Trust the CAs that are now in the CA file, while keeping the current certificate."""
         ca = self._files[2]
         if ca is not None and (bundle := tls.read_ca_bundle(ca, waits=False)) not in self._bundles:
             with self._loading:

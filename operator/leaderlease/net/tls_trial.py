@@ -1,9 +1,9 @@
 """Tests renewed certificates before use with in-memory handshakes, so that OpenSSL verifies them as a peer would.
 
-Rule 1: a certificate's key usage, validity period and chain are tested for each of its roles (server and client).
-Rule 2: a server certificate is tested against every DNS name that clients use for the server.
-Rule 3: a renewed certificate is rejected only if it fails a test that the current certificate passes. This keeps
-        unusual setups working, and allows any certificate to replace an expired certificate.
+- A certificate's key usage, validity period and chain are tested for each of its roles (server and client).
+- A server certificate is tested against every DNS name that clients use for the server.
+- A renewed certificate is rejected only if it fails a test that the current certificate passes. This keeps unusual
+  setups working, and allows any certificate to replace an expired certificate.
 """
 
 import contextlib
@@ -35,7 +35,7 @@ class Trial(NamedTuple):
 
 
 def plan_trials(*, serves: bool, dials: bool, names: Iterable[str], present: str, ever: str) -> Iterator[Trial]:
-    """Yield the test handshakes for a renewed certificate (rules 1 and 2).
+    """Yield the test handshakes for a renewed certificate.
 
     The tests that produce the clearest error messages come first.
 
@@ -54,7 +54,7 @@ def plan_trials(*, serves: bool, dials: bool, names: Iterable[str], present: str
 
 
 def why_worse(renewed: Pems, in_use: Pems, trials: Iterable[Trial]) -> str:
-    """Return an error message if the renewed certificate fails a test that the current certificate passes (rule 3).
+    """Return an error message if the renewed certificate fails a test that the current certificate passes.
 
     Otherwise, return an empty string.
     """

@@ -1,8 +1,8 @@
 """Gathers the facts for ``kubectl leaderlease why``: from the nodes, the namespace's objects, and the sidecars.
 
-Rule 1: each source is optional. A source that the user may not read becomes a note, which names the missing right.
-Rule 2: without the nodes, the status of the LeaderLease stands in for them.
-Rule 3: a sidecar is asked through the API server's proxy. If rights or a NetworkPolicy prevent that, its log is read.
+- Each source is optional. A source that the user may not read becomes a note, which names the missing right.
+- Without the nodes, the status of the LeaderLease stands in for them.
+- A sidecar is asked through the API server's proxy. If rights or a NetworkPolicy prevent that, its log is read.
 """
 
 import asyncio
@@ -203,7 +203,7 @@ async def _ask_sidecars(kubectl: Kubectl, lease: str, pods: list[Pod]) -> tuple[
 
 
 async def _ask_sidecar(kubectl: Kubectl, lease: str, pod: Pod) -> SidecarReport | str:
-    """Return the report of a sidecar, or else the reason why there is none (rule 3)."""
+    """Return the report of a sidecar, or else the reason why there is none."""
     if pod.container.port:
         path = POD.path(pod.namespace, f"{pod.name}:{pod.container.port}", f"proxy/v1/leases/{lease}")
         with contextlib.suppress(KubectlError):

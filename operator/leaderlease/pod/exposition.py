@@ -1,6 +1,6 @@
 """The Prometheus text format, and the metrics that the sidecar and the Lease endpoint share.
 
-The Prometheus client library is not used, because it would account for a fifth of the process's memory.
+prometheus-client would add 3.4 MiB, a tenth of the process's memory, save no code, and write ``1`` as ``1.0``.
 """
 
 import os

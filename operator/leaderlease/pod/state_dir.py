@@ -1,17 +1,16 @@
 """Saves each lease's nonce and expiry time on disk, so that a restarted sidecar can resume the lease.
 
-Rule 1: a record is written before leadership is announced, and is marked as released before the loss of leadership is
-        announced. A lease is therefore never resumed after it was reported as lost (H18).
-Rule 2: a nonce is reused only if the pod, kernel boot and directory are unchanged, and both clocks show that the lease
-        is still valid. Otherwise a new nonce is generated, because the holder may still be running elsewhere (H18,
-        H31).
-Rule 3: only one process at a time can use a directory, so two processes never share a nonce (H19).
-Rule 4: if a record is marked as released, the next process releases the lease once the application has stopped its
-        work, and keeps the record until a majority has responded. It also releases a permanent lock that was held
-        before this machine rebooted.
-Rule 5: while leases are held, a background thread writes the records. The sidecar waits only briefly for a write,
-        because the application must learn immediately that a term is over. Rule 1 may therefore not hold on a slow
-        disk. A release is never sent before its record has been marked as released.
+- A record is written before leadership is announced, and is marked as released before the loss of leadership is
+  announced. A lease is therefore never resumed after it was reported as lost (H18).
+- A nonce is reused only if the pod, kernel boot and directory are unchanged, and both clocks show that the lease is
+  still valid. Otherwise a new nonce is generated, because the holder may still be running elsewhere (H18, H31).
+- Only one process at a time can use a directory, so two processes never share a nonce (H19).
+- If a record is marked as released, the next process releases the lease once the application has stopped its work, and
+  keeps the record until a majority has responded. It also releases a permanent lock that was held before this machine
+  rebooted.
+- While leases are held, a background thread writes the records. The sidecar waits only briefly for a write, because the
+  application must learn immediately that a term is over. On a slow disk, an announcement may therefore precede its
+  record. A release is never sent before its record has been marked as released.
 
 If a renewal is not recorded, the record merely expires earlier than the lease.
 """
@@ -134,7 +133,7 @@ class StateDir:
         pod_uid: The UID of this process's pod, or an empty string outside Kubernetes.
 
     Attributes:
-        worker: The background thread that writes the records (rule 5). If None, as during startup, writes are
+        worker: The background thread that writes the records. If None, as during startup, writes are
             synchronous.
 
     Raises:
@@ -183,7 +182,7 @@ class StateDir:
             return now_s
 
     def load(self, lease: str, identity: str) -> SavedLease | None:
-        """Load the saved record for a lease. Return None if the record is missing or no longer valid (rule 2)."""
+        """Load the saved record for a lease. Return None if the record is missing or no longer valid."""
         if self._path is None or not self._boot_id:
             return None
         try:
@@ -329,7 +328,7 @@ class StateDir:
         return self.worker is None or await self.worker.catch_up(timeout_s)
 
     def close(self) -> None:
-        """Unlock the state directory, unless a write is still in progress (rule 3)."""
+        """Unlock the state directory, unless a write is still in progress."""
         if self.worker is not None and self.worker.backlog:
             return
         if self._lock >= 0:

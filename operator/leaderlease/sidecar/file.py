@@ -1,14 +1,13 @@
 """Writes ``leader.json``, which contains the same state as the HTTP API, for applications that prefer to read a file.
 
-Rule 1: the file is replaced atomically, and is removed when the sidecar exits.
-Rule 2: the file includes the CLOCK_BOOTTIME deadline at which ``is_leader`` expires. A reader that checks this deadline
-        is safe even if the sidecar has crashed.
-Rule 3: if the file cannot be replaced, it is removed, unless the leadership that it reports is still accurate. If the
-        removal also fails, the lease is not released until the deadline in the file has passed.
-Rule 4: the previous process's file is preserved while a lease is being resumed, unless the file reports a term that is
-        over.
-Rule 5: a background thread writes the file. Deadlines are computed beforehand, so a delayed write cannot extend them. A
-        write is treated as visible to readers as soon as it is queued.
+- The file is replaced atomically, and is removed when the sidecar exits.
+- The file includes the CLOCK_BOOTTIME deadline at which ``is_leader`` expires. A reader that checks this deadline is
+  safe even if the sidecar has crashed.
+- If the file cannot be replaced, it is removed, unless the leadership that it reports is still accurate. If the removal
+  also fails, the lease is not released until the deadline in the file has passed.
+- The previous process's file is preserved while a lease is being resumed, unless the file reports a term that is over.
+- A background thread writes the file. Deadlines are computed beforehand, so a delayed write cannot extend them. A write
+  is treated as visible to readers as soon as it is queued.
 """
 
 import logging
@@ -62,7 +61,7 @@ class LeaderFile:
     """Writes ``leader.json``. If ``path`` is None, no file is written.
 
     Args:
-        worker: The background thread that performs the writes (rule 5). If None, writes are synchronous.
+        worker: The background thread that performs the writes. If None, writes are synchronous.
     """
 
     def __init__(self, path: Path | None, views: Sequence[View], clock: Clock, worker: Worker | None = None) -> None:
@@ -88,7 +87,7 @@ class LeaderFile:
         return max((claim.valid_until_boottime_ms or math.inf for claim in claims), default=0.0)
 
     def write(self) -> None:
-        """Write the current state to ``leader.json``. Consecutive failures are logged only once (rules 3 and 4)."""
+        """Write the current state to ``leader.json``. Consecutive failures are logged only once."""
         if self._path is None:
             return
         is_starting = any(view.state == "starting" for view in self._views)

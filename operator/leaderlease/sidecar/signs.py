@@ -1,13 +1,14 @@
 """Detects whether the application is running, without using a health check or the API server.
 
-Rule 1: the port's state is read from the kernel's table of listening sockets. No connection is opened, so a busy
-        application still counts as running and nothing appears in its log.
-Rule 2: the file lock is reported as free only while the sidecar holds it exclusively. A restarted application therefore
-        acquires the lock only after the old term is over, and never observes that term.
-Rule 3: system calls run in background threads, because a file system can hang.
-Rule 4: Linux lists listeners first, so a check begins with the top of each table. Only a search of the whole tables
-        shows that a port is closed: gVisor lists sockets in any order, and Linux skips a listener if an earlier one
-        closes during the read.
+- The port's state is read from the kernel's table of listening sockets. No connection is opened, so a busy application
+  still counts as running and nothing appears in its log. Repeating its probe would fail for one that is ready only as
+  leader.
+- The file lock is reported as free only while the sidecar holds it exclusively. A restarted application therefore
+  acquires the lock only after the old term is over, and never observes that term.
+- System calls run in background threads, because a file system can hang.
+- Linux lists listeners first, so a check begins with the top of each table. Only a search of the whole tables shows
+  that a port is closed: gVisor lists sockets in any order, and Linux skips a listener if an earlier one closes during
+  the read.
 """
 
 import asyncio
@@ -41,7 +42,7 @@ log = logging.getLogger(__name__)
 
 
 def is_listening(port: int) -> bool:
-    """Return whether a process in this network namespace is listening on a TCP port (rule 1).
+    """Return whether a process in this network namespace is listening on a TCP port.
 
     Raises:
         OSError: ``/proc/net/tcp`` cannot be read.
@@ -50,7 +51,7 @@ def is_listening(port: int) -> bool:
 
 
 def _search(port: int, *, is_whole: bool) -> bool:
-    """Look for a listener in the whole tables, or only up to the first connection in each (rule 4)."""
+    """Look for a listener in the whole tables, or only up to the first connection in each."""
     suffix = b":%04X" % port
     if _has_listener(TABLES[0], suffix, is_whole=is_whole):
         return True
@@ -72,7 +73,7 @@ def _has_listener(table: Path, suffix: bytes, *, is_whole: bool) -> bool:
 
 
 async def is_port_open(port: int, worker: Worker) -> bool:
-    """Call :func:`is_listening` in the worker's thread (rule 3)."""
+    """Call :func:`is_listening` in the worker's thread."""
     return await worker.call(partial(is_listening, port))
 
 
@@ -132,7 +133,7 @@ class LockFile:
         return handle
 
     async def watch(self, report: Callable[[bool], Awaitable[None]]) -> None:
-        """Report whether the application holds the file lock, at startup and after each change (rule 2)."""
+        """Report whether the application holds the file lock, at startup and after each change."""
         worker = Worker("lock-file")
         while True:
             is_free_reported = not self._is_report_due

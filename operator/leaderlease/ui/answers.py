@@ -1,7 +1,7 @@
 """Shares the answers of ``why`` between tabs, and limits the work that they cause.
 
-Rule 1: a request waits only briefly. If the new answer takes longer, the tab gets the previous one and asks again.
-Rule 2: an answer is current only if it is recent, and the lease has not changed since the question was asked.
+- A request waits only briefly. If the new answer takes longer, the tab gets the previous one and asks again.
+- An answer is current only if it is recent, and the lease has not changed since the question was asked.
 """
 
 import asyncio

@@ -1,12 +1,12 @@
 """Fills the table of leases from one node: a watch for new holders, and a repeated list for everything else.
 
-Rule 1: the table is current only if it was listed, and has been watched since, at a node that has had a majority all
-        that time. The node that has had one for longest is chosen, because a restarted node may have missed terms.
-Rule 2: a list never replaces what the watch has reported since that list began.
-Rule 3: a node that has just restarted lists former holders. So the first list is merged with those of a majority, and
-        whenever the node is behind the table, a majority is asked about that lease.
-Rule 4: a request that the nodes have refused is not repeated, because they count refusals.
-Rule 5: a frozen node sends no changes. So the table is not current while its node is late, or too many others are.
+- The table is current only if it was listed, and has been watched since, at a node that has had a majority all that
+  time. The node that has had one for longest is chosen, because a restarted node may have missed terms.
+- A list never replaces what the watch has reported since that list began.
+- A node that has just restarted lists former holders. So the first list is merged with those of a majority, and
+  whenever the node is behind the table, a majority is asked about that lease.
+- A request that the nodes have refused is not repeated, because they count refusals.
+- A frozen node sends no changes. So the table is not current while its node is late, or too many others are.
 """
 
 import asyncio
@@ -34,9 +34,9 @@ LIST_PAUSE_MAX_S: Final = 60.0
 LIST_PAUSE_FACTOR: Final = 30
 """The pause after a list is this many times as long as the list took, to limit the load on the node."""
 WITNESS_TIMEOUT_S: Final = 10.0
-"""How long the first list waits for that of another node (rule 3)."""
+"""How long the first list waits for that of another node."""
 READS_MAX: Final = 100
-"""Maximum number of leases that one list reads from a majority (rule 3). The others keep their rows."""
+"""Maximum number of leases that one list reads from a majority. The others keep their rows."""
 
 
 class TableFeed:
@@ -65,7 +65,7 @@ class TableFeed:
 
     @property
     def is_current(self) -> bool:
-        """Whether the table is current (rules 1 and 5)."""
+        """Whether the table is current."""
         if self._listed is None or not _is_steady(*self._listed):
             return False
         source, _ = self._listed

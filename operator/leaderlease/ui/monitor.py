@@ -1,7 +1,7 @@
 """Reads the quorum on behalf of all tabs, and says whether what it has read is current.
 
-Rule 1: there is one session for each endpoint, however many tabs are open.
-Rule 2: there is none while no tab asks.
+- There is one session for each endpoint, however many tabs are open.
+- There is none while no tab asks.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
 """Keeps other web sites away from the page, which shows what the user's own credentials may read.
 
-Rule 1: the Host header must name this machine, so that another site cannot point its own name at it (DNS rebinding).
-        Any port is allowed, because a tunnel can change it.
-Rule 2: a browser's request must come from the page itself or from the address bar. Another port is another site.
-Rule 3: the page runs only its own files, connects only to this server, and cannot be framed.
+- The Host header must name this machine, so that another site cannot point its own name at it (DNS rebinding). Any port
+  is allowed, because a tunnel can change it.
+- A browser's request must come from the page itself or from the address bar. Another port is another site.
+- The page runs only its own files, connects only to this server, and cannot be framed.
 """
 
 from typing import Final
@@ -22,7 +22,7 @@ HEADERS: Final = (
     (b"cross-origin-resource-policy", b"same-origin"),
     (b"cross-origin-opener-policy", b"same-origin"),
 )
-"""The headers of every response (rule 3)."""
+"""The headers of every response."""
 
 
 def check_request(request: Request) -> None:

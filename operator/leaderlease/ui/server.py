@@ -1,7 +1,7 @@
 """The routes of the page: its files, and the JSON that its scripts read. No route changes anything.
 
-Rule 1: every response is short, and the scripts poll. A browser opens only six connections to one server, so a stream
-        for each tab would block the seventh tab.
+Every response is short, and the scripts poll. A browser opens only six connections to one server, so a stream for each
+tab would block the seventh tab.
 """
 
 from collections.abc import Awaitable

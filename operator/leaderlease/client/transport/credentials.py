@@ -1,12 +1,11 @@
 """The certificates and the token that a client presents on each connection.
 
-Rule 1: reading files and calling the token function can hang, so both happen in threads. The client caches the last
-        valid credentials.
-Rule 2: each connection attempt starts a reload, but waits only briefly for the result. Credentials are also reloaded
-        every ``REFRESH_S`` seconds to keep the cache fresh.
-Rule 3: the first failure of the token function fails the connection attempt, because the token file may be only briefly
-        missing. Later attempts use the cached token. The cached token is also used if the function returns an empty
-        token.
+- Reading files and calling the token function can hang, so both happen in threads. The client caches the last valid
+  credentials.
+- Each connection attempt starts a reload, but waits only briefly for the result. Credentials are also reloaded every
+  ``REFRESH_S`` seconds to keep the cache fresh.
+- The first failure of the token function fails the connection attempt, because the token file may be only briefly
+  missing. Later attempts use the cached token. The cached token is also used if the function returns an empty token.
 """
 
 import asyncio
@@ -63,7 +62,7 @@ class TokenFunction:
         return hasattr(self._thread, "is_reading")
 
     def __call__(self) -> str | None:
-        """Return the cached token, or re-raise the exception from the application's token function (rule 3)."""
+        """Return the cached token, or re-raise the exception from the application's token function."""
         latest = self._latest
         if not isinstance(latest, Exception):
             return self._good or latest
@@ -116,7 +115,7 @@ class Credentials:
             self.token = arguments.token(token)
 
     async def refresh(self, limit_s: float) -> None:
-        """Reload the credentials before a connection attempt (rule 2).
+        """Reload the credentials before a connection attempt.
 
         Normally this waits for only a fraction of the connect timeout ``limit_s``. If the token function has not
         returned a first result yet, it waits for up to ``STUCK_S`` seconds.

@@ -1,13 +1,12 @@
 """Pure logic that decides which node address (route) a session connects to next, and when.
 
-Rule 1: routes are tried in order, with overlapping attempts. Each attempt starts after a short delay, or as soon as the
-        previous attempt fails. After a rolling restart, DNS caches can hold stale addresses for all nodes, and waiting
-        for each attempt to time out would take longer than a lease lasts.
-Rule 2: a lease holder tries every route before its leases expire, so the order of routes cannot cause a lost lease.
-Rule 3: a failed route is not retried until the next pass over all routes. Passes are separated by exponential backoff
-        with jitter. A lease holder limits the backoff to the time left on its leases, and does not wait for hung
-        attempts.
-Rule 4: if only one endpoint is configured, it may be a load balancer, so each pass tries it several times.
+- Routes are tried in order, with overlapping attempts. Each attempt starts after a short delay, or as soon as the
+  previous attempt fails. After a rolling restart, DNS caches can hold stale addresses for all nodes, and waiting for
+  each attempt to time out would take longer than a lease lasts.
+- A lease holder tries every route before its leases expire, so the order of routes cannot cause a lost lease.
+- A failed route is not retried until the next pass over all routes. Passes are separated by exponential backoff with
+  jitter. A lease holder limits the backoff to the time left on its leases, and does not wait for hung attempts.
+- If only one endpoint is configured, it may be a load balancer, so each pass tries it several times.
 """
 
 import math
@@ -124,7 +123,7 @@ class Dialing:
             wait_ms = _holders(wait_ms)
         if free:
             if is_holder and self._failed and len(free) == 1:
-                # Rule 3: if this last attempt hangs, there must be time left for the next pass.
+                # If this last attempt hangs, there must be time left for the next pass.
                 wait_ms = min(wait_ms, BACKOFF_FIRST_MS)
             self._wait = (now, wait_ms)
             return min(free, key=lambda one: tried[one] + (one == current))

@@ -1,13 +1,13 @@
 """Decides which connections a session opens, which connection it uses, and when it switches (S11). Performs no I/O.
 
-Rule 1: one connection is the current connection. The session's candidates, requests and watches all use it.
-Rule 2: while the session doubts its node, it stays connected and also opens spare connections to other nodes. It asks
-        each to renew all its leases, or only to reach a majority (see ``resumes``). The first response extends the
-        leases.
-Rule 3: the session switches only to a node that has reached a majority. Nodes below protocol level 4 cannot report
-        whether they have, so a holder gives the current node a short time to respond before switching to such a node.
-Rule 4: a session without a node takes the first one that sends a hello.
-Rule 5: a holder with a ``Reserve`` keeps one idle connection to another member, and tries that connection first.
+- One connection is the current connection. The session's candidates, requests and watches all use it.
+- While the session doubts its node, it stays connected and also opens spare connections to other nodes. It asks each to
+  renew all its leases, or only to reach a majority (see ``resumes``). The first response extends the leases. A call is
+  at one node at a time: a copy would double the load, and cancelling a second acquire would release the lease.
+- The session switches only to a node that has reached a majority. Nodes below protocol level 4 cannot report whether
+  they have, so a holder gives the current node a short time to respond before switching to such a node.
+- A session without a node takes the first one that sends a hello.
+- A holder with a ``Reserve`` keeps one idle connection to another member, and tries that connection first.
 
 The I/O layer reports the events on each ``Contact``. After each event, and after every call to the session core, it must
 call ``settle``, process ``actions`` and ``writes``, and schedule a call to ``tick`` after ``due_ms``.
@@ -267,7 +267,7 @@ class Failover:
         return self.core.hello_timeout_ms - elapsed_ms(since, now)
 
     def _ask_others(self, now: Instant) -> None:
-        """Ask over every spare connection, and connect to more nodes until one can serve the session (rule 2)."""
+        """Ask over every spare connection, and connect to more nodes until one can serve the session."""
         if self._reserve is not None:
             self._reserve.cancel()
         if self.core.is_holder or self.core.is_ready:
@@ -282,7 +282,7 @@ class Failover:
     def _close_idle_spares(self, now: Instant) -> None:
         """Close the spare connections once the current node has been healthy for ``SPARE_KEPT_MS``.
 
-        One idle backup connection stays open, if the session is configured to keep one (rule 5).
+        One idle backup connection stays open, if the session is configured to keep one.
         """
         kept = None
         if self.core.is_holder:
@@ -370,7 +370,7 @@ class Failover:
     # --- moving ----------------------------------------------------------------------------------------------
 
     def _choose_replacement(self, now: Instant) -> Contact | None:
-        """Return the spare connection to switch to, or None if the session should not switch now (rule 3)."""
+        """Return the spare connection to switch to, or None if the session should not switch now."""
         core = self.core
         greeted = [contact for contact in self.spares if contact.stage is Stage.GREETED]
         best = max(greeted, key=lambda contact: (contact.resumes.renewed or 0, contact.resumes.failed), default=None)

@@ -1,11 +1,12 @@
 """Decides when, and to which node, a lease holder opens an idle backup connection. Performs no I/O.
 
 A TLS handshake takes milliseconds on both sides. Without backup connections, a node failure would cause hundreds of
-simultaneous handshakes, and leases could expire before the handshakes complete.
+simultaneous handshakes, and leases could expire before the handshakes complete. One is enough, and a cheaper key
+exchange would override the host's TLS policy.
 
-Rule 1: the backup connection is opened only while the current node is healthy, after a random delay that doubles with
-        each attempt.
-Rule 2: sessions in the same process stagger their attempts, so that the handshakes do not delay renewals.
+- The backup connection is opened only while the current node is healthy, after a random delay that doubles with each
+  attempt.
+- Sessions in the same process stagger their attempts, so that the handshakes do not delay renewals.
 """
 
 import math
@@ -24,7 +25,7 @@ TURN_MS: Final = 50
 
 
 class DialSchedule:
-    """Staggers the connection attempts of all sessions in a process by assigning time slots (rule 2)."""
+    """Staggers the connection attempts of all sessions in a process by assigning time slots."""
 
     def __init__(self) -> None:
         self._free_ms = -math.inf

@@ -2,9 +2,9 @@
 
 Configured endpoints are tried first, followed by endpoints learned from the nodes.
 
-Rule 1: TLS verification is at least as strict for learned endpoints as for configured endpoints. If all configured
-        endpoints are host names, the name in the certificate is verified even for a learned IP address.
-Rule 2: the authentication token is sent to a learned endpoint only over TLS.
+- TLS verification is at least as strict for learned endpoints as for configured endpoints. If all configured endpoints
+  are host names, the name in the certificate is verified even for a learned IP address.
+- The authentication token is sent to a learned endpoint only over TLS.
 """
 
 import contextlib
@@ -38,7 +38,7 @@ class Route(NamedTuple):
         return str(self.endpoint)
 
     def may_get_token(self, *, has_tls: bool) -> bool:
-        """Return whether the authentication token may be sent to this endpoint (rule 2)."""
+        """Return whether the authentication token may be sent to this endpoint."""
         return has_tls or not self.is_learned
 
 

@@ -2,9 +2,9 @@
 
 The standard library parses it, because msgspec does not report duplicate keys.
 
-Rule 1: an absent holder means a release or a renewal (L3, L5). So it must be absent beyond doubt: such a body may not
-        have unknown fields, one of which could be a misspelled ``spec`` or ``holderIdentity``.
-Rule 2: whatever removes the holder without naming it is an error: a null ``spec``, or a directive such as ``$patch``.
+- An absent holder means a release or a renewal (L3, L5). So it must be absent beyond doubt: such a body may not have
+  unknown fields, one of which could be a misspelled ``spec`` or ``holderIdentity``.
+- Whatever removes the holder without naming it is an error: a null ``spec``, or a directive such as ``$patch``.
 """
 
 import json

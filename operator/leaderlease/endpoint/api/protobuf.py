@@ -1,11 +1,11 @@
 """Reads a Lease in the protobuf encoding of Kubernetes, which client-go sends by default.
 
-The ``protobuf`` package is not used: the endpoint needs ten fields, and has a small memory budget.
+The ``protobuf`` package would add 2.8 MiB, a schema and a generator, to replace 50 lines that read ten fields.
 
-Rule 1: as in every protobuf decoder, unknown fields are skipped, the last occurrence of a value wins, and the
-        occurrences of a message are merged.
-Rule 2: only the messages named here are opened, so the depth of the input does not matter.
-Rule 3: nothing is truncated or repaired. A number that is out of range and text that is not UTF-8 are errors.
+- As in every protobuf decoder, unknown fields are skipped, the last occurrence of a value wins, and the occurrences of
+  a message are merged.
+- Only the messages named here are opened, so the depth of the input does not matter.
+- Nothing is truncated or repaired. A number that is out of range and text that is not UTF-8 are errors.
 """
 
 from collections.abc import Iterator
@@ -53,7 +53,7 @@ def decode(body: bytes) -> Fields:
 
 
 class _Message:
-    """The fields of one message, merged from its occurrences (rule 1)."""
+    """The fields of one message, merged from its occurrences."""
 
     def __init__(self, parts: list[bytes]) -> None:
         self._fields: dict[int, list[tuple[int, int | bytes]]] = {}

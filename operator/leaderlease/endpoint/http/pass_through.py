@@ -1,4 +1,7 @@
-"""The directory that programs take for their service account, and the way to the API server behind it (L15, L16)."""
+"""The directory that programs take for their service account, and the way to the API server behind it (L15, L16).
+
+Programs find the endpoint through ``KUBERNETES_SERVICE_HOST``, because some ignore ``KUBECONFIG``.
+"""
 
 import contextlib
 import logging

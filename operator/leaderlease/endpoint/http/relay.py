@@ -1,11 +1,11 @@
 """Passes one request to the API server, and its response to the client (L17).
 
-Rule 1: request and response flow at the same time, because the API server may answer before it has read the body.
-Rule 2: if a client closes its sending half, so does the endpoint. The API server decides whether it still answers.
-Rule 3: a response that breaks off ends the client's connection, so that it does not look complete.
-Rule 4: no request is sent twice. If the API server gives no answer, the client gets none: its connection is closed.
-        Clients wait for an API server that is away. After a 502, client-go would list everything again, and kopf exit.
-Rule 5: a request that had to wait for a connection is dropped if its client has given up.
+- Request and response flow at the same time, because the API server may answer before it has read the body.
+- If a client closes its sending half, so does the endpoint. The API server decides whether it still answers.
+- A response that breaks off ends the client's connection, so that it does not look complete.
+- No request is sent twice. If the API server gives no answer, the client gets none: its connection is closed. Clients
+  wait for an API server that is away. After a 502, client-go would list everything again, and kopf exit.
+- A request that had to wait for a connection is dropped if its client has given up.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ HALF_CLOSED_S: Final = 5.0
 END_POLL_S: Final = 1.0
 """How often a client whose input waits unread is checked for the end of its connection."""
 FAILURE_PAUSE_S: Final = 0.02
-"""The least time between two closes by rule 4.
+"""The least time between two closes of connections whose request got no answer.
 
 client-go reconnects each watch after a second. Hundreds of such handshakes would delay that of the elector (L18).
 """
@@ -71,12 +71,12 @@ async def _pass_on(upstream: Upstream, client: Peer, head: h11.Request, target: 
 
 async def _connect(upstream: Upstream, client: Peer) -> Peer:
     async with _beside(upstream.connect(client)) as connecting:
-        # Without a delay, a client that has only closed its sending half still gets its answer (rule 2).
+        # Without a delay, a client that has only closed its sending half still gets its answer.
         await asyncio.wait([connecting], timeout=END_POLL_S)
         while not connecting.done():
             await asyncio.wait([connecting], timeout=END_POLL_S)
             if not client.channel.is_connected():
-                raise ConnectionAbortedError  # rule 5
+                raise ConnectionAbortedError
     return connecting.result()
 
 
@@ -131,7 +131,7 @@ class _Exchange:
             if not unsent:
                 server.channel.end_output()
         except _NotTaken:
-            pass  # The API server may have answered before it closed the connection (rule 1).
+            pass  # The API server may have answered before it closed the connection.
         except (OSError, h11.RemoteProtocolError) as error:
             self._client_failure = error
             server.channel.close()
@@ -160,7 +160,7 @@ class _Exchange:
     def _no_answer(self, why: str) -> OSError:
         if self._client_failure is None and self._client.channel.is_connected():
             self._upstream.warn("got no answer from", why)
-        return ConnectionAbortedError()  # rule 4
+        return ConnectionAbortedError()
 
     async def _download(self, response: h11.Response) -> None:
         client = self._client
@@ -169,7 +169,7 @@ class _Exchange:
             await _copy_body(self._server, client, self._turns, head=client.encode(head))
         except (OSError, h11.ProtocolError, _NotTaken) as error:
             if client.http.their_http_version == b"1.0":
-                # For such a client, an ordinary close would be the end of the body (rule 3).
+                # For such a client, an ordinary close would be the end of the body.
                 client.channel.reset()
             raise ConnectionAbortedError from error
 

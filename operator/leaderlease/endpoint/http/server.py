@@ -1,10 +1,10 @@
 """The port that the program connects to: answers requests for the Lease, and hands the others to the pass-through.
 
-Rule 1: a request for the Lease waits for no other connection. Handshakes and passed requests take turns (L18).
-Rule 2: the server itself never answers it with 5xx or 429 (L11). At the limit of connections, it closes an unused one.
-Rule 3: an idle connection has no time limit, because an exiting endpoint takes it as a sign that the program runs.
-Rule 4: a request that has arrived completely is handled to its end, even if its client disconnects.
-Rule 5: no message quotes a header line or a query, because these can contain tokens.
+- A request for the Lease waits for no other connection. Handshakes and passed requests take turns (L18).
+- The server itself never answers it with 5xx or 429 (L11). At the limit of connections, it closes an unused one.
+- An idle connection has no time limit, because an exiting endpoint takes it as a sign that the program runs.
+- A request that has arrived completely is handled to its end, even if its client disconnects.
+- No message quotes a header line or a query, because these can contain tokens.
 """
 
 import asyncio
@@ -83,7 +83,7 @@ class LeaseServer:
         self._answering: set[Peer] = set()
         self._turns = Turns(HANDSHAKES_PER_ITERATION)
         self._giving_way = [self._turns]
-        """The work that is slowed down while a request for the Lease is in progress (rule 1)."""
+        """The work that is slowed down while a request for the Lease is in progress."""
         if pass_through is not None:
             self._giving_way.append(pass_through.upstream.turns)
         self._handshake_failure = ""
@@ -131,7 +131,7 @@ class LeaseServer:
         return 0 if self._pass_through is None else self._pass_through.upstream.count()
 
     def close(self) -> None:
-        """Stop listening and close all connections. A call of the election that has begun continues (rule 4)."""
+        """Stop listening and close all connections. A call of the election that has begun continues."""
         while self._listeners:
             listener = self._listeners.pop()
             asyncio.get_running_loop().remove_reader(listener)
@@ -169,7 +169,7 @@ class LeaseServer:
         self._tasks[client] = loop.create_task(self._serve(client))
 
     def _make_room(self) -> None:
-        """Close the connection that has been unused for the longest time, if possible not an elector's (rule 2)."""
+        """Close the connection that has been unused for the longest time, if possible not an elector's."""
         others = (client for client in self._unused if client not in self._electors)
         if (oldest := next(others, None) or next(iter(self._unused), None)) is not None:
             del self._unused[oldest]
@@ -185,7 +185,7 @@ class LeaseServer:
         except OSError:
             pass  # The client has left, or a passed request got no complete answer.
         except Exception:
-            # A bug must not end the process, and must not become a 500 (rule 2).
+            # A bug must not end the process, and must not become a 500.
             log.exception("a request failed")
         finally:
             client.channel.close()
@@ -231,7 +231,7 @@ class LeaseServer:
             client.http.start_next_cycle()
             self._unused[client] = None
             if client.http.trailing_data[0] or not client.channel.is_drained:
-                # The next request may have arrived already, and must not keep other connections waiting (rule 1).
+                # The next request may have arrived already, and must not keep other connections waiting.
                 await asyncio.sleep(0)
 
     async def _route(self, client: Peer, head: h11.Request) -> None:
@@ -299,7 +299,7 @@ async def _read_body(client: Peer, announced_bytes: int) -> bytes | None:
     if announced_bytes > BODY_BYTES_MAX:
         return None
     if client.http.they_are_waiting_for_100_continue:
-        # The body may have arrived, and the client may have left (rule 4).
+        # The body may have arrived, and the client may have left.
         with contextlib.suppress(OSError):
             await client.channel.write(client.encode(h11.InformationalResponse(status_code=100, headers=[])))
     body, deadline = bytearray(), _arrival_deadline()

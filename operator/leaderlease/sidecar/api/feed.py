@@ -1,11 +1,10 @@
 """The sidecar's event stream. Recent events are buffered so that a client can resume after reconnecting.
 
-Rule 1: an event's ID is its term, such as ``7`` in a stream for one lease, or ``billing=7,reports=3`` in a stream for
-        several leases.
-Rule 2: a client that sends the last ID it received gets all later events. Events for that last term are sent again,
-        except for the event that started the term. If some events are no longer buffered, a ``resync`` event is sent
-        first.
-Rule 3: after replaying missed events, the stream sends a ``state`` event that contains the current lease status.
+- An event's ID is its term, such as ``7`` in a stream for one lease, or ``billing=7,reports=3`` in a stream for several
+  leases.
+- A client that sends the last ID it received gets all later events. Events for that last term are sent again, except
+  for the event that started the term. If some events are no longer buffered, a ``resync`` event is sent first.
+- After replaying missed events, the stream sends a ``state`` event that contains the current lease status.
 """
 
 from collections import deque
@@ -67,7 +66,7 @@ class Feed:
     def missed(self, since: Mapping[str, int]) -> tuple[list[Entry], set[str]]:
         """Return the buffered events that a reconnecting client missed, and the leases with incomplete history.
 
-        ``since`` contains the last term that the client saw for each lease (rule 2).
+        ``since`` contains the last term that the client saw for each lease.
         """
         entries = [
             entry
@@ -80,7 +79,7 @@ class Feed:
 
 
 def event_id(terms: Mapping[str, int]) -> str:
-    """Format a mapping of lease names to terms as a server-sent event ID (rule 1)."""
+    """Format a mapping of lease names to terms as a server-sent event ID."""
     if len(terms) == 1:
         return str(next(iter(terms.values())))
     return ",".join(f"{name.partition('/')[2]}={term}" for name, term in terms.items())

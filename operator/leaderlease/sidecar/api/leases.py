@@ -1,11 +1,10 @@
 """The sidecar's HTTP API for applications, load balancers, probes and Prometheus.
 
-Rule 1: requests are served from memory. Only ``verify``, ``step-down``, ``transfer`` and ``release`` contact the
-        quorum.
-Rule 2: the readiness probe checks only that the API responds. It does not require leadership, because a standby is a
-        healthy pod.
-Rule 3: the address that is reachable from outside the pod is read-only.
-Rule 4: cross-origin browser requests cannot change any state.
+- Requests are served from memory. Only ``verify``, ``step-down``, ``transfer`` and ``release`` contact the quorum.
+- The readiness probe checks only that the API responds. It does not require leadership, because a standby is a healthy
+  pod.
+- The address that is reachable from outside the pod is read-only.
+- Cross-origin browser requests cannot change any state.
 """
 
 import asyncio
@@ -73,7 +72,7 @@ class Api:
     """Handles the HTTP requests for one of the sidecar's listen addresses.
 
     Args:
-        is_local: Whether this is the local address, which also accepts requests that change state (rule 3).
+        is_local: Whether this is the local address, which also accepts requests that change state.
         host: The host that the server listens on.
     """
 
@@ -234,7 +233,7 @@ class Api:
         return self._step_down(self._named(name), _successor(request, is_needed=True))
 
     def _check_sender(self, request: Request, action: str) -> None:
-        """Reject a state-changing request that is cross-origin or sent to the read-only address (rules 3 and 4)."""
+        """Reject a state-changing request that is cross-origin or sent to the read-only address."""
         if not self._is_local:
             raise HttpError(
                 403,

@@ -1,23 +1,25 @@
 """The sidecar's state machine for one lease. Each step takes a state and an event, and returns a new state and effects.
 
-Rule 1: no other holder starts before a deadline that the sidecar has published, unless the application has released the
-        lease or has provably stopped its work (H23). Proof comes from the file lock, the drain check or rule 9.
-        SIGTERM is no proof.
-Rule 2: a permanent lock has no deadline. It is not released on a timer or when the application dies.
-Rule 3: if the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
-Rule 4: a terminating sidecar that will get proof keeps renewing the lease until then. Any other one steps down.
-Rule 5: the nonce is saved before leadership is announced, and is marked for release before the loss of leadership is
-        announced (H18).
-Rule 6: a nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
-        expire, because the application may have been given a later deadline than the saved record shows.
-Rule 7: proof that the application has stopped is valid only if ``leader.json`` stops reporting leadership in the same
-        event loop iteration. Otherwise the application, possibly after a restart, could read the old term from the
-        file. After a slow write, the proof is submitted again if it still holds.
-Rule 8: a candidate whose application appears to be down is elected if no other candidate is waiting. Because nodes
-        never take a lease from a holder, the sidecar steps down unless the application recovers soon. Meanwhile it
-        publishes only short deadlines, because it cannot release the lease until they have passed.
-Rule 9: a native sidecar that is still running ``OUTLIVE_KUBELET_MS`` after the kubelet's SIGTERM has outlived its
-        application. An open port or a held lock shows that the signal was for the sidecar alone.
+- No other holder starts before a deadline that the sidecar has published, unless the application has released the lease
+  or has provably stopped its work (H23). Proof comes from the file lock, the drain check, or outliving the kubelet's
+  SIGTERM. The signal itself is no proof, because the application may work for 2 s more. Only the ``preStop`` hook shows
+  that a signal is the kubelet's: an ordinary container, and a host that shuts down, signal sidecar and application at
+  once.
+- A permanent lock has no deadline. It is not released on a timer or when the application dies.
+- If the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
+- A terminating sidecar that will get proof keeps renewing the lease until then. Any other one steps down.
+- The nonce is saved before leadership is announced, and is marked for release before the loss of leadership is
+  announced (H18).
+- A nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
+  expire, because the application may have been given a later deadline than the saved record shows.
+- Proof that the application has stopped is valid only if ``leader.json`` stops reporting leadership in the same event
+  loop iteration. Otherwise the application, possibly after a restart, could read the old term from the file. After a
+  slow write, the proof is submitted again if it still holds.
+- A candidate whose application appears to be down is elected if no other candidate is waiting. Because nodes never take
+  a lease from a holder, the sidecar steps down unless the application recovers soon. Meanwhile it publishes only short
+  deadlines, because it cannot release the lease until they have passed.
+- A native sidecar that is still running ``OUTLIVE_KUBELET_MS`` after the kubelet's SIGTERM has outlived its
+  application. An open port or a held lock shows that the signal was for the sidecar alone.
 
 The table shows what happens to a lease that has a duration, in a pod that is not terminating. An empty cell leaves the
 phase and the time of release unchanged, "-" cannot occur, and "expire" is ABANDONED with no release scheduled. In
@@ -59,7 +61,7 @@ StepResult = tuple[State, tuple[Effect, ...]]
 
 START_MS: Final = 5_000.0
 START_AS_LEADER_MS: Final = 60_000.0
-"""How long a new leader waits for an application that listens only while it leads (rule 8).
+"""How long a new leader waits for an application that listens only while it leads.
 
 This is longer than ``START_MS`` because such an application starts only after the lease is granted.
 """
@@ -113,7 +115,7 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
 def due_ms(state: State) -> float:
     """Return when to release the lease if nothing else happens.
 
-    Return infinity if no release is scheduled, or the sidecar waits for proof (rule 4).
+    Return infinity if no release is scheduled, or the sidecar waits for proof.
     """
     application = state.application
     if state.term is None or application.is_draining:
@@ -136,7 +138,7 @@ def exit_delay_ms(state: State, context: StepContext, timeout_ms: float) -> floa
 
 
 def limit_ms(state: State, context: StepContext) -> float:
-    """Return the maximum remaining lease time to report to the application (rule 8).
+    """Return the maximum remaining lease time to report to the application.
 
     The limit never decreases within a term.
     """
@@ -185,7 +187,7 @@ def _begin(state: State, term: Term, context: StepContext) -> StepResult:
 
 
 def _time_to_start_ms(application: Application) -> float:
-    """Return how long a new leader waits for its application to start before stepping down (rule 8)."""
+    """Return how long a new leader waits for its application to start before stepping down."""
     if application.is_ready:
         return math.inf
     return START_MS if application.is_lock_missing or application.listens_as_standby else START_AS_LEADER_MS
@@ -204,7 +206,7 @@ def _resume(state: State, term: Term, context: StepContext) -> StepResult:
 
 
 def _handle_failed_resume(state: State, reason: str) -> StepResult:
-    """Give up the previous process's term after the quorum has failed to confirm it (rule 6)."""
+    """Give up the previous process's term after the quorum has failed to confirm it."""
     if _term(state).is_permanent:
         return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkReleased(math.inf), PublishState())
     return _idle(state, reason), (EraseRecord(), PublishState())
@@ -257,7 +259,7 @@ def _check_port(state: State, is_open: bool, context: StepContext) -> StepResult
 
 def _check_lock(state: State, is_held: bool, context: StepContext) -> StepResult:
     before = state.application
-    # Rules 2 and 3 keep a lease after a crash, but not beyond the end of the pod.
+    # A permanent lock, or a lease with a lock delay, is kept after a crash, but not beyond the end of the pod.
     is_final = before.is_terminating and (before.is_locked or before.is_lock_missing)
     if is_held == before.is_locked and not is_final:
         return state, ()
@@ -272,7 +274,7 @@ def _check_lock(state: State, is_held: bool, context: StepContext) -> StepResult
 def _save_observations(state: State) -> StepResult:
     """Save the application's observed state for the next sidecar process.
 
-    Once the application is ready, also remove the ``WHILE_DOWN_MS`` limit on reported deadlines (rule 8).
+    Once the application is ready, also remove the ``WHILE_DOWN_MS`` limit on reported deadlines.
     """
     if state.phase is not Phase.LEADING:
         return state, ()
@@ -294,7 +296,7 @@ def _step_down(state: State, context: StepContext, *, successor: str, reason: st
 
 
 def _last_deadline_ms(state: State, context: StepContext) -> float:
-    """Return the time until which the application may work if leadership ends now (rules 1 and 2)."""
+    """Return the time until which the application may work if leadership ends now."""
     if _term(state).is_permanent:
         return math.inf
     # A lost lease has no validity left, although the application was promised some.
@@ -313,7 +315,7 @@ def _handle_loss(state: State, reason: str, context: StepContext) -> StepResult:
 
 
 def _abandon(state: State, reason: str) -> StepResult:
-    """Stop renewing the lease and let it expire (rule 3).
+    """Stop renewing the lease and let it expire.
 
     The lease is still released if the pod terminates first, for example during a rollout.
     """
@@ -326,7 +328,7 @@ def _abandon(state: State, reason: str) -> StepResult:
 
 
 def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult:
-    """Stop leading because the application has stopped its work. The lease is released in the next step (rule 7)."""
+    """Stop leading because the application has stopped its work. The lease is released in the next step."""
     if state.term is None:
         return _idle(state, state.reason), ()
     at_ms = _last_deadline_ms(state, context) if state.phase is Phase.LEADING else state.release_at_ms
@@ -354,7 +356,7 @@ def _release(state: State, successor: str | None) -> StepResult:
 
 
 def _terminate(state: State, event: events.TerminationStarted, context: StepContext) -> StepResult:
-    """Stop campaigning, and step down unless the end of the application will be reported (rules 4 and 9)."""
+    """Stop campaigning, and step down unless the end of the application will be reported."""
     ended_by_ms = context.now_ms + OUTLIVE_KUBELET_MS if event.is_last else math.inf
     state = _update_application(state, is_terminating=True, has_drain=event.has_drain, ended_by_ms=ended_by_ms)
     if not state.is_renewing:
