@@ -221,10 +221,10 @@ class Served:
         self.election = GatedElection()
         self.election.gate.set()
         self.api = LeaseApi(self.election, lease="team/one", serve_as="team/controller", passes_through=bool(passing))
-        self.server = LeaseServer(self.api, passing)
+        self.server = LeaseServer(self.api, passing, on_connect=lambda: None)
         self.loop = stack.enter_context(_loop_in_thread())
         self.host = host
-        self.port = self.run(self.server.listen(host, 0))
+        self.port = self.run(self.server.listen(host, 0, on_bound=lambda port: None))
         stack.callback(self.loop.call_soon_threadsafe, self.server.close)
         self._stack = stack
         self._context = None

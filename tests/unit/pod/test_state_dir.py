@@ -17,6 +17,7 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.errors import ConfigError
 from leaderlease.pod import state_dir
 from leaderlease.pod.state_dir import SavedLease, StateDir
+from leaderlease.sidecar.candidate import inherited, with_observations
 from leaderlease.sidecar.file import LeaderFile
 from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
@@ -235,9 +236,10 @@ def test_h23_new_pod_releases_an_inherited_lease_only_if_the_old_application_has
 def test_term_and_application_state_can_be_saved_and_loaded(state: StateDir, clock: Clock, kind: str) -> None:
     term = Term(nonce=NONCE, number=7, is_permanent=kind == "permanent", has_lock_delay=kind != "timed")
     seen = Application(is_listening=True, is_locked=True)
-    state.save(LEASE, "pod-a", term=term, application=seen, remaining_ms=3_000, horizon_ms=1_000, now=clock())
+    record = state.new_record(LEASE, "pod-a", nonce=term.nonce, term=term.number, remaining_ms=3_000, now=clock())
+    state.save(with_observations(record, term, seen, 1_000))
     record = state.load(LEASE, "pod-a")
-    found = record.inherited()
+    found = inherited(record)
     assert (record.kind, found.term, found.is_listening, found.is_locked) == (kind, term, True, True)
 
 
@@ -248,9 +250,8 @@ def test_term_and_application_state_can_be_saved_and_loaded(state: StateDir, clo
 def test_h23_saved_lease_of_unknown_type_is_treated_as_a_permanent_lock(
     until_ms: float, work_s: int, is_permanent: bool, work_ms: float | None
 ) -> None:
-    found = SavedLease(
-        LEASE, "pod-a", NONCE, 7, until_ms, until_ms, "", is_released=not until_ms, work_s=work_s
-    ).inherited()
+    record = SavedLease(LEASE, "pod-a", NONCE, 7, until_ms, until_ms, "", is_released=not until_ms, work_s=work_s)
+    found = inherited(record)
     assert (found.term.is_permanent, found.work_ms) == (is_permanent, work_ms)
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from leaderlease.client.core.clock import Instant
 from leaderlease.paxos.lease import Holder
+from leaderlease.sidecar.candidate import inherited
 from leaderlease.sidecar.lease.events import TerminationStarted
 from leaderlease.wire import session as wire
 from support import messages as said
@@ -263,7 +264,7 @@ async def test_h18_sidecar_keeps_the_record_of_its_permanent_lock_if_no_node_res
             ending.cancel()
         await asyncio.wait({ending})
         assert [(record.nonce, record.is_released) for record in records(tmp_path)] == [(nonce, True)]
-        assert records(tmp_path)[0].inherited().work_ms == (0 if has_ended else float("inf"))
+        assert inherited(records(tmp_path)[0]).work_ms == (0 if has_ended else float("inf"))
 
 
 async def test_h23_sidecar_releases_a_lease_that_it_cannot_renew(quorum: FakeQuorum, tmp_path: Path) -> None:

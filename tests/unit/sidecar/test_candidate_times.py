@@ -10,6 +10,7 @@ import pytest
 
 from leaderlease.paxos.lease import Holder
 from leaderlease.pod.state_dir import StateDir
+from leaderlease.sidecar.candidate import inherited
 from leaderlease.sidecar.lease.events import (
     HealthChanged,
     LockChecked,
@@ -65,7 +66,7 @@ def _inherit(quorum: FakeQuorum, directory: Path, left_ms: float, work_s: float 
 
 def _marks(directory: Path) -> list[float]:
     """Return how many seconds a restarted sidecar would wait before sending each pending release request."""
-    waits = (record.inherited().work_ms for record in records(directory))
+    waits = (inherited(record).work_ms for record in records(directory))
     return [round(wait_ms / 1000, 3) for wait_ms in waits if wait_ms is not None]
 
 
@@ -392,7 +393,7 @@ async def test_sidecar_saves_an_unacknowledged_release_request_for_retry_after_a
         assert released is not None
         names(released.problem, problem)
         assert _marks(tmp_path) == [0]
-        term = records(tmp_path)[0].inherited().term
+        term = inherited(records(tmp_path)[0]).term
         assert await life.candidate.releases.outcome(term) == "", "a finished attempt must be forgotten"
 
 

@@ -9,8 +9,8 @@
 - A session without a node takes the first one that sends a hello.
 - A holder with a ``Reserve`` keeps one idle connection to another member, and tries that connection first.
 
-The I/O layer reports the events on each ``Contact``. After each event, and after every call to the session core, it must
-call ``settle``, process ``actions`` and ``writes``, and schedule a call to ``tick`` after ``due_ms``.
+The I/O layer reports the events on each ``Contact``. After each event, and after every call to the session core, it
+must call ``settle``, process ``actions`` and ``writes``, and schedule a call to ``tick`` after ``due_ms``.
 """
 
 import math

@@ -255,6 +255,6 @@ def test_l16_endpoint_is_not_its_own_upstream(
     listens_at: str,
 ) -> None:
     monkeypatch.setenv(HOST, named)
-    server = LeaseServer(served.api, PassThrough(tmp_path / "shared", state_dir, listens_at))
+    server = LeaseServer(served.api, PassThrough(tmp_path / "shared", state_dir, listens_at), on_connect=lambda: None)
     with pytest.raises(ConfigError, match=HOST):
-        served.run(server.listen(listens_at, api.port))
+        served.run(server.listen(listens_at, api.port, on_bound=lambda port: None))
