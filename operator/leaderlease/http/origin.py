@@ -62,7 +62,7 @@ def _host_in(authority: str) -> str:
 
 
 def _host(url: str) -> str:
-    authority = url.partition("//")[2].partition("/")[0]
+    authority = re.split("[/?#]", url.partition("//")[2])[0].rpartition("@")[2]
     return _host_in(authority) or authority
 
 

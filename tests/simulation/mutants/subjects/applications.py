@@ -53,7 +53,7 @@ MUTANTS = (
     Mutant("a lock that another machine holds is released", "R6 H18 H33", "StateDir._has_died",
            "bool(record.machine) and record.machine == self._machine", "True",
            ("test_h18_permanent_lock_from_another_machine_is_neither_resumed_nor_released",)),
-    Mutant("a pause extends the stored deadline", "R6 H31", "StateDir._new_record",
+    Mutant("a pause extends the stored deadline", "R6 H31", "StateDir.new_record",
            "left_ms = min(remaining_ms, FOREVER_MS)", "left_ms, now = min(remaining_ms, FOREVER_MS), self._clock()",
            ("test_h31_saved_lease_is_not_extended_if_the_process_is_paused_before_saving_it",)),
     Mutant("an unanswered release is forgotten", "R6 H18", "_release",

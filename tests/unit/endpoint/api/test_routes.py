@@ -41,7 +41,7 @@ class Served:
             self, lease=LEASE, serve_as=SERVE_AS, passes_through=passes_through, clock=lambda: self.now_s
         )
         upstream = (lambda: 3) if passes_through else None
-        self.status = StatusApi(self.api, self, lease=LEASE, identity="pod-a", upstream_connections=upstream)
+        self.status_api = StatusApi(self.api, self, lease=LEASE, identity="pod-a", upstream_connections=upstream)
 
     async def read(self) -> Record:
         if isinstance(self.answer, Exception):
@@ -63,10 +63,10 @@ class Served:
         return await self.api.handle(asked)
 
     def document(self, name: str = LEASE) -> Any:
-        return json.loads(self.status.handle(request("GET", path=f"/v1/leases/{name}")).body)
+        return json.loads(self.status_api.handle(request("GET", path=f"/v1/leases/{name}")).body)
 
     def metrics(self) -> dict[tuple[str, ...], float]:
-        families = text_string_to_metric_families(self.status.handle(request("GET", path="/metrics")).body.decode())
+        families = text_string_to_metric_families(self.status_api.handle(request("GET", path="/metrics")).body.decode())
         return {
             (one.name.removeprefix("leaderlease_"), *one.labels.values()): one.value
             for family in families
@@ -386,7 +386,7 @@ async def test_metrics_count_answers_by_status_and_code() -> None:
 def test_endpoint_is_ready_without_a_quorum() -> None:
     served = Served()
     served.state = ElectionStatus(phase="free", trouble="no node answers")
-    assert [served.status.handle(request("GET", path=path)).status for path in ("/livez", "/readyz")] == [200, 200]
+    assert [served.status_api.handle(request("GET", path=path)).status for path in ("/livez", "/readyz")] == [200, 200]
     assert served.metrics()["lease_fresh", "shop", "billing"] == served.metrics()["connected",] == 0
 
 
@@ -396,5 +396,5 @@ def test_endpoint_is_ready_without_a_quorum() -> None:
 )
 def test_read_only_port_serves_nothing_else(method: str, path: str, status: int) -> None:
     with pytest.raises(HttpError) as raised:
-        Served().status.handle(request(method, CLAIM.body, path=path))
+        Served().status_api.handle(request(method, CLAIM.body, path=path))
     assert raised.value.status == status
