@@ -28,10 +28,10 @@ from leaderlease.controller.quorums.own_quorum import LABEL_OPERATOR
 from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import causes
 from leaderlease.endpoint.api import metrics as endpoint_metrics
-from leaderlease.endpoint.messages import STATUS, Standing
+from leaderlease.endpoint.messages import STATUS, ElectionStatus
 from leaderlease.node.metrics import registry_of
 from leaderlease.sidecar.api import metrics as sidecar_metrics
-from leaderlease.sidecar.health import Gate
+from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 from leaderlease.wire.session import Spec, Transition
 from support.core import ALICE, BOB
@@ -124,12 +124,12 @@ def not_begun() -> Scrapes:
 def sidecar(*, is_connected: bool = True) -> Scrapes:
     """A sidecar that does not lead."""
     view = View(NAME, "web-0", float("inf") if is_connected else 0, system_clock()[0])
-    page = sidecar_metrics.render([view], Gate(None), is_connected=is_connected, responses={}, streams=0)
+    page = sidecar_metrics.render([view], HealthMonitor(None), is_connected=is_connected, responses={}, streams=0)
     return {'pod="web-0"': page.decode()}
 
 
 def endpoint(*refusals: Code, leads: bool = False) -> Scrapes:
-    standing = Standing(phase="claimed", remaining_ms=5_000) if leads else Standing(phase="free")
+    standing = ElectionStatus(phase="claimed", remaining_ms=5_000) if leads else ElectionStatus(phase="free")
     answers = {(STATUS[code], code.value): 1 for code in refusals}
     return {f'pod="manager-{int(leads)}"': endpoint_metrics.render(NAME, standing, answers, None).decode()}
 

@@ -12,7 +12,7 @@ import pytest
 from leaderlease.run import check_watchdog
 from leaderlease.run.check_watchdog import CheckWatchdog
 from leaderlease.sidecar import health
-from leaderlease.sidecar.config import parse_gate
+from leaderlease.sidecar.config import parse_health_check
 from support.hanging import HangingFile
 from support.sidecars import Sidecars
 from support.waiting import PATIENCE_S, until, until_async
@@ -115,5 +115,8 @@ async def test_process_group_of_health_check_is_killed_even_without_procfs(
 ) -> None:
     monkeypatch.setattr(health, "has_proc", lambda: False)
     file = tmp_path / "pid"
-    assert await health.check(parse_gate(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S)) == ""
+    assert (
+        await health.check(parse_health_check(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S))
+        == ""
+    )
     await until_async(lambda: not is_alive(int(file.read_text())))

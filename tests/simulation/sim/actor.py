@@ -1,6 +1,6 @@
 """A simulated client that runs the production session core on a simulated machine.
 
-The production ``Links`` class decides where to connect and when to switch nodes. Only sockets and timers are simulated.
+The production ``Failover`` decides where to connect and when to switch nodes. Only sockets and timers are simulated.
 """
 
 from collections import Counter
@@ -11,7 +11,7 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Failure, Lapsed, Observed, Ready, Rejected, Replied, StepDown, Won
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.client.transport.links import Dial, HangUp, Link, Links
+from leaderlease.client.transport.failover import Contact, Dial, Failover, HangUp
 from leaderlease.client.transport.reserve import DialSchedule, Reserve
 from leaderlease.client.transport.routes import Routes
 from leaderlease.errors import RemoteProtocolError
@@ -34,12 +34,12 @@ def _routes(nodes: list[str]) -> Routes:
 class _Socket:
     """A connection attempt and the resulting connection."""
 
-    def __init__(self, actor: "Actor", link: Link) -> None:
+    def __init__(self, actor: "Actor", contact: Contact) -> None:
         self._actor = actor
         self._timeout: Timer | None = None
         self._is_over = False
         self._unread: list[Any] | None = None
-        self.link = link
+        self.contact = contact
         self.end: End | None = None
         self.decoder = CLIENT.decoder()
         self.vouching = Vouching(actor.world, actor.name)
@@ -56,7 +56,7 @@ class _Socket:
             elif self._is_over:
                 end.abort()
 
-        actor.world.network.connect(actor.process, f"{self.link.route.endpoint.host}/client", self, on_result)
+        actor.world.network.connect(actor.process, f"{self.contact.route.endpoint.host}/client", self, on_result)
 
     def hang_up(self) -> None:
         """Cancel the connection attempt or abort the connection."""
@@ -128,7 +128,7 @@ class Actor:
         self.routes = _routes(nodes)
         # Every third client behaves as with TLS.
         reserve = None if sum(name.encode()) % 3 else Reserve(self.routes, DialSchedule(), self.engine.random.random)
-        self.links = Links(self.core, self.routes, self.routes.own[0], self.engine.random.random, reserve)
+        self.failover = Failover(self.core, self.routes, self.routes.own[0], self.engine.random.random, reserve)
         self._timer: Timer | None = None
         self._flush_planned = False
         self._nonces = 0
@@ -226,20 +226,20 @@ class Actor:
 
     def linked(self, socket: _Socket) -> None:
         """Handle an established connection."""
-        self.links.reached(socket.link, self.clock())
-        self.links.opened(socket.link, self.clock())
+        self.failover.reached(socket.contact, self.clock())
+        self.failover.opened(socket.contact, self.clock())
         self.pump()
 
     def received(self, socket: _Socket, messages: list[Any]) -> None:
         """Pass received messages to the client session."""
-        now, link = self.clock(), socket.link
+        now, contact = self.clock(), socket.contact
         for message in messages:
-            is_current = link is self.links.current and self.core.is_open
+            is_current = contact is self.failover.current and self.core.is_open
             if is_current:
                 self.referee.heard(self, message)
-            if is_current or link in self.links.spares:
+            if is_current or contact in self.failover.spares:
                 socket.vouching.heard(message)
-            self.links.receive(link, message, now)
+            self.failover.receive(contact, message, now)
             if type(message) is wire.Granted and is_current:
                 self._granted(message)
             if type(message) in (wire.KeptAlive, wire.LeaseConfirmed, wire.Granted, wire.Resumed):
@@ -250,51 +250,53 @@ class Actor:
 
     def unlinked(self, socket: _Socket, reason: str) -> None:
         """Handle a failed connection attempt or a lost connection."""
-        self.links.lost(socket.link, reason, self.clock())
+        self.failover.lost(socket.contact, reason, self.clock())
         self.pump()
 
     def pump(self) -> None:
         """Process the session's pending events and actions, and schedule its writes and its next timer."""
-        links = self.links
+        failover = self.failover
         self._take_events()
-        links.settle(self.clock())
-        while links.actions or self.core.events:
-            actions, links.actions = links.actions, []
+        failover.settle(self.clock())
+        while failover.actions or self.core.events:
+            actions, failover.actions = failover.actions, []
             for action in actions:
                 if isinstance(action, Dial):
-                    action.link.owner = _Socket(self, action.link)
-                    action.link.owner.dial(action.limit_ms)
+                    action.contact.owner = _Socket(self, action.contact)
+                    action.contact.owner.dial(action.limit_ms)
                 elif isinstance(action, HangUp):
-                    action.link.owner.hang_up()
+                    action.contact.owner.hang_up()
             self._take_events()
-            links.settle(self.clock())
-        has_writes = self.core.outgoing or any(link.outgoing for link in (links.current, *links.spares) if link)
+            failover.settle(self.clock())
+        has_writes = self.core.outgoing or any(
+            contact.outgoing for contact in (failover.current, *failover.spares) if contact
+        )
         if has_writes and not self._flush_planned:
             self._flush_planned = True
             self.process.soon(self._write)
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        due_ms = links.due_ms(self.clock())
+        due_ms = failover.due_ms(self.clock())
         if due_ms != float("inf"):
             # Add a minimum delay, as a real event loop does. Otherwise a fast clock would cause an endless loop.
             self._timer = self.process.later(due_ms + 0.01, self._tick)
 
     def _tick(self) -> None:
         self._timer = None
-        self.links.tick(self.clock())
+        self.failover.tick(self.clock())
         self.pump()
 
     def _write(self) -> None:
         self._flush_planned = False
-        for link, messages in self.links.writes():
+        for contact, messages in self.failover.writes():
             for message in messages:
                 if type(message) is wire.AcquireRequest:
                     self.times_asked[message.holder.nonce] += 1
                     self.asked_at.setdefault(message.holder.nonce, set()).add(self.node)
                 elif type(message) in (wire.KeepAlive, wire.ResumeRequest):
-                    link.owner.vouching.sent(message)
-            link.owner.end.write(CLIENT.encode_many(messages))
+                    contact.owner.vouching.sent(message)
+            contact.owner.end.write(CLIENT.encode_many(messages))
 
     def _granted(self, message: wire.Granted) -> None:
         campaign = self.core._campaigns.get(message.nonce)

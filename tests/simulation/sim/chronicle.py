@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import elapsed_ms
-from leaderlease.client.transport.links import STABLE_MS
+from leaderlease.client.transport.failover import STABLE_MS
 from leaderlease.paxos.membership import Configuration
 from simulation.sim.disk import Platter
 from simulation.sim.engine import Engine, Process
@@ -143,7 +143,7 @@ class Chronicle:
         restart within that time, because a real node waits for twice its disk timeout.
         """
         for actor in self._world.actors.values():
-            link = actor.links.current
+            link = actor.failover.current
             if link is not None and actor.node == name and elapsed_ms(link.since, actor.clock()) <= STABLE_MS:
                 self.broken(actor.process.host, name)
 

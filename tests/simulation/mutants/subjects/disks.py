@@ -116,7 +116,7 @@ MUTANTS = (
     Mutant("a rolled-back disk votes after enough restarts", "R8 H24 H33", "Boot.conflicts_with",
            "return starts < len(nonces) and", "return older is self and starts < len(nonces) and",
            ("test_h24_h33_rolled_back_disk_is_detected_after_many_restarts",)),
-    Mutant("a spare of another cluster is used", "R8", "Links._handle_spare_message",
+    Mutant("a spare of another cluster is used", "R8", "Failover._handle_spare_message",
            "self.core.why_unusable(message)", '""',
            ("test_resume_request_is_not_sent_to_node_of_another_cluster",)),
     Mutant("a page is accepted from a member that was not asked", "R8", "CatchUp.on_page",

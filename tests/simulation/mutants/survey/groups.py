@@ -36,7 +36,8 @@ GROUPS = {
     # The code that tells an application that it leads, and when its work must end.
     "holders": [
         *_each("client/", "lease core/alarms"),
-        *_each("sidecar/", "lease/ candidate file identity releases successor view"),
+        *_each("sidecar/", "lease/ candidate file releases view"),
+        "pod/state_dir",
         *_each("run/", "deadlines status_file"),
         *_each("run/wrapper.", "kill_margin_ms _post_s _run_terms _wait_for_lease _run_command _start"),
         *_each("run/wrapper.", "_report_renewal _send_deadline _write_deadline _end_what_is_overdue _signal_times"),
@@ -49,7 +50,8 @@ TESTS_OF = {
     "node": ["rules", "node", "client/test_declarations.py", "client/transport/test_members_behind.py"],
     "wire": ["wire/test_spec.py", "node/engine"],
     "client": ["rules/test_r6.py", "client"],
-    "sidecar": ["sidecar"],
+    "sidecar": ["sidecar", "pod"],
+    "pod": ["pod", "sidecar"],
     "run": ["run"],
 }
 """The tests for each package, below ``tests/unit``. They start no process that changed code could mislead."""

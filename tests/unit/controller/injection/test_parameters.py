@@ -72,7 +72,7 @@ def test_injected_arguments_produce_expected_sidecar_configuration() -> None:
     settings.pop("log_level")
     config = configure(**settings)
     assert config.leases == ("default/billing", "default/reports")
-    assert (config.gate and config.gate.failures, config.drain, config.drain_timeout_s) == (2, "health", 9.0)
+    assert (config.health and config.health.failures, config.drain, config.drain_timeout_s) == (2, "health", 9.0)
     assert config.preference == "lowest-ordinal"
 
 
