@@ -379,7 +379,10 @@ components:
           description: An explanation of the state, for people. It may be empty.
         cause:
           type: string
-          description: A stable code for `reason`. Empty if there is none.
+          description: >-
+            A stable code for `reason`, as in why.md. Empty if there is none. Later releases can add codes to these:
+            `DnsFailure`, `UntrustedCA`, `TokenRefused`, `OtherCluster`, `CannotConnect`, `NoMajority`, `NotDeclared`,
+            `Paused`, `ObserveOnly`, `NotAdmitted`, `HealthCheckFailing`, `InjectionMissed` and `Unknown`.
     Event:
       type: object
       required: [id, event, data]

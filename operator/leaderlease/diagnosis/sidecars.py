@@ -109,6 +109,8 @@ def _parse_line(line: str) -> LogRecord:
 def obstacle_in(report: SidecarReport) -> tuple[str, str]:
     """Return the code of a report, which may be empty, and the sidecar's own words for it."""
     cause, words = earlier_sidecars.cause_in(report)
+    if (report.cause, cause) == (causes.CANNOT_CONNECT, causes.TOKEN_REFUSED):
+        return cause, words  # A node of an earlier release refuses a token without a code.
     # A text that is worded as in earlier releases is quoted without its list of endpoints.
     return (cause, words) if report.cause is None or report.cause == cause else (report.cause, report.reason)
 

@@ -131,7 +131,7 @@ def read(files: Files, *, waits: bool = True) -> Pems:
     for flag, path, content in ((CERT_FLAG, cert, chain), (KEY_FLAG, key, secret)):
         if not _BEGIN.search(content):
             raise ConfigError(
-                f"{flag} {path} must start with '-----BEGIN', with no leading byte-order label or spaces; save the "
+                f"{flag} {path} must start with '-----BEGIN', with no leading byte-order mark or spaces; save the "
                 "file as plain ASCII text"
             )
     if "ENCRYPTED" in text:

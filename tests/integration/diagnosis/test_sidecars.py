@@ -66,6 +66,7 @@ def test_every_code_is_a_reason_of_why() -> None:
 @pytest.mark.slow
 def test_refusal_has_the_code_that_the_declaration_gives_it(sidecars: Sidecars, tmp_path: Path) -> None:
     def until_cause(cause: str) -> SidecarReport:
+        until("the log has it", lambda: report_in_log(reworded(sidecar.output, "other words"), NAME).cause == cause)
         return until(cause, lambda: (one := parse_report(sidecar.ask("GET", "/").body)).cause == cause and one)
 
     with LocalQuorum(tmp_path / "nodes", 1, auto_declare=False) as quorum:

@@ -31,3 +31,8 @@ def test_log_of_an_endpoint_is_read_without_codes() -> None:
     log = "\n".join(f"2030-01-01 12:00:00,000 I leaderlease.endpoint: a/x: {text}" for text in texts)
     endpoint = EndpointReport(requests=1, refusal=RefusalReport("NodeRefused", paused), other_leases=("a/other",))
     assert report_in_log(log, "a/x") == SidecarReport(FORMER, endpoint=endpoint, cause="Paused")
+
+
+def test_token_that_an_earlier_node_refuses_without_a_code_is_recognized() -> None:
+    reason = "this client was rejected by a:1: it refuses this client: token: it has expired"
+    assert obstacle_in(SidecarReport("waiting", reason, cause="CannotConnect"))[0] == "TokenRefused"
