@@ -6,11 +6,13 @@ from typing import Any
 import msgspec
 
 from leaderlease.controller.actions import Action, Apply, Declare, Delete, Label, PatchStatus, Post
-from leaderlease.controller.kube.resource import SERVICE, Kind, Pod, declaration, lease_spec
+from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import SERVICE, Kind
+from leaderlease.controller.kube.specs import declaration, lease_spec
 from leaderlease.controller.leases.observed import Foreign, Observed
 from leaderlease.controller.leases.plan import plan_writes
 from leaderlease.controller.leases.status import plan_status
-from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
 from leaderlease.paxos.lease import Holder
 
 NOW = "2026-01-01T00:00:10.000Z"

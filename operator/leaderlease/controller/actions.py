@@ -5,7 +5,8 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.controller.kube.conditions import is_same_status
-from leaderlease.controller.kube.resource import LABEL_ROLE, LEADER_QUORUM, Json, Kind, Pod
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import LABEL_ROLE, LEADER_QUORUM, Json, Kind
 from leaderlease.wire.session import Spec
 
 

@@ -30,9 +30,11 @@ from leaderlease.controller.actions import (
     Scale,
     Withdraw,
 )
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import CONFLICT, INVALID, NOT_FOUND, Api, ApiError
 from leaderlease.controller.kube.cache import WATCHED, Cache
 from leaderlease.controller.kube.conditions import is_same_status, status_patch
+from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import (
     API_VERSION,
     CHILDREN,
@@ -46,10 +48,8 @@ from leaderlease.controller.kube.resource import (
     UNKNOWN_ROLE,
     Json,
     Kind,
-    Pod,
     lease_named,
 )
-from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
 
@@ -82,7 +82,7 @@ class Applier:
     Args:
         api: The API server client.
         cache: The cache that is updated with the API server's responses.
-        link: Returns the connection to the quorum with the given name.
+        watcher: Returns the connection to the quorum with the given name.
         may_write: Returns whether this operator replica is the leader.
         can_write_status: Returns whether this replica may report status because no replica can become the leader.
         instance: The name of this replica, used as ``reportingInstance`` in Events.
@@ -92,14 +92,14 @@ class Applier:
         self,
         api: Api,
         cache: Cache,
-        link: Callable[[str], QuorumLink | None],
+        watcher: Callable[[str], QuorumWatcher | None],
         may_write: Callable[[], bool],
         can_write_status: Callable[[], bool],
         instance: str,
     ) -> None:
         self._api = api
         self._cache = cache
-        self._link = link
+        self._watcher = watcher
         self._may_write = may_write
         self._can_write_status = can_write_status
         self._instance = instance
@@ -117,20 +117,20 @@ class Applier:
         return is_report(action)
 
     async def _ask_quorum(self, action: QuorumAction) -> None:
-        link = self._link(action.quorum)
-        if link is None:
+        watcher = self._watcher(action.quorum)
+        if watcher is None:
             return
         match action:
             case Declare(quorum, name, spec):
-                await link.declare(name, spec)
+                await watcher.declare(name, spec)
                 logger.info("%s: declared at quorum %s", name, quorum, extra=about(name))
             case Withdraw(quorum, name):
-                await link.withdraw(name)
+                await watcher.withdraw(name)
                 logger.info("%s: withdrawn from quorum %s", name, quorum, extra=about(name))
             case ChangeMembers(_, add, remove):
-                await link.quorum.change(add=add, remove=remove, timeout=CHANGE_WAIT_S)
+                await watcher.quorum.change(add=add, remove=remove, timeout=CHANGE_WAIT_S)
             case Compact():
-                await link.quorum.compact(timeout=CHANGE_WAIT_S)
+                await watcher.quorum.compact(timeout=CHANGE_WAIT_S)
 
     async def carry_out(self, action: Action) -> Json | None:
         """Execute an action that :meth:`permits` allows. Return the object as stored by the API server, if any.
@@ -165,9 +165,9 @@ class Applier:
                     self._api.delete(POD, namespace, name, uid) if is_free else self._api.evict(namespace, name, uid)
                 )
             case Label(pod, role):
-                return await self._mark(pod, {"labels": {LABEL_ROLE: role}})
+                return await self._patch_pod(pod, {"labels": {LABEL_ROLE: role}})
             case Annotate(pod, name, value):
-                return await self._mark(pod, {"annotations": {name: value}})
+                return await self._patch_pod(pod, {"annotations": {name: value}})
             case Post(body):
                 await self._post_event(body)
             case PatchStatus():
@@ -191,7 +191,7 @@ class Applier:
             self._cache.put(kind, answer)
         return answer
 
-    async def _mark(self, pod: Pod, changes: Json) -> Json | None:
+    async def _patch_pod(self, pod: Pod, changes: Json) -> Json | None:
         body = {"metadata": {"uid": pod.uid, **changes}}
         try:
             answer = await self._api.merge(POD, pod.namespace, pod.name, body)

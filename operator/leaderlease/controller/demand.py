@@ -8,19 +8,20 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.cache import Cache, Key
 from leaderlease.controller.kube.conditions import SEALED, find
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.kube.resource import DIRECT, LEADER_QUORUM, Pod
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import DIRECT, LEADER_QUORUM
+from leaderlease.controller.kube.specs import is_of_another
 from leaderlease.controller.leases.status import ELECTS_ELSEWHERE
-from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.quorums.own_quorum import is_of_another
 
 LEADS_ELSEWHERE: Final = (*ELECTS_ELSEWHERE, SealReason.DURATION_TOO_SHORT)
 """The reasons of the condition ``Sealed`` with which a program may still lead at the API server."""
 
 
-def pods_without_leader(cache: Cache, links: Mapping[str, QuorumLink], own_namespace: str) -> dict[Key, int]:
+def pods_without_leader(cache: Cache, watchers: Mapping[str, QuorumWatcher], own_namespace: str) -> dict[Key, int]:
     """Return the number of pods that ask for each lease, or 0 for a lease that somebody leads.
 
     Leases that no pod asks for are omitted, and so are those of another installation.
@@ -34,7 +35,7 @@ def pods_without_leader(cache: Cache, links: Mapping[str, QuorumLink], own_names
             found[key] = count
         elif not is_of_another(cache.get(LEADER_QUORUM, "", entry.spec.quorum), own_namespace):
             leads_elsewhere = find(entry.body.get("status") or {}, SEALED).get("reason") in LEADS_ELSEWHERE
-            found[key] = 0 if leads_elsewhere or _has_leader(links.get(entry.spec.quorum), "/".join(key)) else count
+            found[key] = 0 if leads_elsewhere or _has_leader(watchers.get(entry.spec.quorum), "/".join(key)) else count
     return found
 
 
@@ -44,7 +45,7 @@ def _may_be_idle(cache: Cache, pod: Pod, name: str) -> bool:
     return entry is not None and entry.spec is not None and entry.spec.ready_when == "Declared"
 
 
-def _has_leader(link: QuorumLink | None, name: str) -> bool:
-    if link is None or not link.settled_view.is_available:
+def _has_leader(watcher: QuorumWatcher | None, name: str) -> bool:
+    if watcher is None or not watcher.settled_view.is_available:
         return False
-    return link.history(name).holder is not None and not link.is_in_lock_delay(name)
+    return watcher.history(name).holder is not None and not watcher.is_in_lock_delay(name)

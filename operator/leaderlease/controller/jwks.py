@@ -15,9 +15,9 @@ from typing import Final
 import msgspec
 
 from leaderlease.backoff import grown
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.conditions import TRUE, Condition
-from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.errors import LeaderLeaseError
 
 KEYS_EVERY_S: Final = 10.0
@@ -41,12 +41,14 @@ class _Discovery(msgspec.Struct):
     issuer: str
 
 
-async def hand_over_keys(api: Api, links: Sequence[QuorumLink], audience: str, handed: Handed) -> dict[str, Condition]:
+async def hand_over_keys(
+    api: Api, watchers: Sequence[QuorumWatcher], audience: str, handed: Handed
+) -> dict[str, Condition]:
     """Send the API server's token verification keys to every quorum that does not have them yet (rule 1).
 
     Args:
         api: The client for the API server to read the keys from.
-        links: The quorum connections.
+        watchers: The quorum connections.
         audience: The audience that tokens must have.
         handed: The values last sent to each quorum. Updated in place.
 
@@ -63,30 +65,30 @@ async def hand_over_keys(api: Api, links: Sequence[QuorumLink], audience: str, h
         if isinstance(error, ApiError) and not error.status:
             raise
         message = f"the API server's token signing keys cannot be read, {EFFECT}: {error}"
-        return {link.name: Condition(TOKEN_KEYS_STALE, TRUE, "Unreadable", message) for link in links}
+        return {watcher.name: Condition(TOKEN_KEYS_STALE, TRUE, "Unreadable", message) for watcher in watchers}
     failed = {}
-    for link in links:
-        if link.client is None or handed.get(link.name) == wanted:
+    for watcher in watchers:
+        if watcher.client is None or handed.get(watcher.name) == wanted:
             continue
         # The write may take effect even if it reports a failure.
-        handed.pop(link.name, None)
+        handed.pop(watcher.name, None)
         try:
-            await link.client.set_keys(*wanted)
+            await watcher.client.set_keys(*wanted)
         except LeaderLeaseError as error:
             message = f"the quorum did not accept the token signing keys, {EFFECT}: {error}"
-            failed[link.name] = Condition(TOKEN_KEYS_STALE, TRUE, "NotAccepted", message)
+            failed[watcher.name] = Condition(TOKEN_KEYS_STALE, TRUE, "NotAccepted", message)
         else:
-            handed[link.name] = wanted
-            logger.info("quorum %s: received the token signing keys of %s", link.name, issuer)
+            handed[watcher.name] = wanted
+            logger.info("quorum %s: received the token signing keys of %s", watcher.name, issuer)
     return failed
 
 
-class KeyCourier:
+class JwksPublisher:
     """Keeps the ServiceAccount token verification keys up to date in every quorum.
 
     Args:
         api: The API server client.
-        links: The quorum connections, keyed by name.
+        watchers: The quorum connections, keyed by name.
         audience: The audience that tokens must have. If empty, no keys are sent.
         is_active: Returns whether this is the active operator replica.
         on_change: Called with a quorum's name when its ``TokenKeysStale`` condition changes.
@@ -95,14 +97,14 @@ class KeyCourier:
     def __init__(
         self,
         api: Api,
-        links: Mapping[str, QuorumLink],
+        watchers: Mapping[str, QuorumWatcher],
         *,
         audience: str,
         is_active: Callable[[], bool],
         on_change: Callable[[str], None],
     ) -> None:
         self._api = api
-        self._links = links
+        self._watchers = watchers
         self._audience = audience
         self._is_active = is_active
         self._on_change = on_change
@@ -116,35 +118,39 @@ class KeyCourier:
 
     async def run(self) -> None:
         """Poll the API server's token verification keys and send changes to the quorums, until cancelled."""
-        served: set[tuple[QuorumLink, int]] = set()
+        served: set[tuple[QuorumWatcher, int]] = set()
         due_s = -math.inf
         retry_s = 0.0
         while True:
             await asyncio.sleep(PERIOD_S)
-            links = self._reachable()
-            current = {(link, link.reads) for link in links}
+            watchers = self._reachable()
+            current = {(watcher, watcher.reads) for watcher in watchers}
             self._handed = {
-                link.name: self._handed[link.name] for link, _ in current & served if link.name in self._handed
+                watcher.name: self._handed[watcher.name]
+                for watcher, _ in current & served
+                if watcher.name in self._handed
             }
             is_due = bool(current - served) or time.monotonic() >= due_s
             served = current
-            if links and is_due:
-                is_done = await self._hand_over(links)
+            if watchers and is_due:
+                is_done = await self._hand_over(watchers)
                 retry_s = 0.0 if is_done else grown(retry_s, first=RETRY_FIRST_S, longest=KEYS_EVERY_S)
                 due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self._api.pause_s)
 
-    def _reachable(self) -> list[QuorumLink]:
+    def _reachable(self) -> list[QuorumWatcher]:
         """Return the quorums that are available to receive token verification keys.
 
         Unavailable quorums are skipped because a separate status condition already reports them.
         """
         if not self._audience or not self._is_active():
             return []
-        return [link for link in self._links.values() if link.view.is_available and link.is_history_known]
+        return [
+            watcher for watcher in self._watchers.values() if watcher.view.is_available and watcher.is_history_known
+        ]
 
-    async def _hand_over(self, links: Sequence[QuorumLink]) -> bool:
+    async def _hand_over(self, watchers: Sequence[QuorumWatcher]) -> bool:
         try:
-            failed = await hand_over_keys(self._api, links, self._audience, self._handed)
+            failed = await hand_over_keys(self._api, watchers, self._audience, self._handed)
         except ApiError as error:
             logger.warning("could not read the API server's token signing keys: %s", error)
             return False

@@ -17,21 +17,15 @@ from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, Label, PatchStatus, Post
 from leaderlease.controller.attempts import READ, Failure, Target, target_of
+from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache, Entry, Key
 from leaderlease.controller.kube.conditions import Condition
+from leaderlease.controller.kube.pods import pod_of
 from leaderlease.controller.kube.queue import Queue, QueueKey
-from leaderlease.controller.kube.resource import (
-    LEADER_LEASE,
-    LEADER_QUORUM,
-    POD,
-    SOURCE,
-    Json,
-    LeaseSpec,
-    is_gone,
-    pod_of,
-    quorum_spec,
-)
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, SOURCE, Json
+from leaderlease.controller.kube.specs import LeaseSpec, is_gone, is_of_another, quorum_spec
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.leases.failures import failed_condition, refused_status_event
 from leaderlease.controller.leases.handover import Decision, Handover
@@ -41,10 +35,8 @@ from leaderlease.controller.leases.plan import is_traffic, plan_gone, plan_write
 from leaderlease.controller.leases.status import plan_status
 from leaderlease.controller.leases.survey import SidecarSurvey
 from leaderlease.controller.leases.vacancy import facts_of
-from leaderlease.controller.link.leadership import Leadership
-from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.quorums.installation import Installation
-from leaderlease.controller.quorums.own_quorum import is_of_another, own_quorum_actions
+from leaderlease.controller.quorums.own_quorum import own_quorum_actions
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.seals.runner import Seals
 from leaderlease.controller.writer import Writer
@@ -75,7 +67,7 @@ class Reconciler:
     Args:
         api: The Kubernetes API client.
         cache: The local cache of Kubernetes objects.
-        links: The quorum connections, by quorum name.
+        watchers: The quorum connections, by quorum name.
         leadership: Determines whether this operator replica may write.
         writer: Executes the planned actions.
         queue: The work queue, used to requeue keys (rule 1).
@@ -94,7 +86,7 @@ class Reconciler:
         self,
         api: Api,
         cache: Cache,
-        links: dict[str, QuorumLink],
+        watchers: dict[str, QuorumWatcher],
         leadership: Leadership,
         writer: Writer,
         queue: Queue[QueueKey],
@@ -108,7 +100,7 @@ class Reconciler:
     ) -> None:
         self._api = api
         self._cache = cache
-        self._links = links
+        self._watchers = watchers
         self._leadership = leadership
         self._writer = writer
         self._queue = queue
@@ -119,7 +111,7 @@ class Reconciler:
         self._seals = seals
         self._on_pod = on_pod
         self.problems: list[Callable[[str], Condition | None]] = [self._failed_condition]
-        self._observer = Observer(api, cache, links.get)
+        self._observer = Observer(api, cache, watchers.get)
         self._handover = Handover(cache.pods, self._request_step_down)
         self._survey = SidecarSurvey(lambda key: queue.add(("lease", *key)))
         writer.on_change = self._on_failures
@@ -139,13 +131,13 @@ class Reconciler:
             await self._write(subject, actions)
         finally:
             body = self._cache.get(LEADER_QUORUM, "", name)
-            link = self._links.get(name)
+            watcher = self._watchers.get(name)
             self._writer.keep(subject, [*map(target_of, actions), _status_of(LEADER_QUORUM.name, "", name)])
-            if body is not None and link is not None:
+            if body is not None and watcher is not None:
                 nodes = self._installation.nodes_of(name)
                 problems = [found for check in self.problems if (found := check(name)) is not None]
                 recovery = self._installation.recovery_of(name)
-                view = link.settled_view
+                view = watcher.settled_view
                 reports = plan_quorum(body, quorum_spec(body), view, now_text(), *nodes, problems, recovery)
                 await self._write(subject, reports)
                 actions += reports
@@ -159,9 +151,9 @@ class Reconciler:
         if wanted is None or wanted["metadata"]["name"] != name:
             return []
         found = self._cache.get(LEADER_QUORUM, "", name)
-        link = self._links.get(name)
-        if link is not None and list(link.endpoints) == wanted["spec"].get("endpoints"):
-            wanted = {**wanted, "spec": {**wanted["spec"], "endpoints": list(link.member_endpoints)}}
+        watcher = self._watchers.get(name)
+        if watcher is not None and list(watcher.endpoints) == wanted["spec"].get("endpoints"):
+            wanted = {**wanted, "spec": {**wanted["spec"], "endpoints": list(watcher.member_endpoints)}}
         return await own_quorum_actions(self._api, wanted, found, is_leading=self._leadership.is_held)
 
     # --- leases ----------------------------------------------------------------------------------------------
@@ -215,10 +207,10 @@ class Reconciler:
         """Return the actions that withdraw a lease's declaration from quorums that its spec no longer refers to."""
         name = "/".join(key)
         actions = []
-        for link in self._links.values():
-            declared = (link.declared or {}).get(name)
-            if link.name != quorum and declared is not None and declared.source == SOURCE:
-                actions += plan_gone(link.name, name, declared, ())
+        for watcher in self._watchers.values():
+            declared = (watcher.declared or {}).get(name)
+            if watcher.name != quorum and declared is not None and declared.source == SOURCE:
+                actions += plan_gone(watcher.name, name, declared, ())
         return actions
 
     def _declare_error(self, subject: QueueKey) -> str:
@@ -265,9 +257,9 @@ class Reconciler:
         for pod in pods:
             self._on_pod(namespace, pod.name)
         actions: list[Action] = []
-        for link in self._links.values():
+        for watcher in self._watchers.values():
             actions += plan_gone(
-                quorum=link.name, name="/".join(key), declared=(link.declared or {}).get("/".join(key)), pods=pods
+                quorum=watcher.name, name="/".join(key), declared=(watcher.declared or {}).get("/".join(key)), pods=pods
             )
         self._writer.keep(subject, map(target_of, actions))
         self._writer.drop_events(subject)
@@ -316,10 +308,10 @@ class Reconciler:
             self._queue.add_later(("lease", *key), pause_s, is_routine=True)
 
     async def _request_step_down(self, quorum: str, name: str, decision: Decision) -> None:
-        link = self._links.get(quorum)
-        if link is not None:
+        watcher = self._watchers.get(quorum)
+        if watcher is not None:
             identity = decision.successor if decision.is_named else ""
-            await link.step_down(name, identity, decision.term, needs_successor=bool(decision.successor))
+            await watcher.step_down(name, identity, decision.term, needs_successor=bool(decision.successor))
             successor = decision.successor or "any candidate"
             logger.info(
                 "%s: its holder %s and was asked to step down for %s",

@@ -21,7 +21,7 @@ from kubernetes import client, config
 from apiserver.test_inject import WEBHOOKS, create, injector, pod
 from apiserver.test_inject_endpoint import DRY, SHOP, accounts, api, shop
 from leaderlease.controller.injection.inject import inject
-from leaderlease.controller.kube.resource import containers_of
+from leaderlease.controller.kube.pods import containers_of
 from leaderlease.local.ports import free_ports
 from support.apiserver import ApiServer
 from support.endpoints import LeaseEndpoints

@@ -9,7 +9,8 @@ from apiserver.conftest import install_crds
 from leaderlease.controller.apply import Applier
 from leaderlease.controller.kube.apiserver import Api, load_configuration
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import ENDPOINT_SLICE, LEASE, SERVICE, lease_spec
+from leaderlease.controller.kube.resource import ENDPOINT_SLICE, LEASE, SERVICE
+from leaderlease.controller.kube.specs import lease_spec
 from leaderlease.controller.leases.observed import Observed
 from support.apiserver import ApiServer
 from support.mirror import World

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from leaderlease.controller.injection.obstacle_reads import read_obstacle
 from leaderlease.controller.injection.parameters import Parameters
+from leaderlease.controller.injection.reads import read_obstacle
 from leaderlease.controller.kube.apiserver import Api, load_configuration
 from support.apiserver import ApiServer
 from support.waiting import until

@@ -14,13 +14,16 @@ import trustme
 
 from leaderlease.controller.actions import Action, Declare
 from leaderlease.controller.apply import Applier
+from leaderlease.controller.connections.quorum_view import LeaseHistory, Member, QuorumView
 from leaderlease.controller.kube.apiserver import Api, load_configuration
 from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import (
     ANNOTATION_CA,
     ANNOTATION_STATUS,
     ENDPOINT_SLICE,
     INJECTED,
+    LABEL_OPERATOR,
     LEADER_LEASE,
     LEADER_QUORUM,
     LEASE,
@@ -28,15 +31,11 @@ from leaderlease.controller.kube.resource import (
     SERVICE,
     Json,
     Kind,
-    Pod,
-    lease_spec,
-    pod_of,
-    quorum_spec,
 )
+from leaderlease.controller.kube.specs import lease_spec, quorum_spec
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
-from leaderlease.controller.link.quorum_view import LeaseHistory, Member, QuorumView
 from leaderlease.controller.pki.ca_bundle import plan_ca_bundle
-from leaderlease.controller.quorums.own_quorum import CLUSTER_ROLE, LABEL_OPERATOR, find_owner_uid, plan_own_quorum
+from leaderlease.controller.quorums.own_quorum import CLUSTER_ROLE, find_owner_uid, plan_own_quorum
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from support.apiserver import ApiServer
 from support.mirror import World

@@ -13,7 +13,8 @@ from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.injection.probes import PATH_CHARS_MAX, probes
 from leaderlease.controller.injection.sizing import Policies
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import LEADER_LEASE, POD, certificates_digest
+from leaderlease.controller.kube.pods import certificates_digest
+from leaderlease.controller.kube.resource import LEADER_LEASE, POD
 from leaderlease.diagnosis.similar import COMPARED_MAX, MISSING_MAX
 from leaderlease.errors import ConfigError
 from support.pods import make

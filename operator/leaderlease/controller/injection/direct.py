@@ -10,17 +10,8 @@ from typing import Final
 
 from leaderlease.client.transport import pod_directory
 from leaderlease.controller.injection.istio import REDIRECTORS
-from leaderlease.controller.kube.resource import (
-    ANNOTATION_SIDECAR,
-    GROUP,
-    LABEL_INJECT,
-    MESH_PROXIES,
-    SIDECAR,
-    VOLUME_IDENTITY,
-    Json,
-    containers_of,
-    lease_names,
-)
+from leaderlease.controller.kube.pods import MESH_PROXIES, containers_of, lease_names
+from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, GROUP, LABEL_INJECT, SIDECAR, VOLUME_IDENTITY, Json
 from leaderlease.errors import ConfigError
 
 ANNOTATION_NODES: Final = f"{GROUP}/injected-nodes"

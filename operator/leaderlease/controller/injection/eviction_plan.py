@@ -20,7 +20,8 @@ from msgspec.structs import replace
 
 from leaderlease.backoff import grown
 from leaderlease.controller.injection.inject import VOLUME_STATE
-from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, Pod, controllers_of
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import ANNOTATION_STATUS, INJECTED, LABEL_INJECT, Json, controllers_of
 from leaderlease.manifest.workloads import value_at
 
 RECREATING: Final = frozenset(

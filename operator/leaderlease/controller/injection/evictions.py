@@ -26,7 +26,8 @@ from leaderlease.controller.injection.rehearsal import OF_ANOTHER, rehearse
 from leaderlease.controller.injection.warnings import pod_event
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import POD, Pod
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import POD
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.errors import LeaderLeaseError
 

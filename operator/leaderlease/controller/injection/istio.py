@@ -4,7 +4,8 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.kube.resource import Json, containers_of
+from leaderlease.controller.kube.pods import containers_of
+from leaderlease.controller.kube.resource import Json
 from leaderlease.manifest.workloads import value_at
 from leaderlease.parsing.values import split_list
 

@@ -7,14 +7,8 @@ Rule 2: the sidecar's ports change only when an annotation overrides them, becau
 from collections.abc import Collection, Iterator
 
 from leaderlease.controller.injection.probes import declared_ports, probes
-from leaderlease.controller.kube.resource import (
-    ANNOTATION_DEFAULT_CONTAINER,
-    GROUP,
-    SIDECAR,
-    Json,
-    application_container,
-    containers_of,
-)
+from leaderlease.controller.kube.pods import application_container, containers_of
+from leaderlease.controller.kube.resource import ANNOTATION_DEFAULT_CONTAINER, GROUP, SIDECAR, Json
 from leaderlease.manifest.workloads import value_at
 
 

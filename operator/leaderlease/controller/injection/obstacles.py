@@ -16,7 +16,8 @@ import msgspec
 
 from leaderlease.controller.kube import conditions
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, SEAL_REFUSALS, SealReason
-from leaderlease.controller.kube.resource import Json, controllers_of, is_gone, lease_spec
+from leaderlease.controller.kube.resource import Json, controllers_of
+from leaderlease.controller.kube.specs import is_gone, lease_spec
 from leaderlease.controller.seals.steps import why_refused, why_too_short
 from leaderlease.controller.seals.values import LeaseRecord, View
 from leaderlease.controller.seals.views import view_of

@@ -9,7 +9,8 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.controller.injection.istio import original_probe, rewritten_probes
-from leaderlease.controller.kube.resource import Json, application_container, containers_of
+from leaderlease.controller.kube.pods import application_container, containers_of
+from leaderlease.controller.kube.resource import Json
 from leaderlease.manifest.workloads import value_at
 from leaderlease.parsing.hosts import PORT_MAX
 

@@ -16,14 +16,8 @@ from typing import Final
 
 from leaderlease.controller.injection.istio import REDIRECTORS
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
-from leaderlease.controller.kube.resource import (
-    GROUP,
-    MESH_PROXIES,
-    SIDECAR,
-    Json,
-    application_container,
-    containers_of,
-)
+from leaderlease.controller.kube.pods import MESH_PROXIES, application_container, containers_of
+from leaderlease.controller.kube.resource import GROUP, SIDECAR, Json
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT, VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.errors import ConfigError
 

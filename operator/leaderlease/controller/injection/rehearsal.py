@@ -8,7 +8,8 @@ check in its error message. If the webhook is not called, the dry run succeeds a
 from typing import Final
 
 from leaderlease.controller.kube.apiserver import EVICTION, TOO_MANY, Api, ApiError
-from leaderlease.controller.kube.resource import GROUP, POD, Json, Pod
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import GROUP, POD, Json
 from leaderlease.manifest.workloads import value_at
 
 ANNOTATION_REHEARSAL: Final = f"{GROUP}/rehearsal"

@@ -19,7 +19,9 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.kube.resource import GROUP, Json, Requirement, Selector, containers_of
+from leaderlease.controller.kube.pods import containers_of
+from leaderlease.controller.kube.resource import GROUP, Json
+from leaderlease.controller.kube.specs import Requirement, Selector
 from leaderlease.errors import ConfigError
 from leaderlease.manifest.workloads import value_at
 

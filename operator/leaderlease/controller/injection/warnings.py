@@ -15,7 +15,8 @@ from leaderlease.controller.actions import Action, Post
 from leaderlease.controller.injection.parameters import PREFIX
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import DIRECT, LABEL_INJECT, POD, Pod
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import DIRECT, LABEL_INJECT, POD
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 
 GRACE_S: Final = 5.0

@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import (
     CHILDREN,
     LABEL_LEASE,
@@ -25,11 +26,8 @@ from leaderlease.controller.kube.resource import (
     SERVICE,
     Json,
     Kind,
-    LeaseSpec,
-    Pod,
-    lease_spec,
-    pod_of,
 )
+from leaderlease.controller.kube.specs import LeaseSpec, lease_spec
 from leaderlease.diagnosis.similar import MISSING_MAX, similar_words
 
 WATCHED: Final = (LEADER_LEASE, LEADER_QUORUM, POD, *CHILDREN)

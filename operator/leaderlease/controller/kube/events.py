@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from leaderlease.controller.kube.resource import API_VERSION, MANAGER, Json, Pod
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import API_VERSION, MANAGER, Json
 
 NOTE_CHARS_MAX: Final = 1024
 """Maximum length of an Event's note."""

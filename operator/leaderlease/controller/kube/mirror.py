@@ -31,8 +31,8 @@ def mirrored_by(lease: Json) -> str:
     return f"{metadata['namespace']}/{name}" if name and not is_election(lease) else ""
 
 
-def unmarking_patch(lease: Json) -> Json:
-    """Return the merge patch for ``metadata`` that removes the marks of a mirror, or an empty dict if it has none."""
+def disowning_patch(lease: Json) -> Json:
+    """Return the merge patch that removes a mirror's own ``metadata``, or an empty dict if the Lease has none."""
     metadata = lease["metadata"]
     labels = metadata.get("labels") or {}
     owners = metadata.get("ownerReferences") or []

@@ -9,8 +9,10 @@ from typing import Final
 
 from leaderlease.controller.kube.conditions import SEALED, Condition, find
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.kube.resource import Json, LeaseSpec, Pod, lease_names
-from leaderlease.controller.seals.pods import served_lease
+from leaderlease.controller.kube.pods import Pod, lease_names
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.kube.specs import LeaseSpec
+from leaderlease.controller.seals.views import served_lease
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Explanation, Term

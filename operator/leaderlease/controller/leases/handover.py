@@ -31,7 +31,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from leaderlease.controller.kube.resource import Json, Pod, is_admitted
+from leaderlease.controller.kube.pods import Pod, is_admitted
+from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.errors import LeaseRefused, NotHolder
 from leaderlease.log_fields import about

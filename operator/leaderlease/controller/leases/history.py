@@ -9,10 +9,11 @@ import hashlib
 from collections.abc import Iterator
 from typing import Final
 
+from leaderlease.controller.connections.quorum_view import TERMS_MAX, LeaseHistory, Term
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import Json, Pod
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.kube.timestamps import timestamp
-from leaderlease.controller.link.quorum_view import TERMS_MAX, LeaseHistory, Term
 from leaderlease.paxos.membership import ERA_BITS
 
 GRANT_CHARS: Final = 16

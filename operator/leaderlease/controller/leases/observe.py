@@ -15,9 +15,12 @@ from typing import Final
 import msgspec
 
 from leaderlease.controller.attempts import NO_ANSWER, READ, REFUSED, Failure, Target
+from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.cache import Cache, Entry, Key
 from leaderlease.controller.kube.mirror import is_election
+from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import (
     ENDPOINT_SLICE,
     LABEL_LEASE,
@@ -29,16 +32,11 @@ from leaderlease.controller.kube.resource import (
     SERVICE,
     Json,
     Kind,
-    LeaseSpec,
-    Pod,
     controllers_of,
-    declaration,
-    pod_of,
 )
+from leaderlease.controller.kube.specs import LeaseSpec, declaration
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.leases.observed import Child, Foreign, Observed, slice_name
-from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory
 from leaderlease.controller.seals.values import is_unsealing
 from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.paxos.lease import Holder
@@ -53,13 +51,13 @@ class Observer:
     """Collects the state of one LeaderLease and its related objects.
 
     Args:
-        link: Finds a quorum by its name.
+        watcher: Finds a quorum by its name.
     """
 
-    def __init__(self, api: Api, cache: Cache, link: Callable[[str], QuorumLink | None]) -> None:
+    def __init__(self, api: Api, cache: Cache, watcher: Callable[[str], QuorumWatcher | None]) -> None:
         self._api = api
         self._cache = cache
-        self._link = link
+        self._watcher = watcher
         self._fetched: dict[str, tuple[Pod, float]] = {}
         """Leader pods that are not covered by a watch, with their cache expiry times, keyed by the holder's nonce."""
 
@@ -70,20 +68,20 @@ class Observer:
             ConfigError: The spec contains an invalid duration, which the CRD schema should have rejected.
         """
         namespace, name = key
-        link = self._link(spec.quorum)
+        watcher = self._watcher(spec.quorum)
         pods = self._cache.pods(namespace)
         seen = Observed(
             body=entry.body,
             spec=spec,
             wanted=declaration(spec, pods),
-            declared=(link.declared or {}).get(f"{namespace}/{name}") if link is not None else None,
-            is_declared_known=link is not None and link.declared is not None,
+            declared=(watcher.declared or {}).get(f"{namespace}/{name}") if watcher is not None else None,
+            is_declared_known=watcher is not None and watcher.declared is not None,
             declare_error=declare_error,
-            history=link.history(f"{namespace}/{name}") if link is not None else EMPTY,
-            is_history_known=link is not None and link.is_history_known,
-            quorum=link.settled_view if link is not None else None,
+            history=watcher.history(f"{namespace}/{name}") if watcher is not None else EMPTY,
+            is_history_known=watcher is not None and watcher.is_history_known,
+            quorum=watcher.settled_view if watcher is not None else None,
             now=now_text(),
-            is_in_lock_delay=link is not None and link.is_in_lock_delay(f"{namespace}/{name}"),
+            is_in_lock_delay=watcher is not None and watcher.is_in_lock_delay(f"{namespace}/{name}"),
         )
         if spec.replaces:
             seen = without_migration(seen)
@@ -117,12 +115,12 @@ class Observer:
             or not pod.injected <= existing
             or (selector is not None and selector.matches(pod.labels))
         )
-        link = self._link(seen.spec.quorum)
+        watcher = self._watcher(seen.spec.quorum)
         return msgspec.structs.replace(
             seen,
             related_pods=related,
             lease_names=frozenset(f"{namespace}/{other}" for other in existing) if related else frozenset(),
-            node_endpoints=tuple(link.endpoints) if link is not None else (),
+            node_endpoints=tuple(watcher.endpoints) if watcher is not None else (),
         )
 
     async def _read_children(

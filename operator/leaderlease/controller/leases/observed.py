@@ -3,9 +3,11 @@
 import msgspec
 
 from leaderlease.controller.attempts import Failure
-from leaderlease.controller.kube.resource import Json, Kind, LeaderService, LeaseSpec, Pod
+from leaderlease.controller.connections.quorum_view import LeaseHistory, QuorumView
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import Json, Kind
+from leaderlease.controller.kube.specs import LeaderService, LeaseSpec
 from leaderlease.controller.leases.history import merged
-from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView
 from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.paxos.membership import ERA_BITS

@@ -11,7 +11,7 @@ Rule 5: obsolete fields are removed explicitly, with a null value or a patch. Se
         that another field manager also owns, which is true of every field after a restore from backup.
 Rule 6: each write of a child is conditional on the version that was observed, or on the child's absence. Otherwise
         rule 4 would fail whenever the cache is stale, because the operator takes fields from other writers by force.
-Rule 7: a mirror on which a program has begun to elect is the program's. The operator only removes its own marks, so
+Rule 7: a mirror on which a program has begun to elect is the program's. The operator only removes its metadata, so
         that the Lease is not deleted with the LeaderLease.
 """
 
@@ -20,7 +20,8 @@ from typing import Final
 
 from leaderlease.controller.actions import Action, Apply, Declare, Delete, Label, Merge, Withdraw, covers
 from leaderlease.controller.attempts import READ
-from leaderlease.controller.kube.mirror import ANNOTATION_TERM, is_election, unmarking_patch
+from leaderlease.controller.kube.mirror import ANNOTATION_TERM, disowning_patch, is_election
+from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import (
     ANNOTATION_HINT,
     API_VERSION,
@@ -38,9 +39,8 @@ from leaderlease.controller.kube.resource import (
     UNKNOWN_ROLE,
     Json,
     Kind,
-    LeaderService,
-    Pod,
 )
+from leaderlease.controller.kube.specs import LeaderService
 from leaderlease.controller.leases.history import latest_term, mirrored_transitions
 from leaderlease.controller.leases.observed import Child, Foreign, Observed, slice_name
 from leaderlease.wire.session import Spec
@@ -84,7 +84,7 @@ def _give_up(kind: Kind, child: Json) -> Action:
     metadata = child["metadata"]
     namespace, name, version = metadata["namespace"], metadata["name"], metadata.get("resourceVersion", "")
     if kind is LEASE and is_election(child):
-        return Merge(kind, namespace, name, {"metadata": {**unmarking_patch(child), "resourceVersion": version}})
+        return Merge(kind, namespace, name, {"metadata": {**disowning_patch(child), "resourceVersion": version}})
     return Delete(kind, namespace=namespace, name=name, uid=metadata["uid"], version=version)
 
 

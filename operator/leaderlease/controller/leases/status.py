@@ -12,6 +12,7 @@ Rule 4: while the API server elects for a LeaderLease with ``replaces``, it is r
 from typing import Final
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
+from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.conditions import (
     FALSE,
     LEADER_ELECTED,
@@ -36,8 +37,7 @@ from leaderlease.controller.leases.failures import failed_condition, failed_even
 from leaderlease.controller.leases.history import events, holder_of, latest_term, transitions
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import vacant_condition
-from leaderlease.controller.link.quorum_view import QuorumView
-from leaderlease.controller.seals.pods import served_lease
+from leaderlease.controller.seals.views import served_lease
 from leaderlease.diagnosis.causes import NOT_DECLARED
 from leaderlease.diagnosis.seal import serving
 

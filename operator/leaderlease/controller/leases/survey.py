@@ -16,7 +16,7 @@ from typing import Final
 import aiohttp
 
 from leaderlease.controller.kube.cache import Key
-from leaderlease.controller.kube.resource import Pod
+from leaderlease.controller.kube.pods import Pod
 from leaderlease.diagnosis.endpoints import SILENCE_MIN_MS
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, obstacle_in, parse_report

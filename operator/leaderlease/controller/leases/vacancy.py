@@ -9,7 +9,7 @@ Rule 2: the state of a sidecar counts only after ``SidecarSurvey`` has asked. Ot
 from msgspec.structs import replace
 
 from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, Condition, find
-from leaderlease.controller.kube.resource import is_admitted
+from leaderlease.controller.kube.pods import is_admitted
 from leaderlease.controller.leases.facts import (
     cause_in,
     condition_message,

@@ -17,15 +17,9 @@ from typing import Final
 from leaderlease.background.blocking_call import BlockingCall
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import (
-    ANNOTATION_CA,
-    DIRECT,
-    INJECTED,
-    LEADER_QUORUM,
-    Pod,
-    certificates_digest,
-)
-from leaderlease.controller.quorums.own_quorum import is_of_another
+from leaderlease.controller.kube.pods import Pod, certificates_digest
+from leaderlease.controller.kube.resource import ANNOTATION_CA, DIRECT, INJECTED, LEADER_QUORUM
+from leaderlease.controller.kube.specs import is_of_another
 from leaderlease.errors import ConfigError
 from leaderlease.net import tls
 from leaderlease.net.tls_reload import PERIOD_S

@@ -17,16 +17,16 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, ChangeMembers, Compact, Evict, Merge, Scale
+from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.quorum_view import QuorumView
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import LEADER_QUORUM, POD, STATEFUL_SET, Json, quorum_spec
+from leaderlease.controller.kube.resource import LEADER_QUORUM, POD, STATEFUL_SET, Json
+from leaderlease.controller.kube.specs import quorum_spec
 from leaderlease.controller.kube.timestamps import now_text
-from leaderlease.controller.link.leadership import Leadership
-from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.quorums.access import access_of
-from leaderlease.controller.quorums.compaction import is_compaction_due
 from leaderlease.controller.quorums.config_maps import own_data
 from leaderlease.controller.quorums.nodes import (
     SUFFIX_PEERS,
@@ -43,7 +43,14 @@ from leaderlease.controller.quorums.rebalance import is_calm
 from leaderlease.controller.quorums.rebalancer import Rebalancer
 from leaderlease.controller.quorums.recoverer import Recoverer
 from leaderlease.controller.quorums.recovery import DISKS_LOST, Plan
-from leaderlease.controller.quorums.resize import KEY_PEERS, Step, node_environment, plan_resize, plan_restore
+from leaderlease.controller.quorums.resize import (
+    KEY_PEERS,
+    ResizeStep,
+    is_compaction_due,
+    node_environment,
+    plan_resize,
+    plan_restore,
+)
 from leaderlease.controller.quorums.steps import Objects, step
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
@@ -64,7 +71,7 @@ class Installation:
         api: The Kubernetes API client.
         apply: Executes a sequence of actions.
         leadership: Determines whether this operator replica may write.
-        link: Returns the connection to the quorum, or None if there is no connection.
+        watcher: Returns the connection to the quorum, or None if there is no connection.
         quorum: The quorum's name.
         name: The StatefulSet's name.
         namespace: The operator's namespace.
@@ -88,7 +95,7 @@ class Installation:
         api: Api,
         apply: Callable[[Sequence[Action]], Awaitable[None]],
         leadership: Leadership,
-        link: Callable[[], QuorumLink | None],
+        watcher: Callable[[], QuorumWatcher | None],
         *,
         quorum: str,
         name: str,
@@ -104,7 +111,7 @@ class Installation:
         self._api = api
         self._apply = apply
         self._leadership = leadership
-        self._link = link
+        self._watcher = watcher
         self._quorum = quorum
         self._name = name
         self._namespace = namespace
@@ -140,11 +147,11 @@ class Installation:
 
         The result is empty unless this operator replica is the leader and has observed the node pods.
         """
-        link = self._link()
-        if self.nodes is None or link is None or not self._leadership.is_held:
+        watcher = self._watcher()
+        if self.nodes is None or watcher is None or not self._leadership.is_held:
             return {}
         text = "Further host failures that the operator's own quorum tolerates in the worst case."
-        return {"leaderlease_host_failures_tolerated": (text, float(failures_tolerated(self.nodes, link.view)))}
+        return {"leaderlease_host_failures_tolerated": (text, float(failures_tolerated(self.nodes, watcher.view)))}
 
     def wake(self) -> None:
         """Trigger an immediate check of the quorum's StatefulSet and pods.
@@ -166,8 +173,8 @@ class Installation:
                 self.restart = Restart()
                 self.progress = ""
                 self._recoverer.plan = None
-                if (link := self._link()) is not None:
-                    link.note_lost(None)
+                if (watcher := self._watcher()) is not None:
+                    watcher.note_lost(None)
             is_busy = self.progress or (self.nodes is not None and (self.nodes.old or not self._leadership.is_held))
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(UPDATE_PERIOD_S if is_busy else PERIOD_S):
@@ -179,40 +186,40 @@ class Installation:
         As needed, the pass restarts the next outdated pod, updates the stored cluster record, resizes or compacts the
         quorum, and moves a node off a host that it shares with another node.
         """
-        link = self._link()
-        view = link.view if link is not None else QuorumView()
+        watcher = self._watcher()
+        view = watcher.view if watcher is not None else QuorumView()
         body = self._cache.get(LEADER_QUORUM, "", self._quorum)
         nodes: NodeSet | None = None
         pods: list[Json] = []
         with step("read the nodes' pods"):
             seen, pods = await self._find()
-            self._show(seen, await self._next_restart(seen, link, view))
+            self._show(seen, await self._next_restart(seen, watcher, view))
             nodes = seen
         if nodes is not None:
             nodes = await self._restart(nodes, view)
-        if link is None or body is None or nodes is None:
+        if watcher is None or body is None or nodes is None:
             return
         with step("keep the record of the cluster"):
-            await self._recover(link, body, nodes)
+            await self._recover(watcher, body, nodes)
         if nodes.is_resizable:
             with step("resize the quorum"):
-                await self._resize(link, body, nodes)
+                await self._resize(watcher, body, nodes)
         if not self._leadership.is_held or not view.is_available or self.progress or self.restart.pod is not None:
             return
         if self._compact_threshold:
             with step("compact the quorum"):
-                await self._compact(link, body, nodes)
-        if nodes.is_rebalanced and is_calm(nodes, link.view, time.time()):
+                await self._compact(watcher, body, nodes)
+        if nodes.is_rebalanced and is_calm(nodes, watcher.view, time.time()):
             with step("move a node to a free host"):
-                await self._rebalance(link, body, nodes, pods)
+                await self._rebalance(watcher, body, nodes, pods)
 
-    async def _recover(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
+    async def _recover(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet) -> None:
         before = self._recoverer.plan
         try:
-            await self._recoverer.check(link, body, nodes)
+            await self._recoverer.check(watcher, body, nodes)
         finally:
             if (plan := self._recoverer.plan) != before and plan is not None:
-                link.note_lost(plan.reason == DISKS_LOST)
+                watcher.note_lost(plan.reason == DISKS_LOST)
                 self._on_change()
 
     def _show(self, nodes: NodeSet | None, restart: Restart) -> None:
@@ -223,12 +230,12 @@ class Installation:
             self.restart = restart
             self._on_change()
 
-    async def _next_restart(self, nodes: NodeSet | None, link: QuorumLink | None, view: QuorumView) -> Restart:
+    async def _next_restart(self, nodes: NodeSet | None, watcher: QuorumWatcher | None, view: QuorumView) -> Restart:
         if nodes is None:
             return Restart()
         restart = next_restart(nodes, view, time.time())
-        if restart.pod is not None and not restart.is_free and link is not None:
-            restart = confirm_restart(restart.pod, nodes, view, await link.statuses(), time.time())
+        if restart.pod is not None and not restart.is_free and watcher is not None:
+            restart = confirm_restart(restart.pod, nodes, view, await watcher.statuses(), time.time())
         if restart.pod is not None and restart.pod.uid == self._evicted_uid:
             why = f"a PodDisruptionBudget or a policy refuses the eviction of {restart.pod.name}"
             return replace(restart, why=why, is_stuck=True)
@@ -251,11 +258,11 @@ class Installation:
         pods = tuple(replace(one, is_terminating=True) if one == pod else one for one in nodes.pods)
         return replace(nodes, pods=pods)
 
-    async def _rebalance(self, link: QuorumLink, body: Json, nodes: NodeSet, pods: Sequence[Json]) -> None:
+    async def _rebalance(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet, pods: Sequence[Json]) -> None:
         move = await self._rebalancer.next_move(nodes, pods, time.time())
         self._show(nodes, self.restart)
         pod = move.pod
-        if pod is None or confirm_restart(pod, nodes, link.view, await link.statuses(), time.time()).pod is None:
+        if pod is None or confirm_restart(pod, nodes, watcher.view, await watcher.statuses(), time.time()).pod is None:
             return
         await self._apply([Evict(self._namespace, pod.name, pod.uid)])
         # The answer does not say whether the disruption budget has allowed the eviction.
@@ -269,8 +276,8 @@ class Installation:
             event(body, reason="NodeMoved", action="Rebalance", note=note, key=f"{pod.uid}.moved", now=now_text())
         )
 
-    async def _compact(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
-        report = await link.quorum.members()
+    async def _compact(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet) -> None:
+        report = await watcher.quorum.members()
         if is_compaction_due(
             threshold=self._compact_threshold,
             report=report,
@@ -285,20 +292,20 @@ class Installation:
                 event(body, reason="QuorumCompacted", action="Compact", note=note, key=key, now=now_text())
             )
 
-    async def _resize(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
+    async def _resize(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet) -> None:
         """Resize the quorum by one step towards ``spec.replicas``.
 
         The peer list is written before the StatefulSet is scaled, because each new pod must appear in that list.
         """
         found = await self._objects.config_map(SUFFIX_PEERS)
         recorded = len(split_list(own_data(found).get(KEY_PEERS, "")))
-        if self._leadership.is_held and link.view.is_available:
-            report = await link.quorum.members()
+        if self._leadership.is_held and watcher.view.is_available:
+            report = await watcher.quorum.members()
             move = plan_resize(
-                wanted=quorum_spec(body).replicas, nodes=nodes, report=report, open_epoch=link.view.epoch
+                wanted=quorum_spec(body).replicas, nodes=nodes, report=report, open_epoch=watcher.view.epoch
             )
         else:
-            move = plan_restore(nodes, max(recorded, self._recoverer.pods_wanted), link.view)
+            move = plan_restore(nodes, max(recorded, self._recoverer.pods_wanted), watcher.view)
         if move.pods is not None:
             known = recorded
             with step("write the list of peers"):
@@ -312,7 +319,7 @@ class Installation:
                         await self._objects.post(_scale_undone(body, nodes, recorded))
         await self._change_members(move)
 
-    async def _change_members(self, move: Step) -> None:
+    async def _change_members(self, move: ResizeStep) -> None:
         if not move.add and not move.remove:
             self._report(move.progress)
             return

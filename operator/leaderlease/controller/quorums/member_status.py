@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.resource import Json
-from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.controller.quorums.resize import pods_needed
 

@@ -20,8 +20,8 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.resource import GROUP, Json
-from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.quorums.pod_trouble import CONTAINER, STARTED_S, seconds, trouble_of
 from leaderlease.wire.session import NodeStatus
 

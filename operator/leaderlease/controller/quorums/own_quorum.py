@@ -4,8 +4,6 @@ The operator applies this object because a manifest that installs a CRD cannot a
 
 Rule 1: the LeaderQuorum is applied only if it is missing or differs from the desired state.
 Rule 2: the LeaderQuorum is owned by the operator's ClusterRole, so that it is deleted on uninstall.
-Rule 3: a LeaderQuorum labelled with another operator's namespace is ignored, along with its leases, so that two
-        installations do not interfere with each other.
 Rule 4: ``spec.replicas`` is applied only when the configured value changes, so that ``kubectl scale`` is not undone.
 Rule 5: a LeaderQuorum that lacks its owner reference, for example after a restore from backup, is adopted.
 Rule 6: a missing LeaderQuorum is created even without a majority, so that its status can report why the nodes do not
@@ -26,8 +24,6 @@ from leaderlease.parsing.files import read_text
 CLUSTER_ROLE: Final = Kind(
     name="ClusterRole", group="rbac.authorization.k8s.io", version="v1", plural="clusterroles", is_namespaced=False
 )
-LABEL_OPERATOR: Final = "leaderlease.dev/operator"
-"""LeaderQuorum label: the namespace of the operator that manages it."""
 ANNOTATION_REPLICAS: Final = "leaderlease.dev/installed-replicas"
 """LeaderQuorum annotation: the replica count that the installation last requested."""
 BYTES_MAX: Final = 64 << 10
@@ -56,12 +52,6 @@ def read_own_quorum(path: Path) -> Json:
         )
     body: Json = found
     return body
-
-
-def is_of_another(quorum: Json | None, namespace: str) -> bool:
-    """Return whether an operator in another namespace manages this LeaderQuorum (rule 3)."""
-    labels = (quorum or {}).get("metadata", {}).get("labels") or {}
-    return bool(labels.get(LABEL_OPERATOR, namespace) != namespace)
 
 
 def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Action]:

@@ -12,10 +12,11 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
+from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.conditions import FALSE, TRUE, UNKNOWN, Condition, find, is_same_status, merge
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import LEADER_QUORUM, Json, QuorumSpec
-from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.kube.resource import LEADER_QUORUM, Json
+from leaderlease.controller.kube.specs import QuorumSpec
 from leaderlease.controller.quorums.member_status import member_entries, member_events
 from leaderlease.controller.quorums.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
 from leaderlease.controller.quorums.pod_trouble import NOT_WRITABLE

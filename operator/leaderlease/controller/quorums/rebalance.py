@@ -15,14 +15,14 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.quorums.nodes import NodePod, NodeSet
 
 PAUSES_S: Final = (30.0, 120.0, 480.0)
 """The delay after each attempt to move a node. The operator gives up after one attempt per entry."""
 
 
-class Attempts(msgspec.Struct, frozen=True):
+class MoveAttempts(msgspec.Struct, frozen=True):
     """The history of pod moves that failed to spread the quorum's nodes more evenly across hosts.
 
     Attributes:
@@ -48,7 +48,7 @@ class Move(msgspec.Struct, frozen=True):
 
     note: str
     pod: NodePod | None = None
-    attempts: Attempts = Attempts()
+    attempts: MoveAttempts = MoveAttempts()
 
 
 def shared_pairs(nodes: NodeSet) -> int:
@@ -71,12 +71,12 @@ def is_calm(nodes: NodeSet, view: QuorumView, now_s: float) -> bool:
     )
 
 
-def still_failed(attempts: Attempts, nodes: NodeSet) -> Attempts:
+def still_failed(attempts: MoveAttempts, nodes: NodeSet) -> MoveAttempts:
     """Return ``attempts``, with its failure count reset if the last move spread the nodes more evenly (rule 3)."""
-    return Attempts(at_s=attempts.at_s) if shared_pairs(nodes) < attempts.pairs else attempts
+    return MoveAttempts(at_s=attempts.at_s) if shared_pairs(nodes) < attempts.pairs else attempts
 
 
-def plan_move(nodes: NodeSet, reach: Mapping[str, frozenset[str]], attempts: Attempts, now_s: float) -> Move:
+def plan_move(nodes: NodeSet, reach: Mapping[str, frozenset[str]], attempts: MoveAttempts, now_s: float) -> Move:
     """Return the next rebalancing step for a stable quorum whose nodes share a host.
 
     Args:
@@ -100,5 +100,5 @@ def plan_move(nodes: NodeSet, reach: Mapping[str, frozenset[str]], attempts: Att
     note = "the operator moves one of them to a free host"
     if now_s < attempts.at_s + PAUSES_S[max(0, count - 1)]:
         return Move(note)
-    after = Attempts(count=count + 1, at_s=now_s, pairs=shared_pairs(nodes), hosts=attempts.hosts | hosts)
+    after = MoveAttempts(count=count + 1, at_s=now_s, pairs=shared_pairs(nodes), hosts=attempts.hosts | hosts)
     return Move(note, movable[count % len(movable)], after)

@@ -8,7 +8,7 @@ from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.resource import Json, Kind
 from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.controller.quorums.placement import claims_of, hosts_for
-from leaderlease.controller.quorums.rebalance import Attempts, Move, plan_move, shared_pairs, still_failed
+from leaderlease.controller.quorums.rebalance import Move, MoveAttempts, plan_move, shared_pairs, still_failed
 
 HOST: Final = Kind(name="Node", group="", version="v1", plural="nodes", is_namespaced=False)
 CLAIM: Final = Kind(name="PersistentVolumeClaim", group="", version="v1", plural="persistentvolumeclaims")
@@ -28,7 +28,7 @@ class Rebalancer:
     def __init__(self, api: Api) -> None:
         self._api = api
         self._next_list_s = -math.inf
-        self.attempts = Attempts()
+        self.attempts = MoveAttempts()
         self.note = ""
 
     async def next_move(self, nodes: NodeSet, pods: Sequence[Json], now_s: float) -> Move:

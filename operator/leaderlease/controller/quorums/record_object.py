@@ -14,8 +14,14 @@ from typing import Final
 import msgspec
 
 from leaderlease.controller.actions import Action, Apply, Merge
-from leaderlease.controller.kube.resource import ANNOTATION_HINT, API_VERSION, GROUP, LEADER_QUORUM, Json
-from leaderlease.controller.quorums.own_quorum import LABEL_OPERATOR
+from leaderlease.controller.kube.resource import (
+    ANNOTATION_HINT,
+    API_VERSION,
+    GROUP,
+    LABEL_OPERATOR,
+    LEADER_QUORUM,
+    Json,
+)
 from leaderlease.controller.quorums.record import Record
 from leaderlease.errors import LeaderLeaseError
 

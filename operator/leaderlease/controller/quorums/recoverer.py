@@ -13,12 +13,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Evict
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import LEADER_QUORUM, Json, quorum_spec
+from leaderlease.controller.kube.resource import LEADER_QUORUM, Json
+from leaderlease.controller.kube.specs import quorum_spec
 from leaderlease.controller.kube.timestamps import now_text
-from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.quorums.config_maps import own_data
 from leaderlease.controller.quorums.nodes import SUFFIX_CLUSTERS, SUFFIX_PEERS, NodeSet
 from leaderlease.controller.quorums.rebalancer import HOST
@@ -63,7 +64,7 @@ class Recoverer:
         self.plan: Plan | None = None
         self.pods_wanted = 0
 
-    async def check(self, link: QuorumLink, body: Json, nodes: NodeSet) -> None:
+    async def check(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet) -> None:
         """Plan the next recovery step, store the updated cluster record, and execute the plan.
 
         Args:
@@ -73,7 +74,7 @@ class Recoverer:
             LeaderLeaseError: A read or write failed. The steps that depend on it were skipped.
         """
         clusters = await self._objects.config_map(SUFFIX_CLUSTERS)
-        site = await self._site(link, body, nodes, own_data(clusters))
+        site = await self._site(watcher, body, nodes, own_data(clusters))
         if not site.origin:
             return
         plan = await self._settle(site, body)
@@ -87,10 +88,10 @@ class Recoverer:
                     [Evict(namespace=self._objects.namespace, name=pod.name, uid=pod.uid, is_free=True)]
                 )
         if plan.permit is not None:
-            await link.standings(_addresses(nodes), plan.permit)
-        if plan.confirms == link.view.era and link.view.is_available and link.view.locks_wait:
+            await watcher.standings(_addresses(nodes), plan.permit)
+        if plan.confirms == watcher.view.era and watcher.view.is_available and watcher.view.locks_wait:
             with step("confirm that the holders of permanent locks have stopped"):
-                await link.quorum.confirm_locks(plan.era)
+                await watcher.quorum.confirm_locks(plan.era)
                 note = f"permanent locks from before era {plan.era} have ended, and the quorum grants them again"
                 await self._objects.post(
                     event(
@@ -131,9 +132,9 @@ class Recoverer:
         self.plan = plan
         self.pods_wanted = pods_needed(self._objects.name, (one.name for one in record.members if is_earlier))
 
-    async def _site(self, link: QuorumLink, body: Json, nodes: NodeSet, data: dict[str, str]) -> Site:
+    async def _site(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet, data: dict[str, str]) -> Site:
         pods = [pod for pod in nodes.pods if not pod.is_terminating]
-        answers = await link.standings(_addresses(nodes))
+        answers = await watcher.standings(_addresses(nodes))
         origin = (
             quorum_spec(self._objects.own_quorum).cluster_uid
             or quorum_spec(body).cluster_uid
@@ -141,7 +142,7 @@ class Recoverer:
             or next((one.origin for one in answers.values()), "")
         ).lower()
         answers = {name: one for name, one in answers.items() if _is_of(origin, one)}
-        peers = {} if link.view.is_available else own_data(await self._objects.config_map(SUFFIX_PEERS))
+        peers = {} if watcher.view.is_available else own_data(await self._objects.config_map(SUFFIX_PEERS))
         metadata = body["metadata"]
         annotations = metadata.get("annotations") or {}
         quorums = (self._cache.get(LEADER_QUORUM, *key) for key in self._cache.keys(LEADER_QUORUM))
@@ -163,7 +164,7 @@ class Recoverer:
             give_up=annotations.get(ANNOTATION_GIVE_UP, ""),
             locks_ended=annotations.get(ANNOTATION_LOCKS_ENDED, ""),
             refused=self._refused,
-            longest_grant_ms=max(self._longest_ms(), link.view.longest_grant_ms),
+            longest_grant_ms=max(self._longest_ms(), watcher.view.longest_grant_ms),
             data=data,
             shown_cluster=(body.get("status") or {}).get("clusterUID", ""),
             founders=tuple(one.partition("=")[0] for one in split_list(peers.get(KEY_PEERS, "")) if nodes.is_resizable),

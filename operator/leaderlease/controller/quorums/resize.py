@@ -1,4 +1,4 @@
-"""Pure functions that plan the next step in resizing a quorum to the desired number of members.
+"""Plans the next step in resizing a quorum, and decides when to compact it. Performs no I/O.
 
 Rule 1: every member has a pod. The StatefulSet grows before members are added, and shrinks after they are removed.
 Rule 2: members are added or removed two at a time. A change cannot be undone, so all remaining members must be
@@ -12,8 +12,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.controller.link.endpoints import pod_names
-from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.connections.quorum_view import QuorumView, pod_names
 from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.node.config import PORT_CLIENT, PORT_PEER
 from leaderlease.paxos.membership import MEMBERS_MAX
@@ -23,9 +22,11 @@ STEP_MEMBERS: Final = 2
 """The number of members added or removed in each step. Steps of two keep the member count odd."""
 KEY_PEERS: Final = "LEADERLEASE_PEERS"
 KEY_ENDPOINTS: Final = "LEADERLEASE_ENDPOINTS"
+COMPACTION_PAUSE_S: Final = 600.0
+"""Minimum interval between compaction attempts, each of which briefly pauses the quorum."""
 
 
-class Step(msgspec.Struct, frozen=True):
+class ResizeStep(msgspec.Struct, frozen=True):
     """The next step in resizing a quorum.
 
     Attributes:
@@ -47,7 +48,7 @@ def pods_needed(stateful_set: str, members: Iterable[str]) -> int:
     return max((names.index(name) + 1 for name in members if name in names), default=0)
 
 
-def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -> Step:
+def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -> ResizeStep:
     """Return the next resize step for a quorum that has a majority.
 
     Args:
@@ -58,10 +59,10 @@ def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -
     """
     if report.epoch != open_epoch:
         # Either the report is old, or the new members may still copy from the removed ones.
-        return Step(progress=f"waiting for epoch {max(report.epoch, open_epoch)}")
+        return ResizeStep(progress=f"waiting for epoch {max(report.epoch, open_epoch)}")
     members = {one.name: one for one in report.nodes if one.role == "Member"}
     if foreign := sorted(members.keys() - set(pod_names(nodes.name, MEMBERS_MAX))):
-        return Step(
+        return ResizeStep(
             progress=f"cannot resize: some members are not pods of StatefulSet {nodes.name}: {', '.join(foreign)}"
         )
     names = pod_names(nodes.name, wanted)
@@ -69,29 +70,29 @@ def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -
     missing = [name for name in names if name not in members][:STEP_MEMBERS]
     leaving = [] if missing else sorted(members.keys() - set(names))[-STEP_MEMBERS:]
     if not missing and not leaving:
-        return Step(wanted)
+        return ResizeStep(wanted)
     pods = max(wanted, needed)
     # An update waits until all pods are ready, and learners never are. So it takes precedence over a resize only while
     # there are no learners.
     if nodes.old and (nodes.replicas <= needed or not missing):
-        return Step(needed, progress="waiting until all nodes are updated")
+        return ResizeStep(needed, progress="waiting until all nodes are updated")
     stopping = {pod.name for pod in nodes.pods if pod.is_terminating}
     up = [one for one in report.nodes if one.is_reachable and one.name not in stopping]
     learners = {one.name: one for one in up if one.role == "Learner"}
     absent = [name for name in sorted(members) if name not in leaving and members[name] not in up]
     absent += [name for name in missing if name not in learners]
     if absent:
-        return Step(pods, progress=f"waiting for {', '.join(absent)}")
+        return ResizeStep(pods, progress=f"waiting for {', '.join(absent)}")
     if missing:
-        return Step(pods, add=_uuids(learners, missing), progress=f"adding {', '.join(missing)}")
-    return Step(pods, remove=_uuids(members, leaving), progress=f"removing {', '.join(leaving)}")
+        return ResizeStep(pods, add=_uuids(learners, missing), progress=f"adding {', '.join(missing)}")
+    return ResizeStep(pods, remove=_uuids(members, leaving), progress=f"removing {', '.join(leaving)}")
 
 
 def _uuids(nodes: dict[str, MemberInfo], names: list[str]) -> tuple[str, ...]:
     return tuple(nodes[name].uuid for name in names)
 
 
-def plan_restore(nodes: NodeSet, recorded: int, view: QuorumView) -> Step:
+def plan_restore(nodes: NodeSet, recorded: int, view: QuorumView) -> ResizeStep:
     """Return the step that restores the missing pods of a quorum that has no majority (rule 4).
 
     Args:
@@ -100,7 +101,7 @@ def plan_restore(nodes: NodeSet, recorded: int, view: QuorumView) -> Step:
         view: The quorum state reported by the remaining nodes.
     """
     pods = max(recorded, pods_needed(nodes.name, (one.name for one in view.members if view.is_known)))
-    return Step(pods if pods > nodes.replicas else None)
+    return ResizeStep(pods if pods > nodes.replicas else None)
 
 
 def node_environment(nodes: NodeSet, count: int) -> dict[str, str]:
@@ -110,3 +111,20 @@ def node_environment(nodes: NodeSet, count: int) -> dict[str, str]:
         KEY_PEERS: ",".join(f"{name}={name}.{nodes.domain}:{PORT_PEER}" for name in names),
         KEY_ENDPOINTS: ",".join(f"{name}.{nodes.domain}:{PORT_CLIENT}" for name in names),
     }
+
+
+def is_compaction_due(threshold: int, report: Members, nodes: NodeSet, since_last_s: float) -> bool:
+    """Return whether the quorum should be compacted now.
+
+    Compaction requires that enough leases are vacant, all members are reachable, and no rollout or membership change is
+    in progress.
+
+    Args:
+        threshold: The number of vacant leases that triggers compaction. If 0, compaction is disabled.
+        report: The current membership report from a node.
+        nodes: The state of the nodes' StatefulSet.
+        since_last_s: The time in seconds since the last compaction attempt.
+    """
+    is_healthy = all(one.role == "Member" and one.is_reachable for one in report.nodes)
+    is_updated = all(pod.revision == nodes.revision and not pod.is_terminating for pod in nodes.pods)
+    return 0 < threshold <= report.vacant and is_healthy and is_updated and since_last_s >= COMPACTION_PAUSE_S

@@ -3,7 +3,7 @@
 from typing import Final
 
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_SEALED_BY, LABEL_SEALED
-from leaderlease.controller.kube.mirror import mirrored_by, unmarking_patch
+from leaderlease.controller.kube.mirror import disowning_patch, mirrored_by
 from leaderlease.controller.kube.resource import LEASE, Json
 from leaderlease.controller.seals.values import DURATION_UNKNOWN_S, LeaseRecord
 
@@ -40,20 +40,20 @@ def sealed_lease(replaces: str, owner: str, token: str, holder: str = "") -> Jso
         holder: For the dry run that the policy must deny.
     """
     namespace, _, name = replaces.partition("/")
-    marks = {"labels": {LABEL_SEALED: token}, "annotations": {ANNOTATION_SEALED_BY: owner}}
+    seal = {"labels": {LABEL_SEALED: token}, "annotations": {ANNOTATION_SEALED_BY: owner}}
     times = {"leaseDurationSeconds": 1, "acquireTime": LONG_AGO, "renewTime": LONG_AGO}
     return {
         "apiVersion": LEASE.api_version,
         "kind": LEASE.name,
-        "metadata": {"namespace": namespace, "name": name, **marks},
+        "metadata": {"namespace": namespace, "name": name, **seal},
         "spec": {"holderIdentity": holder, **times, "leaseTransitions": 0},
     }
 
 
 def sealing_patch(found: Json, sealed: Json) -> Json:
     """Return the merge patch that turns ``found`` into ``sealed``, and keeps its other labels and annotations."""
-    unmarked = unmarking_patch(found)
-    metadata = {key: unmarked.get(key, {}) | sealed["metadata"][key] for key in ("labels", "annotations")}
+    disowned = disowning_patch(found)
+    metadata = {key: disowned.get(key, {}) | sealed["metadata"][key] for key in ("labels", "annotations")}
     transitions = (found.get("spec") or {}).get("leaseTransitions") or 0
     # The deletion of an owner would delete the seal.
     return {

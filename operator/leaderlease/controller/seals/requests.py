@@ -6,13 +6,13 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import CONFLICT, MERGE, Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL, LABEL_SEALED
-from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE, POD, Json, pod_of
-from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.kube.pods import pod_of
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE, POD, Json
 from leaderlease.controller.seals import lease_object
-from leaderlease.controller.seals.pods import endpoints_of
 from leaderlease.controller.seals.values import (
     Answer,
     CheckPolicy,
@@ -32,6 +32,7 @@ from leaderlease.controller.seals.values import (
     View,
     Win,
 )
+from leaderlease.controller.seals.views import endpoints_of
 from leaderlease.conventions.endpoint import UNSEALER
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 
@@ -49,7 +50,7 @@ class Requests:
     Args:
         uid: The UID of the LeaderLease.
         pod_selector: Selects the pods that the operator watches.
-        link: Returns the connection to the quorum of the LeaderLease.
+        watcher: Returns the connection to the quorum of the LeaderLease.
         view: Returns the current view, or None if the operator must stop.
     """
 
@@ -60,14 +61,14 @@ class Requests:
         *,
         uid: str,
         pod_selector: str,
-        link: Callable[[], QuorumLink],
+        watcher: Callable[[], QuorumWatcher],
         view: Callable[[], View | None],
     ) -> None:
         self._api = api
         self._cache = cache
         self._uid = uid
         self._pod_selector = pod_selector
-        self._link = link
+        self._watcher = watcher
         self._view = view
         self._lease: Json | None = None
         """The Lease, as it was last read or written."""
@@ -89,9 +90,9 @@ class Requests:
             case ReadLease():
                 return self._note(await self._api.get(LEASE, namespace, name))
             case ReadDeclaration():
-                return Declared(*await self._link().read_declaration(view.name))
+                return Declared(*await self._watcher().read_declaration(view.name))
             case Declare(spec, after):
-                generation = await self._link().replace_declaration(view.name, spec, after.generation, after.origin)
+                generation = await self._watcher().replace_declaration(view.name, spec, after.generation, after.origin)
                 return Declared(spec, generation, after.origin)
             case Seal(lease):
                 return await self._seal(lease, view)
@@ -191,7 +192,7 @@ class Requests:
 
     async def _win(self, view: View) -> bool:
         until_s = time.monotonic() + WIN_MAX_S
-        while not await self._link().win_and_release(view.name, UNSEALER):
+        while not await self._watcher().win_and_release(view.name, UNSEALER):
             await asyncio.sleep(WIN_PAUSE_S)
             now = self._view()
             if now is None or now.endpoints is not view.endpoints or time.monotonic() >= until_s:

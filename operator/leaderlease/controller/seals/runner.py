@@ -14,25 +14,17 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from leaderlease.backoff import doubled
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache, Key
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import Json, LeaseSpec, is_gone
+from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.kube.settings import Settings
+from leaderlease.controller.kube.specs import LeaseSpec, is_gone
 from leaderlease.controller.kube.timestamps import now_text
-from leaderlease.controller.link.quorum_link import QuorumLink
 from leaderlease.controller.seals.requests import Requests
 from leaderlease.controller.seals.steps import RECHECK_S, START, State, Step, advance
-from leaderlease.controller.seals.values import (
-    Answer,
-    Declare,
-    Declared,
-    Failed,
-    ReadDeclaration,
-    Rest,
-    Verdict,
-    View,
-)
+from leaderlease.controller.seals.values import Answer, Declare, Declared, Failed, ReadDeclaration, Rest, Verdict, View
 from leaderlease.controller.seals.views import view_of
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
@@ -77,7 +69,7 @@ class Seals:
     """Starts and wakes the task of each LeaderLease with ``replaces``.
 
     Args:
-        link: Finds a quorum by its name.
+        watcher: Finds a quorum by its name.
         may_write: Returns whether this replica is active, and has listed a namespace.
         on_change: Called with a LeaderLease whose status may have to change.
         post: Creates an Event about a LeaderLease.
@@ -89,7 +81,7 @@ class Seals:
         cache: Cache,
         settings: Settings,
         *,
-        link: Callable[[str], QuorumLink | None],
+        watcher: Callable[[str], QuorumWatcher | None],
         may_write: Callable[[str], bool],
         on_change: Callable[[Key], None],
         post: Callable[[Key, Json], Awaitable[None]],
@@ -97,7 +89,7 @@ class Seals:
         self._api = api
         self._cache = cache
         self._settings = settings
-        self._link = link
+        self._watcher = watcher
         self._may_write = may_write
         self._on_change = on_change
         self._post = post
@@ -134,9 +126,9 @@ class Seals:
 
     def _is_redeclared(self, quorum: str, view: View, migration: Migration) -> bool:
         """Return whether another writer, or a new era, has changed the declaration since the last round."""
-        link = self._link(quorum)
-        is_known = link is not None and link.declared is not None and not migration.declare_error
-        return is_known and link is not None and (link.declared or {}).get(view.name) != migration.declared
+        watcher = self._watcher(quorum)
+        is_known = watcher is not None and watcher.declared is not None and not migration.declare_error
+        return is_known and watcher is not None and (watcher.declared or {}).get(view.name) != migration.declared
 
     def _view(self, key: Key, uid: str) -> View | None:
         namespace, _ = key
@@ -148,8 +140,8 @@ class Seals:
         return view_of(entry.body, entry.spec, pods=self._cache.pods(namespace), allowed=self._settings.allow_replace)
 
     async def _run(self, key: Key, quorum: str, migration: Migration) -> None:
-        def link() -> QuorumLink:
-            if (found := self._link(quorum)) is None:
+        def watcher() -> QuorumWatcher:
+            if (found := self._watcher(quorum)) is None:
                 raise LeaderLeaseError(f"there is no LeaderQuorum {quorum!r}")
             return found
 
@@ -158,7 +150,7 @@ class Seals:
             self._cache,
             uid=migration.uid,
             pod_selector=self._settings.pod_selector,
-            link=link,
+            watcher=watcher,
             view=lambda: self._view(key, migration.uid),
         )
         try:

@@ -1,11 +1,17 @@
-"""Converts a LeaderLease to the view of the steps. Performs no I/O."""
+"""Converts a LeaderLease to the view of the steps. Performs no I/O.
 
-from collections.abc import Container, Sequence
+A terminating or completed pod does not count as a pod with the endpoint. It needs no new term, and Out waits for the
+term that it holds. So a pod on a lost host cannot delay a rollback. A pending or crash-looping pod keeps a seal in
+place, but is no reason to end a working election.
+"""
+
+from collections.abc import Container, Iterable, Sequence
 
 from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL
-from leaderlease.controller.kube.resource import Json, LeaseSpec, Pod, declaration
-from leaderlease.controller.seals.pods import endpoints_of
-from leaderlease.controller.seals.values import View
+from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.kube.specs import LeaseSpec, declaration
+from leaderlease.controller.seals.values import Endpoints, View
 
 
 def view_of(body: Json, spec: LeaseSpec, *, pods: Sequence[Pod], allowed: Container[tuple[str, str]]) -> View:
@@ -26,3 +32,24 @@ def view_of(body: Json, spec: LeaseSpec, *, pods: Sequence[Pod], allowed: Contai
         is_deleted="deletionTimestamp" in metadata,
         has_finalizer=FINALIZER_UNSEAL in (metadata.get("finalizers") or ()),
     )
+
+
+def endpoints_of(pods: Iterable[Pod], lease: str, replaces: str) -> Endpoints:
+    """Return the state of the endpoints that serve the Lease ``replaces`` for the LeaderLease named ``lease``."""
+    serving = [pod for pod in pods if not (pod.is_terminating or pod.is_over) and _serves(pod, lease, replaces)]
+    if not serving:
+        return Endpoints.NONE
+    is_running = any(not (pod.is_pending or pod.has_exited or pod.container.not_running) for pod in serving)
+    return Endpoints.RUNNING if is_running else Endpoints.NOT_RUNNING
+
+
+def served_lease(pod: Pod) -> str:
+    """Return the ``NAMESPACE/NAME`` of the Lease that a pod's endpoint serves, or an empty string without one."""
+    namespace, _, name = pod.container.serves.rpartition("/")
+    if not namespace or "$" in namespace:  # the endpoint defaults to the pod's namespace; a variable usually holds it
+        namespace = pod.namespace
+    return f"{namespace}/{name}" if name else ""
+
+
+def _serves(pod: Pod, lease: str, replaces: str) -> bool:
+    return served_lease(pod) == replaces and lease in (pod.container.leases or pod.injected)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from leaderlease.controller.kube.resource import ANNOTATION_DEFAULT_CONTAINER, application_container
+from leaderlease.controller.kube.pods import application_container
+from leaderlease.controller.kube.resource import ANNOTATION_DEFAULT_CONTAINER
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,8 @@ from leaderlease.controller.injection.eviction_plan import is_missed
 from leaderlease.controller.injection.inject import PATH_IDENTITY, inject, stand_by
 from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import LEADER_LEASE, POD, pod_of, sidecar_state
+from leaderlease.controller.kube.pods import pod_of, sidecar_state
+from leaderlease.controller.kube.resource import LEADER_LEASE, POD
 from leaderlease.controller.pki.ca_bundle import plan_ca_bundle
 from leaderlease.errors import ConfigError
 from support.pods import CA, INJECTION, Pod, make

@@ -4,7 +4,8 @@ import pytest
 
 from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.injection.warnings import plan_pod
-from leaderlease.controller.kube.resource import Json, pod_of, sidecar_state
+from leaderlease.controller.kube.pods import pod_of, sidecar_state
+from leaderlease.controller.kube.resource import Json
 from support.observations import NOW
 from support.pods import INJECTION, make, sidecar
 

@@ -11,7 +11,7 @@ from leaderlease.controller.injection.inject import inject, stand_by
 from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.injection.sizing import Policies
 from leaderlease.controller.injection.warnings import plan_pod
-from leaderlease.controller.kube.resource import containers_of, pod_of
+from leaderlease.controller.kube.pods import containers_of, pod_of
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
 from leaderlease.errors import ConfigError
 from support.pods import INJECTION, Pod, make, sidecar, variables

@@ -19,7 +19,7 @@ from leaderlease.controller.injection.eviction_plan import (
     workload_of,
 )
 from leaderlease.controller.injection.inject import inject
-from leaderlease.controller.kube.resource import Pod
+from leaderlease.controller.kube.pods import Pod
 from support.observations import pod
 from support.pods import INJECTION, make
 

@@ -6,7 +6,7 @@ import pytest
 
 from leaderlease.controller.injection.inject import Injection, inject, patch, stand_by
 from leaderlease.controller.injection.parameters import check_defaults, read_parameters
-from leaderlease.controller.kube.resource import sidecar_state
+from leaderlease.controller.kube.pods import sidecar_state
 from leaderlease.conventions.sidecar import PORT_API
 from support.pods import CA, INJECTION, Pod, flags, make, sidecar, variables
 

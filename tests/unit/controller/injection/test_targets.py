@@ -31,15 +31,15 @@ def manager() -> Manager:
         put(cache, LEADER_QUORUM, quorum, labels={"leaderlease.dev/operator": namespace})
         put(cache, LEADER_LEASE, f"of-{quorum}", "shop", quorum=quorum)
     settings = SimpleNamespace(namespace="first", watch_namespaces=(), lease_quorum="default")
-    links = {"default": SimpleNamespace(member_endpoints=("a:7400",))}
-    return cast(Manager, SimpleNamespace(is_synced=True, cache=cache, settings=settings, links=links))
+    watchers = {"default": SimpleNamespace(member_endpoints=("a:7400",))}
+    return cast(Manager, SimpleNamespace(is_synced=True, cache=cache, settings=settings, watchers=watchers))
 
 
 def find(manager: Manager, label: str, **annotations: str) -> Any:
     """Look up the quorum for a pod with this label and these annotations."""
     told = {f"leaderlease.dev/{key.replace('_', '-')}": value for key, value in annotations.items()}
     pod = {"metadata": {"labels": {"leaderlease.dev/inject": label}, "annotations": told}}
-    return targets(manager.settings, manager.cache, manager.links, lambda: manager.is_synced)(
+    return targets(manager.settings, manager.cache, manager.watchers, lambda: manager.is_synced)(
         "shop", read_parameters(pod)
     )
 
@@ -57,7 +57,7 @@ def test_pod_in_the_operators_namespace_may_ask_for_any_lease_but_the_operators(
     assert find(manager, "operator").endpoints
     manager.settings.namespace = "shop"
     put(manager.cache, LEADER_QUORUM, "own", labels={"leaderlease.dev/operator": "shop"})
-    manager.links["own"] = manager.links["default"]
+    manager.watchers["own"] = manager.watchers["default"]
     assert find(manager, "web", quorum="own").endpoints
     with pytest.raises(ConfigError, match="shop/operator elects the operator"):
         find(manager, "web.operator", quorum="own")

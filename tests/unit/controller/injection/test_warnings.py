@@ -6,7 +6,7 @@ import pytest
 
 from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.injection.warnings import plan_pod
-from leaderlease.controller.kube.resource import pod_of
+from leaderlease.controller.kube.pods import pod_of
 from support.pods import INJECTION, Pod, make
 
 NOW = "2030-01-01T00:00:10.000Z"

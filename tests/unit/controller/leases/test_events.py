@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Post
-from leaderlease.controller.link.quorum_view import Term
+from leaderlease.controller.connections.quorum_view import Term
 from support.observations import AT_MS, LATER, done, ended, held, holder, observed, of, plan, pod, reasons
 
 

@@ -5,7 +5,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from leaderlease.controller.kube.resource import Pod, pod_of
+from leaderlease.controller.connections.quorum_view import LeaseHistory, Term
+from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.leases.handover import (
     ASK_AGAIN_S,
     HUNG_S,
@@ -19,7 +20,6 @@ from leaderlease.controller.leases.handover import (
     decide,
     successor,
 )
-from leaderlease.controller.link.quorum_view import LeaseHistory, Term
 from leaderlease.errors import LeaderLeaseError, LeaseRefused, NotHolder
 from leaderlease.paxos.lease import Holder
 from support.observations import AT_MS, HEALTHY, held, observed, pod

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, Term
 from leaderlease.controller.kube.resource import LEASE
 from leaderlease.controller.leases.history import INT32_MAX
 from leaderlease.controller.leases.observed import Observed
-from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory, Term
 from support.observations import AT_MS, HEALTHY, done, held, holder, observed, of, plan, status
 
 FIRST = (1 << 40) + 1

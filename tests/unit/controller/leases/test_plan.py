@@ -6,18 +6,9 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Apply, Declare, Delete, Label, Merge, PatchStatus, Post, Withdraw, covers
-from leaderlease.controller.kube.resource import (
-    ANNOTATION_HINT,
-    ENDPOINT_SLICE,
-    HINT,
-    LEASE,
-    POD,
-    SERVICE,
-    Pod,
-    declaration,
-    lease_spec,
-    pod_of,
-)
+from leaderlease.controller.kube.pods import Pod, pod_of
+from leaderlease.controller.kube.resource import ANNOTATION_HINT, ENDPOINT_SLICE, HINT, LEASE, POD, SERVICE
+from leaderlease.controller.kube.specs import declaration, lease_spec
 from leaderlease.controller.leases.observed import Foreign, Observed
 from leaderlease.controller.leases.plan import plan_gone, plan_writes
 from leaderlease.wire.session import Spec

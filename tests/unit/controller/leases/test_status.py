@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from leaderlease.controller.attempts import Failure, Target
+from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
 from leaderlease.controller.kube.resource import LEASE
 from leaderlease.controller.leases.observed import Observed
-from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory, QuorumView, Term
 from support.observations import (
     AT_MS,
     HEALTHY,

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.kube.resource import Pod, pod_of
+from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
 from leaderlease.controller.leases import survey
 from leaderlease.controller.leases.facts import cause_in, terms_of
 from leaderlease.controller.leases.observed import Observed
-from leaderlease.controller.link.quorum_view import QuorumView
 from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, SidecarReport

@@ -9,7 +9,8 @@ import trustme
 
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
-from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD, Pod, certificates_digest, pod_of
+from leaderlease.controller.kube.pods import Pod, certificates_digest, pod_of
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD
 from leaderlease.controller.pki.ca_bundle import CaBundle, plan_ca_bundle, read_ca_bundle
 
 SPEC = {"initContainers": [{"name": "leaderlease"}]}

@@ -7,8 +7,8 @@ import trustme
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import PatchStatus
-from leaderlease.controller.kube.resource import quorum_spec
-from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.connections.quorum_view import QuorumView
+from leaderlease.controller.kube.specs import quorum_spec
 from leaderlease.controller.quorums.access import access_of
 from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.controller.quorums.quorum_plan import plan_quorum

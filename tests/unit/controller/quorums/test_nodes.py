@@ -7,9 +7,10 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import PatchStatus, Post
+from leaderlease.controller.connections.quorum_view import Member, QuorumView
 from leaderlease.controller.kube.conditions import find
-from leaderlease.controller.kube.resource import Json, quorum_spec
-from leaderlease.controller.link.quorum_view import Member, QuorumView
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.kube.specs import quorum_spec
 from leaderlease.controller.quorums.nodes import (
     NodePod,
     NodeSet,

@@ -7,14 +7,9 @@ from pathlib import Path
 import pytest
 
 from leaderlease.controller.actions import Apply
-from leaderlease.controller.kube.resource import Json
-from leaderlease.controller.quorums.own_quorum import (
-    ANNOTATION_REPLICAS,
-    LABEL_OPERATOR,
-    is_of_another,
-    plan_own_quorum,
-    read_own_quorum,
-)
+from leaderlease.controller.kube.resource import LABEL_OPERATOR, Json
+from leaderlease.controller.kube.specs import is_of_another
+from leaderlease.controller.quorums.own_quorum import ANNOTATION_REPLICAS, plan_own_quorum, read_own_quorum
 from leaderlease.errors import ConfigError
 from support.refusals import raises
 

@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.controller.connections.quorum_view import Learner, QuorumView
 from leaderlease.controller.kube.resource import Json
-from leaderlease.controller.link.quorum_view import Learner, QuorumView
 from leaderlease.controller.quorums.nodes import NodePod, NodeSet
 from leaderlease.controller.quorums.placement import hosts_for
-from leaderlease.controller.quorums.rebalance import Attempts, is_calm, plan_move, still_failed
+from leaderlease.controller.quorums.rebalance import MoveAttempts, is_calm, plan_move, still_failed
 
 NOW_S = 1_000.0
 HEALTHY = QuorumView(is_known=True, healthy=3, total=3, is_available=True)
@@ -46,7 +46,7 @@ def anywhere(hosts: str) -> dict[str, frozenset[str]]:
 def test_node_is_moved_only_if_it_improves_spread_across_hosts(
     placed: str, reach: dict[str, frozenset[str]], expected: str
 ) -> None:
-    pod = plan_move(on(placed), reach, Attempts(), NOW_S).pod
+    pod = plan_move(on(placed), reach, MoveAttempts(), NOW_S).pod
     assert (pod.name if pod else "") == expected
 
 
@@ -69,7 +69,7 @@ def test_rebalancing_waits_until_quorum_is_healthy_and_stable(nodes: NodeSet, vi
 
 
 def test_rebalancing_stops_after_several_ineffective_moves() -> None:
-    attempts, moves = Attempts(), []
+    attempts, moves = MoveAttempts(), []
     for now_s in range(0, 10_000, 10):
         move = plan_move(on("aab"), anywhere("abc"), still_failed(attempts, on("aab")), now_s)
         if move.pod is not None:

@@ -6,11 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Apply, Merge, PatchStatus, Post
+from leaderlease.controller.connections.quorum_view import Learner, Member, QuorumView, pod_endpoints
 from leaderlease.controller.kube.conditions import find
-from leaderlease.controller.kube.resource import Json, QuorumSpec
-from leaderlease.controller.link.endpoints import pod_endpoints
-from leaderlease.controller.link.quorum_view import Learner, Member, QuorumView
-from leaderlease.controller.quorums.own_quorum import is_of_another
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.kube.specs import QuorumSpec, is_of_another
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.controller.quorums.record import Record, Verdict
 from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, plan_store, predecessor_among, read_record

@@ -6,14 +6,19 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import PatchStatus, Post
+from leaderlease.controller.connections.quorum_view import Learner, QuorumView, member_endpoints, pod_names
 from leaderlease.controller.kube.conditions import find
-from leaderlease.controller.kube.resource import Json, QuorumSpec
-from leaderlease.controller.link.endpoints import member_endpoints, pod_names
-from leaderlease.controller.link.quorum_view import Learner, QuorumView
-from leaderlease.controller.quorums.compaction import PAUSE_S, is_compaction_due
+from leaderlease.controller.kube.resource import Json
+from leaderlease.controller.kube.specs import QuorumSpec
 from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
-from leaderlease.controller.quorums.resize import Step, plan_resize, plan_restore
+from leaderlease.controller.quorums.resize import (
+    COMPACTION_PAUSE_S,
+    ResizeStep,
+    is_compaction_due,
+    plan_resize,
+    plan_restore,
+)
 from leaderlease.wire.session.members import MemberInfo, Members
 from support.observations import LATER, NOW
 from unit.controller.quorums.test_nodes import node, view
@@ -75,20 +80,24 @@ def test_pods_are_not_removed_until_the_new_membership_is_in_effect(open_epoch: 
 
 def test_statefulset_is_never_scaled_down_without_a_majority() -> None:
     """The operator scales up to the size that it last set, or to the size that a surviving node reports."""
-    assert plan_restore(pods(0), 3, QuorumView()) == Step(3)
-    assert plan_restore(pods(1), 1, view("node-1", "node-2")) == Step(3)
-    assert plan_restore(pods(5), 3, QuorumView()) == Step()
-    assert plan_restore(pods(3), 3, replace(view(names=FIVE), is_known=False)) == Step()
+    assert plan_restore(pods(0), 3, QuorumView()) == ResizeStep(3)
+    assert plan_restore(pods(1), 1, view("node-1", "node-2")) == ResizeStep(3)
+    assert plan_restore(pods(5), 3, QuorumView()) == ResizeStep()
+    assert plan_restore(pods(3), 3, replace(view(names=FIVE), is_known=False)) == ResizeStep()
 
 
 def test_compaction_is_due_at_threshold_only_if_quorum_is_stable() -> None:
     """An unreachable member, a learner, an update or a recent compaction postpones compaction."""
     full = replace(report("012"), vacant=10)
-    assert [is_compaction_due(threshold, full, pods(3), PAUSE_S) for threshold in (0, 10, 11)] == [False, True, False]
+    assert [is_compaction_due(threshold, full, pods(3), COMPACTION_PAUSE_S) for threshold in (0, 10, 11)] == [
+        False,
+        True,
+        False,
+    ]
     for busy in (report("012", down="2"), report("012", "3")):
-        assert not is_compaction_due(10, replace(busy, vacant=10), pods(3), PAUSE_S)
-    assert not is_compaction_due(10, full, pods(3, "old"), PAUSE_S)
-    assert not is_compaction_due(10, full, pods(3), PAUSE_S - 1)
+        assert not is_compaction_due(10, replace(busy, vacant=10), pods(3), COMPACTION_PAUSE_S)
+    assert not is_compaction_due(10, full, pods(3, "old"), COMPACTION_PAUSE_S)
+    assert not is_compaction_due(10, full, pods(3), COMPACTION_PAUSE_S - 1)
 
 
 def test_endpoints_are_derived_from_current_members() -> None:

@@ -6,17 +6,18 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Declare
+from leaderlease.controller.connections.quorum_view import LeaseHistory, Term
 from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL, LABEL_SEALED, SealReason
-from leaderlease.controller.kube.resource import LABEL_LEASE, LEASE, Json, is_gone
+from leaderlease.controller.kube.resource import LABEL_LEASE, LEASE, Json
 from leaderlease.controller.kube.sidecar_container import SidecarContainer
+from leaderlease.controller.kube.specs import is_gone
 from leaderlease.controller.leases.handover import Known, decide
 from leaderlease.controller.leases.observe import without_migration
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.controller.leases.plan import plan_writes
-from leaderlease.controller.link.quorum_view import LeaseHistory, Term
 from leaderlease.controller.seals.lease_object import record_of, sealed_lease, sealing_patch
-from leaderlease.controller.seals.pods import endpoints_of
 from leaderlease.controller.seals.values import DURATION_UNKNOWN_S, Endpoints, Verdict, unsealing_spec
+from leaderlease.controller.seals.views import endpoints_of
 from leaderlease.conventions.endpoint import UNSEALER
 from support.observations import AT_MS, condition, done, ended, held, holder, observed, of, pod, reasons, status
 

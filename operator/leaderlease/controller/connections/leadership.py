@@ -19,9 +19,9 @@ from collections.abc import Callable
 from typing import Final
 
 from leaderlease.client.lease import Lease
-from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.link.quorum_view import QuorumView
-from leaderlease.controller.link.reporter import Reporter
+from leaderlease.controller.connections.quorum_view import QuorumView
+from leaderlease.controller.connections.reporter import Reporter
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
@@ -47,7 +47,7 @@ class Leadership:
     """Competes for the lease that determines which operator replica is active.
 
     Args:
-        link: Returns the connection to the quorum that grants the lease, or None if there is no connection yet.
+        watcher: Returns the connection to the quorum that grants the lease, or None if there is no connection yet.
         name: The lease name, as ``namespace/name``.
         identity: This replica's identity.
         on_change: Called on the event loop when this replica gains or loses leadership, or becomes able to write
@@ -57,14 +57,14 @@ class Leadership:
 
     def __init__(
         self,
-        link: Callable[[], QuorumLink | None],
+        watcher: Callable[[], QuorumWatcher | None],
         name: str,
         identity: str,
         on_change: Callable[[], None],
         reporter: Reporter,
     ) -> None:
         self.name = name
-        self._link = link
+        self._watcher = watcher
         self._identity = identity
         self._on_change = on_change
         self._lease: Lease | None = None
@@ -93,17 +93,17 @@ class Leadership:
 
         Only the leader, or the replica chosen to report a quorum outage, may update them (rule 2).
         """
-        link = self._link()
+        watcher = self._watcher()
         if self.is_held:
-            return link is not None and link.settled_view.is_available and link.is_history_known
+            return watcher is not None and watcher.settled_view.is_available and watcher.is_history_known
         return bool(self._is_blind()) and self._reporter.is_chosen
 
     def _is_blind(self) -> bool | None:
         """Return whether this replica is unable to reach a majority, or None if it has not tried to connect yet."""
-        link = self._link()
-        if link is None or link.view == QuorumView():
+        watcher = self._watcher()
+        if watcher is None or watcher.view == QuorumView():
             return None
-        return not (self.is_held or link.view.is_available)
+        return not (self.is_held or watcher.view.is_available)
 
     async def run(self) -> None:
         """Compete for the operator's lease until cancelled, then release the lease if it is held."""
@@ -124,22 +124,22 @@ class Leadership:
     async def _campaign(self) -> None:
         try:
             while True:
-                link = self._link()
-                if link is None:
+                watcher = self._watcher()
+                if watcher is None:
                     await asyncio.sleep(RETRY_S)
                     continue
-                # The link is replaced when the endpoints change, and the old one never connects again.
+                # The watcher is replaced when the endpoints change, and the old one never connects again.
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(RETRY_S):
-                        await link.connected.wait()
-                if link.client is None:
+                        await watcher.connected.wait()
+                if watcher.client is None:
                     continue
-                await self._check_declaration(link)
+                await self._check_declaration(watcher)
                 try:
-                    await self._hold_lease(link)
+                    await self._hold_lease(watcher)
                 except LeaseRefused:
                     # The declaration was withdrawn, or could not be read.
-                    await self._declare_lease(link)
+                    await self._declare_lease(watcher)
                 except LeaderLeaseError as error:
                     logger.info("%s: %s", self.name, error, extra=about(self.name))
                 await asyncio.sleep(RETRY_S)
@@ -160,30 +160,30 @@ class Leadership:
     async def _keep_declared(self) -> None:
         while True:
             await asyncio.sleep(DECLARED_EVERY_S)
-            link = self._link()
-            if not self.is_held and link is not None and link.view.is_available and link.view.era:
-                await self._check_declaration(link)
+            watcher = self._watcher()
+            if not self.is_held and watcher is not None and watcher.view.is_available and watcher.view.era:
+                await self._check_declaration(watcher)
 
-    async def _check_declaration(self, link: QuorumLink) -> None:
+    async def _check_declaration(self, watcher: QuorumWatcher) -> None:
         """Declare the operator's lease if it is missing or too short (rules 4 and 5)."""
-        if link.client is None:
+        if watcher.client is None:
             return
         try:
-            spec = (await link.client.declaration(self.name)).spec
+            spec = (await watcher.client.declaration(self.name)).spec
         except LeaderLeaseError as error:
             logger.debug("%s: could not read the declaration: %s", self.name, error, extra=about(self.name))
             return
         if spec is None or (spec.source == SOURCE and (spec.duration_ms or 0) < LEASE_DURATION_MS):
-            await self._declare_lease(link)
+            await self._declare_lease(watcher)
 
-    async def _declare_lease(self, link: QuorumLink) -> None:
+    async def _declare_lease(self, watcher: QuorumWatcher) -> None:
         try:
-            await link.declare(self.name, Spec(LEASE_DURATION_MS, source=SOURCE))
+            await watcher.declare(self.name, Spec(LEASE_DURATION_MS, source=SOURCE))
         except LeaderLeaseError as error:
             logger.warning("%s: could not declare the lease: %s", self.name, error, extra=about(self.name))
 
-    async def _hold_lease(self, link: QuorumLink) -> None:
-        client = link.client
+    async def _hold_lease(self, watcher: QuorumWatcher) -> None:
+        client = watcher.client
         if client is None:
             return
         lease = await client.acquire(self.name, self._identity)

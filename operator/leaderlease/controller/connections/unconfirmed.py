@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.backoff import doubled
-from leaderlease.controller.link.quorum_view import LeaseHistory, apply_info, apply_transition, end_term
+from leaderlease.controller.connections.quorum_view import LeaseHistory, apply_info, apply_transition, end_term
 from leaderlease.wire.session import LeaseInfo, Transition
 
 AGAIN_MIN_S: Final = 0.05
@@ -24,7 +24,7 @@ RENEWED_AFTER: Final = 2
 """A lease still held after this many lease durations must have been renewed, even during a rolling node restart."""
 
 
-class Doubt(msgspec.Struct, frozen=True):
+class UnconfirmedChange(msgspec.Struct, frozen=True):
     """A suspected lease state change that a majority read has not confirmed yet.
 
     Attributes:
@@ -37,47 +37,47 @@ class Doubt(msgspec.Struct, frozen=True):
     renewed_s: float | None = None
 
 
-def with_expiry(history: LeaseHistory, doubt: Doubt) -> LeaseHistory:
+def with_expiry(history: LeaseHistory, change: UnconfirmedChange) -> LeaseHistory:
     """Return the lease history with its latest term marked as expired, if a node has reported that expiry.
 
     The caller must already have confirmed that the term is over (rule 1).
     """
-    is_expired = doubt.end is not None and doubt.end.kind == "expired" and doubt.end.term == history.term
-    return apply_transition(history, doubt.end) if doubt.end is not None and is_expired else history
+    is_expired = change.end is not None and change.end.kind == "expired" and change.end.term == history.term
+    return apply_transition(history, change.end) if change.end is not None and is_expired else history
 
 
 def resolve(
-    history: LeaseHistory, doubt: Doubt, info: LeaseInfo | None, now_s: float
-) -> tuple[LeaseHistory, Doubt | None]:
+    history: LeaseHistory, change: UnconfirmedChange, info: LeaseInfo | None, now_s: float
+) -> tuple[LeaseHistory, UnconfirmedChange | None]:
     """Update a lease's history with the result of a majority read.
 
     Args:
         history: The lease's known history.
-        doubt: The suspected change that prompted the read.
+        change: The suspected change that prompted the read.
         info: The result of the read, or None if the majority has no record of the lease.
         now_s: The current monotonic time.
 
     Returns:
-        The new history, and either an updated ``Doubt`` if another read is needed or None.
+        The new history, and either an updated ``UnconfirmedChange`` if another read is needed or None.
     """
     if info is None:
-        return end_term(with_expiry(history, doubt)), None
+        return end_term(with_expiry(history, change)), None
     if info.state == "in transition":
-        return history, doubt
+        return history, change
     if info.holder is None or info.term > history.term:
-        history = with_expiry(history, doubt)
+        history = with_expiry(history, change)
     after = apply_info(history, info)
     if info.holder is None or info.duration_ms is None or info.term < history.term:
         return after, None
     has_ended = history.term == info.term and history.holder is None
-    if not has_ended and (doubt.end is None or doubt.end.term != info.term):
+    if not has_ended and (change.end is None or change.end.term != info.term):
         return after, None
-    renewed_s = doubt.renewed_s
+    renewed_s = change.renewed_s
     if renewed_s is None:
         renewed_s = now_s + RENEWED_AFTER * max(info.duration_ms, info.remaining_ms or 0) / 1000
     if now_s >= renewed_s:
         return after, None
-    return history if has_ended else after, Doubt(doubt.end, renewed_s)
+    return history if has_ended else after, UnconfirmedChange(change.end, renewed_s)
 
 
 def again_in_s(info: LeaseInfo | None, attempts: int) -> float:

@@ -4,7 +4,14 @@ import itertools
 
 import pytest
 
-from leaderlease.controller.link.reporter import OBJECTION_S, PAUSE_FIRST_S, PAUSE_MAX_S, Role, Standing, decide
+from leaderlease.controller.connections.reporter import (
+    OBJECTION_S,
+    PAUSE_FIRST_S,
+    PAUSE_MAX_S,
+    ReporterState,
+    Role,
+    decide,
+)
 
 STEP_S = 0.25
 
@@ -13,7 +20,7 @@ class Replicas:
     """Simulated operator replicas that coordinate through one annotation."""
 
     def __init__(self, names: str) -> None:
-        self.standings = dict.fromkeys(names, Standing())
+        self.states = dict.fromkeys(names, ReporterState())
         self.annotation = ""
         self.now_s = 0.0
         self.writes = 0
@@ -26,13 +33,13 @@ class Replicas:
         reporters = set()
         for _ in range(int(seconds / STEP_S)):
             self.now_s += STEP_S
-            for name, standing in self.standings.items():
-                self.standings[name], wanted = decide(
-                    standing, self.annotation, name=name, is_blind=name in blind, now_s=self.now_s
+            for name, state in self.states.items():
+                self.states[name], wanted = decide(
+                    state, self.annotation, name=name, is_blind=name in blind, now_s=self.now_s
                 )
                 self.writes += wanted != self.annotation
                 self.annotation = wanted
-            reporters |= {name for name, one in self.standings.items() if one.role is Role.REPORTER}
+            reporters |= {name for name, one in self.states.items() if one.role is Role.REPORTER}
         return reporters
 
 
@@ -63,7 +70,7 @@ def test_exactly_one_replica_reports_an_outage_promptly(order: str) -> None:
 def test_another_replica_takes_over_when_the_replica_reporting_an_outage_dies(order: str) -> None:
     replicas = Replicas(order)
     (first,) = replicas.run(100, "abc")
-    del replicas.standings[first]
+    del replicas.states[first]
     second = replicas.run(PAUSE_MAX_S + 2 * OBJECTION_S, "abc")
     assert len(second) == 1
     assert replicas.run(600, "abc") == second
@@ -89,8 +96,8 @@ def test_reporter_annotation_is_removed_after_outage() -> None:
 
 
 def test_replica_stops_reporting_outage_if_it_was_replaced_while_paused() -> None:
-    standing, wanted = decide(Standing(role=Role.REPORTER), "b reports", name="a", is_blind=True, now_s=0)
-    assert (standing.role, wanted) == (Role.SILENT, "b reports")
+    state, wanted = decide(ReporterState(role=Role.REPORTER), "b reports", name="a", is_blind=True, now_s=0)
+    assert (state.role, wanted) == (Role.SILENT, "b reports")
 
 
 @pytest.mark.parametrize("left", ["dead claims", "dead reports", "nonsense"])

@@ -1,4 +1,4 @@
-"""How the operator's link detects that a real quorum has lost its majority or all its disks."""
+"""How the operator's watcher detects that a real quorum has lost its majority or all its disks."""
 
 import asyncio
 import shutil
@@ -8,27 +8,27 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.local.quorum import LocalQuorum
 from support.observations import HEALTHY
 
 
 class Watched:
-    """A quorum link with a helper that waits for changes to its view."""
+    """A quorum watcher with a helper that waits for changes to its view."""
 
     def __init__(self, nodes: LocalQuorum) -> None:
         self._news = asyncio.Event()
         self.told = 0
-        self.link = QuorumLink("default", nodes.endpoints, {"timeout": 2.0}, lambda name: None, self._on_view)
+        self.watcher = QuorumWatcher("default", nodes.endpoints, {"timeout": 2.0}, lambda name: None, self._on_view)
 
     def _on_view(self, name: str) -> None:
         self.told += 1
         self._news.set()
 
-    async def until(self, is_seen: Callable[[QuorumLink], bool]) -> None:
-        """Wait until the link satisfies the predicate."""
+    async def until(self, is_seen: Callable[[QuorumWatcher], bool]) -> None:
+        """Wait until the watcher satisfies the predicate."""
         async with asyncio.timeout(60):
-            while not is_seen(self.link):
+            while not is_seen(self.watcher):
                 self._news.clear()
                 await self._news.wait()
 
@@ -39,34 +39,34 @@ async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
     options = ("--known-clusters", str(tmp_path / "known"))
     with LocalQuorum(tmp_path / "data", options=options) as nodes:
         seen = Watched(nodes)
-        seen.link.start()
+        seen.watcher.start()
         try:
-            await seen.until(lambda link: link.settled_view.is_available)
-            assert not seen.link.view.is_lost
+            await seen.until(lambda watcher: watcher.settled_view.is_available)
+            assert not seen.watcher.view.is_lost
             for node in nodes.nodes:
                 nodes.kill(node)
                 shutil.rmtree(node.data)
-            await seen.until(lambda link: not link.settled_view.is_known)
-            assert not seen.link.view.is_lost, "unreachable nodes do not imply lost disks"
+            await seen.until(lambda watcher: not watcher.settled_view.is_known)
+            assert not seen.watcher.view.is_lost, "unreachable nodes do not imply lost disks"
             nodes.launch()
-            await seen.until(lambda link: link.settled_view.is_lost)
-            assert not seen.link.settled_view.is_available
+            await seen.until(lambda watcher: watcher.settled_view.is_lost)
+            assert not seen.watcher.settled_view.is_available
         finally:
-            await seen.link.stop()
+            await seen.watcher.stop()
 
 
 def test_operator_is_notified_of_availability_changes_but_not_of_new_ballots() -> None:
     """Every election increases the highest ballot. That increase must not cause all objects to be reconciled."""
     told: list[str] = []
-    link = QuorumLink("default", ["127.0.0.1:1"], {}, lambda name: None, told.append)
+    watcher = QuorumWatcher("default", ["127.0.0.1:1"], {}, lambda name: None, told.append)
     for changes, news in (
         ({"is_available": True}, 1),
         ({"ballot_highest": 7}, 0),
         ({"is_available": False}, 1),
         ({"ballot_highest": 8}, 0),
     ):
-        link._update_view(
-            msgspec.structs.replace(HEALTHY, **{"is_available": link.view.is_available, **changes}), is_settled=True
+        watcher._update_view(
+            msgspec.structs.replace(HEALTHY, **{"is_available": watcher.view.is_available, **changes}), is_settled=True
         )
         assert len(told) == news, changes
         told.clear()

@@ -1,4 +1,4 @@
-"""The operator's link to a quorum of real nodes."""
+"""The operator's watcher to a quorum of real nodes."""
 
 import asyncio
 from collections.abc import Iterator
@@ -7,8 +7,8 @@ import pytest
 
 import leaderlease
 from leaderlease.blocking import connect
-from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.connections.quorum_view import QuorumView
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Transition
 from support.durations import LONG_LEASE
@@ -23,49 +23,49 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
 
 @pytest.mark.parametrize("kind", ["state", "resync"])
 async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQuorum, kind: str) -> None:
-    """A newly started node reports no holder, so the link checks with a majority before reporting a lost leader."""
+    """A newly started node reports no holder, so the watcher checks with a majority before reporting a lost leader."""
     name = f"shop/{kind}"
     changed: asyncio.Queue[str] = asyncio.Queue()
-    link = QuorumLink("default", quorum.endpoints, {}, changed.put_nowait, changed.put_nowait)
-    link.start()
+    watcher = QuorumWatcher("default", quorum.endpoints, {}, changed.put_nowait, changed.put_nowait)
+    watcher.start()
     try:
-        await link.connected.wait()
+        await watcher.connected.wait()
         async with leaderlease.connect(quorum.endpoints) as client:
             async with client.lead(name, "a", duration=LONG_LEASE) as lease:
-                while link.history(name).holder is None:
+                while watcher.history(name).holder is None:
                     await changed.get()
-                assert link.client is not None
-                link._histories.take(link.client, Transition(1, name, kind, lease.term, None, 1))
-                await until_async(lambda: link._histories._doubts[name].renewed_s)
-                latest = link.history(name).terms[0]
-                assert (latest.term, latest.holder, latest.reason) == (lease.term, link.history(name).holder, "")
+                assert watcher.client is not None
+                watcher._histories.take(watcher.client, Transition(1, name, kind, lease.term, None, 1))
+                await until_async(lambda: watcher._histories._unconfirmed[name].renewed_s)
+                latest = watcher.history(name).terms[0]
+                assert (latest.term, latest.holder, latest.reason) == (lease.term, watcher.history(name).holder, "")
                 assert latest.holder is not None
-            while link.history(name).holder is not None:
+            while watcher.history(name).holder is not None:
                 await changed.get()
-            assert link.history(name).terms[0].reason == "Released"
+            assert watcher.history(name).terms[0].reason == "Released"
     finally:
-        await link.stop()
+        await watcher.stop()
 
 
 async def test_unready_pods_are_reported_to_nodes(quorum: LocalQuorum) -> None:
     """The responsible operator replica sends the set of unready pods whenever the set changes."""
-    link = QuorumLink("default", quorum.endpoints, {}, lambda name: None, lambda name: None)
+    watcher = QuorumWatcher("default", quorum.endpoints, {}, lambda name: None, lambda name: None)
     told: list[set[str] | None] = [None]
-    link.unready = lambda: told[-1]
-    link.start()
+    watcher.unready = lambda: told[-1]
+    watcher.start()
 
     def look() -> None:
         with connect(quorum.endpoints) as client:
             until("the node knows", lambda: client.status().unready == len(told[-1] or ()))
 
     try:
-        await link.connected.wait()
+        await watcher.connected.wait()
         for pods in (None, {"a"}, {"a", "b"}, set[str]()):
             told.append(pods)
-            link.readiness_changed()
+            watcher.readiness_changed()
             await asyncio.to_thread(look)
     finally:
-        await link.stop()
+        await watcher.stop()
 
 
 async def test_pod_addresses_are_sent_to_nodes_even_when_quorum_is_available(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -78,8 +78,8 @@ async def test_pod_addresses_are_sent_to_nodes_even_when_quorum_is_available(mon
     async def ask_standing(endpoint: str, *, hosts: dict[str, str], **options: object) -> None:
         told.append(hosts)
 
-    monkeypatch.setattr("leaderlease.controller.link.quorum_link.ask_standing", ask_standing)
-    link = QuorumLink("default", ["node-0.node:7400"], {}, lambda name: None, lambda name: None, "node")
-    link.view = QuorumView(is_known=True, is_available=True)
-    await link.standings({"node-0": "10.0.0.1", "node-1": "10.0.0.2", "node-2": ""})
+    monkeypatch.setattr("leaderlease.controller.connections.watcher.ask_standing", ask_standing)
+    watcher = QuorumWatcher("default", ["node-0.node:7400"], {}, lambda name: None, lambda name: None, "node")
+    watcher.view = QuorumView(is_known=True, is_available=True)
+    await watcher.standings({"node-0": "10.0.0.1", "node-1": "10.0.0.2", "node-2": ""})
     assert told == [{"node-0": "10.0.0.1", "node-1": "10.0.0.2"}] * 3

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import leaderlease
-from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.relay import Relay
@@ -27,22 +27,22 @@ def nodes(tmp_path: Path) -> Iterator[LocalQuorum]:
 
 
 @contextlib.asynccontextmanager
-async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumLink, list[str]]]:
-    """Yield a ``QuorumLink`` and the list of holder names that it has reported. An empty name means no holder."""
+async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumWatcher, list[str]]]:
+    """Yield a ``QuorumWatcher`` and the list of holder names that it has reported. An empty name means no holder."""
     named = [""]
 
     def on_lease(name: str) -> None:
-        holder = link.history(NAME).holder
+        holder = watcher.history(NAME).holder
         if named[-1] != (holder.name if holder else ""):
             named.append(holder.name if holder else "")
 
-    link = QuorumLink("default", endpoints, {"timeout": 2.0}, on_lease, lambda name: None)
-    link.start()
+    watcher = QuorumWatcher("default", endpoints, {"timeout": 2.0}, on_lease, lambda name: None)
+    watcher.start()
     try:
-        await until_async(lambda: link.is_history_known)
-        yield link, named
+        await until_async(lambda: watcher.is_history_known)
+        yield watcher, named
     finally:
-        await link.stop()
+        await watcher.stop()
 
 
 @contextlib.asynccontextmanager
@@ -64,11 +64,11 @@ async def until_vacant(nodes: LocalQuorum) -> None:
 
 
 async def test_lock_delay_is_noticed_although_no_transition_marks_its_start(nodes: LocalQuorum) -> None:
-    async with following(nodes.endpoints) as (link, named):
+    async with following(nodes.endpoints) as (watcher, named):
         async with doomed(nodes, lock_delay="1m"):
             await until_async(lambda: named[-1] == "a")
-        await until_async(lambda: link.is_in_lock_delay(NAME))
-        assert link.history(NAME).holder.name == "a"
+        await until_async(lambda: watcher.is_in_lock_delay(NAME))
+        assert watcher.history(NAME).holder.name == "a"
 
 
 @pytest.mark.slow
@@ -78,7 +78,7 @@ async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_differe
     When those timers expire, the watched node sends no event.
     """
     first, *others = nodes.nodes
-    async with following([first.endpoint]) as (link, named):
+    async with following([first.endpoint]) as (watcher, named):
         async with doomed(nodes):
             await until_async(lambda: named[-1] == "a")
         for node in others:
@@ -86,24 +86,24 @@ async def test_expiry_is_recorded_once_even_if_nodes_expire_the_lease_at_differe
             nodes.start_node(node)
         await nodes.until_ready()
         await until_vacant(nodes)
-        await until_async(lambda: link.is_history_known and link.history(NAME).holder is None)
+        await until_async(lambda: watcher.is_history_known and watcher.history(NAME).holder is None)
         assert named == ["", "a", ""]
 
 
 @pytest.mark.slow
 async def test_expired_holder_does_not_reappear_when_all_nodes_restart(nodes: LocalQuorum) -> None:
-    async with following(nodes.endpoints) as (link, named):
+    async with following(nodes.endpoints) as (watcher, named):
         async with doomed(nodes):
             await until_async(lambda: named[-1] == "a")
         await until_async(lambda: named[-1] == "")
         for node in nodes.nodes:
             nodes.kill(node)
-        await until_async(lambda: not link.settled_view.is_available)
+        await until_async(lambda: not watcher.settled_view.is_available)
         nodes.launch()
-        await until_async(lambda: link.settled_view.is_available and link.is_history_known)
+        await until_async(lambda: watcher.settled_view.is_available and watcher.is_history_known)
         await until_vacant(nodes)
         assert named == ["", "a", ""]
-        assert link.history(NAME).terms[0].reason == "Expired"
+        assert watcher.history(NAME).terms[0].reason == "Expired"
 
 
 @pytest.mark.slow
@@ -114,14 +114,14 @@ async def test_operator_ignores_an_expired_holder_reported_by_a_restarted_node(n
     nodes.kill(nodes.nodes[0])
     nodes.start_node(nodes.nodes[0])
     await nodes.until_ready()
-    async with following(nodes.endpoints[:1]) as (link, named):
-        assert (link.history(NAME).term, named) == (1, [""])
+    async with following(nodes.endpoints[:1]) as (watcher, named):
+        assert (watcher.history(NAME).term, named) == (1, [""])
 
 
 @pytest.mark.slow
 async def test_reconnected_operator_clears_the_holder_of_a_lease_removed_by_compaction(nodes: LocalQuorum) -> None:
     with Relay(nodes.endpoints) as relay:
-        async with following(relay.endpoints) as (link, named), leaderlease.connect(nodes.endpoints) as client:
+        async with following(relay.endpoints) as (watcher, named), leaderlease.connect(nodes.endpoints) as client:
             lease = await client.acquire(NAME, "a", duration=LONG_LEASE, timeout=PATIENCE_S)
             await until_async(lambda: named[-1] == "a")
             relay.cut()
@@ -130,4 +130,4 @@ async def test_reconnected_operator_clears_the_holder_of_a_lease_removed_by_comp
             assert await client.get(NAME) is None
             relay.mend()
             await until_async(lambda: named[-1] == "")
-            await until_async(lambda: link.view.floor > 0)
+            await until_async(lambda: watcher.view.floor > 0)

@@ -6,9 +6,7 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import Action, PatchStatus, Post
-from leaderlease.controller.kube.resource import QuorumSpec
-from leaderlease.controller.kube.timestamps import timestamp
-from leaderlease.controller.link.quorum_view import (
+from leaderlease.controller.connections.quorum_view import (
     EMPTY,
     TERMS_MAX,
     LeaseHistory,
@@ -18,6 +16,8 @@ from leaderlease.controller.link.quorum_view import (
     apply_transition,
     view_of,
 )
+from leaderlease.controller.kube.specs import QuorumSpec
+from leaderlease.controller.kube.timestamps import timestamp
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition

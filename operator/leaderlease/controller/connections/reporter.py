@@ -59,7 +59,7 @@ class Role(Enum):
     REPORTER = "reporter"
 
 
-class Standing(msgspec.Struct, frozen=True, kw_only=True):
+class ReporterState(msgspec.Struct, frozen=True, kw_only=True):
     """An operator replica's state in the election that decides which replica reports a quorum outage.
 
     Times are in seconds on the monotonic clock.
@@ -75,14 +75,14 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def decide(
-    standing: Standing, found: str, *, name: str, is_blind: bool, now_s: float, objection_s: float = OBJECTION_S
-) -> tuple[Standing, str]:
+    state: ReporterState, found: str, *, name: str, is_blind: bool, now_s: float, objection_s: float = OBJECTION_S
+) -> tuple[ReporterState, str]:
     """Compute this replica's next state and annotation value in the election of a replica to report an outage.
 
     The caller must store the annotation before adopting the new state. This function has no side effects.
 
     Args:
-        standing: The replica's current state.
+        state: The replica's current state.
         found: The current annotation value, or an empty string if it is not set.
         name: This replica's unique name.
         is_blind: Whether this replica is unable to reach a majority.
@@ -90,21 +90,21 @@ def decide(
         objection_s: How long other replicas have to reject a new claim.
     """
     if not is_blind:
-        return Standing(), ""
+        return ReporterState(), ""
     claim = name + CLAIMS
     report = name + REPORTS
-    if standing.role is Role.REPORTER and (found == report or found.endswith(CLAIMS)):
-        return standing, report
-    if standing.role is Role.CLAIMANT and found == claim:
-        return (standing, claim) if now_s < standing.due_s else (Standing(role=Role.REPORTER), report)
-    is_first_in_line = standing.role is Role.SILENT and (standing.pause_s or not found.endswith(CLAIMS))
+    if state.role is Role.REPORTER and (found == report or found.endswith(CLAIMS)):
+        return state, report
+    if state.role is Role.CLAIMANT and found == claim:
+        return (state, claim) if now_s < state.due_s else (ReporterState(role=Role.REPORTER), report)
+    is_first_in_line = state.role is Role.SILENT and (state.pause_s or not found.endswith(CLAIMS))
     if not is_first_in_line:
         # This replica was rejected, or another one has claimed first.
-        pause_s = grown(standing.pause_s, first=PAUSE_FIRST_S, longest=PAUSE_MAX_S)
-        return Standing(due_s=now_s + pause_s, pause_s=pause_s), found
-    if now_s < standing.due_s:
-        return standing, found
-    return replace(standing, role=Role.CLAIMANT, due_s=now_s + objection_s), claim
+        pause_s = grown(state.pause_s, first=PAUSE_FIRST_S, longest=PAUSE_MAX_S)
+        return ReporterState(due_s=now_s + pause_s, pause_s=pause_s), found
+    if now_s < state.due_s:
+        return state, found
+    return replace(state, role=Role.CLAIMANT, due_s=now_s + objection_s), claim
 
 
 class Reporter:
@@ -124,7 +124,7 @@ class Reporter:
         self._quorum = quorum
         self._annotation = f"reporter.{GROUP}/{namespace}"
         self._name = f"{identity} ({secrets.token_hex(4)})"
-        self._standing = Standing()
+        self._state = ReporterState()
         self._unopposed_s = math.inf
         """The time after which this replica reports the outage even though it cannot set the annotation (rule 6)."""
         self._is_refused = False
@@ -140,7 +140,7 @@ class Reporter:
             return True
         found = self._read_annotation(body)
         # The cache may already know that another replica has taken over.
-        return self._standing.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
+        return self._state.role is Role.REPORTER and (found == self._name + REPORTS or found.endswith(CLAIMS))
 
     async def run(self, is_blind: Callable[[], bool | None]) -> None:
         """Take part in choosing the operator replica that reports a quorum outage, until the task is cancelled.
@@ -159,7 +159,7 @@ class Reporter:
         body = self._cache.get(LEADER_QUORUM, "", self._quorum)
         now_s = time.monotonic()
         if not is_blind:
-            self._standing = Standing()
+            self._state = ReporterState()
             self._unopposed_s = math.inf
         if not self._api.is_reachable:
             self._unanswered_s = now_s
@@ -168,17 +168,17 @@ class Reporter:
             return
         objection_s = max(OBJECTION_S, self._unanswered_s + OBJECTION_LONG_S - now_s)
         found = self._read_annotation(body)
-        standing, wanted = decide(
-            self._standing, found, name=self._name, is_blind=is_blind, now_s=now_s, objection_s=objection_s
+        state, wanted = decide(
+            self._state, found, name=self._name, is_blind=is_blind, now_s=now_s, objection_s=objection_s
         )
         if wanted != found and (now_s < self._retry_s or not await self._write_annotation(body, wanted)):
             return
-        if standing.role is Role.REPORTER and self._standing.role is not Role.REPORTER:
+        if state.role is Role.REPORTER and self._state.role is not Role.REPORTER:
             logger.warning(
                 "quorum %s: no operator replica can reach a majority of the nodes; this replica will report the outage",
                 self._quorum,
             )
-        self._standing = standing
+        self._state = state
         self._unopposed_s = math.inf
 
     def _proceed_without_annotation(self, *, is_blind: bool) -> None:

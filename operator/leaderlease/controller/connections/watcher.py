@@ -23,9 +23,15 @@ from leaderlease.client.queries import ask_to_step_down, declare_at_origin, decl
 from leaderlease.client.quorum import Quorum
 from leaderlease.client.sdk import Client
 from leaderlease.client.transport.standing import ask_standing
-from leaderlease.controller.link.endpoints import member_endpoints, pod_endpoints
-from leaderlease.controller.link.lease_histories import LeaseHistories
-from leaderlease.controller.link.quorum_view import LeaseHistory, QuorumView, learners_of, view_of
+from leaderlease.controller.connections.lease_histories import LeaseHistories
+from leaderlease.controller.connections.quorum_view import (
+    LeaseHistory,
+    QuorumView,
+    learners_of,
+    member_endpoints,
+    pod_endpoints,
+    view_of,
+)
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.net.reasons import DISKS_LOST
@@ -59,7 +65,7 @@ def is_blank(answers: Iterable[NodeStatus | LeaderLeaseError]) -> bool:
     return any(DISKS_LOST in reason for one in failures for reason in (str(one), *one.reasons.values()))
 
 
-class QuorumLink:
+class QuorumWatcher:
     """The operator's connection to a quorum, and its view of the quorum's state.
 
     Args:

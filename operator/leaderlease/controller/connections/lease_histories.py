@@ -2,7 +2,7 @@
 
 Rule 1: grants, releases and revocations arrive on a single watch stream, and are applied immediately.
 Rule 2: all other reports reflect only one node's view. If such a report differs from the history, the lease is read
-        from a majority until the result is conclusive (see ``doubts``). A grant, release or revocation that arrives in
+        from a majority until the result is conclusive (see ``unconfirmed``). A grant, release or revocation that arrives in
         the meantime cancels the read.
 Rule 3: a watch can silently miss changes, so the connected node's lease list is periodically compared with the
         histories.
@@ -22,8 +22,8 @@ from itertools import count
 from typing import Final
 
 from leaderlease.client.sdk import Client
-from leaderlease.controller.link.doubts import Doubt, again_in_s, resolve, with_expiry
-from leaderlease.controller.link.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
+from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory, apply_info, apply_transition
+from leaderlease.controller.connections.unconfirmed import UnconfirmedChange, again_in_s, resolve, with_expiry
 from leaderlease.errors import ConfigError, LeaderLeaseError, QuorumUnavailable
 from leaderlease.log_fields import about
 from leaderlease.paxos.lease import Holder
@@ -58,9 +58,9 @@ class LeaseHistories:
         self._is_declared = is_declared
         self._on_lease = on_lease
         self._histories: dict[str, LeaseHistory] = {}
-        self._doubts: dict[str, Doubt] = {}
+        self._unconfirmed: dict[str, UnconfirmedChange] = {}
         self._reads: dict[str, asyncio.Task[None]] = {}
-        """The read task for each lease in ``_doubts``."""
+        """The read task for each lease in ``_unconfirmed``."""
         self._delayed: dict[str, int] = {}
         """The term of each lease that was in its lock delay at the last comparison."""
         self._reading = asyncio.Semaphore(READS_MAX)
@@ -83,8 +83,8 @@ class LeaseHistories:
         """Discard all lease histories and cancel pending reads. Called when the quorum has been recreated."""
         self._histories.clear()
         self._delayed.clear()
-        for name in list(self._doubts):
-            self._clear_doubt(name)
+        for name in list(self._unconfirmed):
+            self._cancel_read(name)
 
     async def follow(self, client: Client) -> None:
         """Watch all leases and update their histories, until the task is cancelled."""
@@ -99,8 +99,8 @@ class LeaseHistories:
                 await asyncio.sleep(RETRY_S)
         finally:
             reads = list(self._reads.values())
-            for name in list(self._doubts):
-                self._clear_doubt(name)
+            for name in list(self._unconfirmed):
+                self._cancel_read(name)
             await asyncio.gather(*reads, return_exceptions=True)
 
     def take(self, client: Client, transition: Transition) -> None:
@@ -111,13 +111,13 @@ class LeaseHistories:
             if self._is_irrelevant(name, transition.holder):
                 self._store(name, apply_transition(before, transition))
             elif not _matches_history(before, transition.term, transition.holder):
-                self._start_doubt(client, name, transition if transition.holder is None else None)
+                self._start_read(client, name, transition if transition.holder is None else None)
             return
         if transition.kind == "acquired" and transition.term > before.term:
-            before = with_expiry(before, self._doubts.get(name, Doubt()))
+            before = with_expiry(before, self._unconfirmed.get(name, UnconfirmedChange()))
         after = apply_transition(before, transition)
         if after != self.get(name):
-            self._clear_doubt(name)
+            self._cancel_read(name)
             self._store(name, after)
 
     async def compare(self, client: Client) -> None:
@@ -129,13 +129,13 @@ class LeaseHistories:
             LeaderLeaseError: The node did not respond.
         """
         listed = {info.name: info for info in await client.list(recent=True)}
-        for name in {*listed, *self._histories} - self._doubts.keys():
+        for name in {*listed, *self._histories} - self._unconfirmed.keys():
             info = listed.get(name)
             history = self.get(name)
             if self._is_irrelevant(name, info.holder if info is not None else None):
                 self._store_listed(name, info)
             elif history.holder is not None if info is None else not _matches_history(history, info.term, info.holder):
-                self._start_doubt(client, name, None)
+                self._start_read(client, name, None)
         await self._find_lock_delays(client, [info for info in listed.values() if info.is_in_lock_delay])
 
     async def _find_lock_delays(self, client: Client, suspects: list[LeaseInfo]) -> None:
@@ -178,10 +178,15 @@ class LeaseHistories:
             return  # A decision or a later read has superseded this read.
         if info is not None and info.state == "in transition" and before == EMPTY:
             self._store_listed(name, listed)  # One node's view is more accurate than "never held".
-        history, doubt = resolve(self.get(name), Doubt(self._doubts.get(name, Doubt()).end), info, time.monotonic())
+        history, change = resolve(
+            self.get(name),
+            UnconfirmedChange(self._unconfirmed.get(name, UnconfirmedChange()).end),
+            info,
+            time.monotonic(),
+        )
         self._store(name, history)
-        if doubt is not None:
-            self._start_doubt(client, name, None)
+        if change is not None:
+            self._start_read(client, name, None)
 
     def _is_irrelevant(self, name: str, holder: Holder | None) -> bool:
         """Return whether a lease is vacant and undeclared.
@@ -201,19 +206,19 @@ class LeaseHistories:
             self._histories[name] = history
             self._on_lease(name)
 
-    def _clear_doubt(self, name: str) -> None:
-        if self._doubts.pop(name, None) is not None:
+    def _cancel_read(self, name: str) -> None:
+        if self._unconfirmed.pop(name, None) is not None:
             self._reads.pop(name).cancel()
 
-    def _start_doubt(self, client: Client, name: str, end: Transition | None) -> None:
+    def _start_read(self, client: Client, name: str, end: Transition | None) -> None:
         """Start a majority read of a lease. Cancel any read in progress, because its result may already be stale."""
-        known = self._doubts.get(name, Doubt()).end
+        known = self._unconfirmed.get(name, UnconfirmedChange()).end
         is_known_better = known is not None and (end is None or (end.term == known.term and known.kind == "expired"))
-        self._clear_doubt(name)
-        self._doubts[name] = Doubt(known if is_known_better else end)
-        self._reads[name] = asyncio.get_running_loop().create_task(self._resolve_doubt(client, name))
+        self._cancel_read(name)
+        self._unconfirmed[name] = UnconfirmedChange(known if is_known_better else end)
+        self._reads[name] = asyncio.get_running_loop().create_task(self._read_until_resolved(client, name))
 
-    async def _resolve_doubt(self, client: Client, name: str) -> None:
+    async def _read_until_resolved(self, client: Client, name: str) -> None:
         for attempts in count():
             info = None
             try:
@@ -223,15 +228,15 @@ class LeaseHistories:
             except LeaderLeaseError as error:
                 logger.debug("quorum %s: %s could not be read: %s", self._quorum, name, error, extra=about(name))
                 # The nodes may be restarting, which resets their timers.
-                self._doubts[name] = Doubt(self._doubts[name].end)
+                self._unconfirmed[name] = UnconfirmedChange(self._unconfirmed[name].end)
             else:
                 if self.get(name) == before:
-                    history, doubt = resolve(before, self._doubts[name], info, time.monotonic())
+                    history, change = resolve(before, self._unconfirmed[name], info, time.monotonic())
                     self._store(name, history)
-                    if doubt is None:
-                        del self._doubts[name], self._reads[name]
+                    if change is None:
+                        del self._unconfirmed[name], self._reads[name]
                         return
-                    self._doubts[name] = doubt
+                    self._unconfirmed[name] = change
             await asyncio.sleep(again_in_s(info, attempts))
 
 

@@ -1,4 +1,4 @@
-"""Reads the LeaderLease and the Lease of a new pod with a Lease endpoint for the webhook.
+"""What the webhook reads from the API server: a namespace's policies, and the LeaderLease and Lease of an endpoint.
 
 The cache would not do: it has no replaced Lease, and may lack a LeaderLease that was created a moment ago. These reads
 also let every replica of the operator decide the same.
@@ -7,16 +7,23 @@ also let every replica of the operator decide the same.
 import asyncio
 import logging
 from collections.abc import Container
+from typing import Final
 
 import msgspec
 
 from leaderlease.controller.injection.obstacles import Found, obstacle
 from leaderlease.controller.injection.parameters import Parameters
+from leaderlease.controller.injection.sizing import Policies
 from leaderlease.controller.kube.apiserver import FORBIDDEN, Api, ApiError
-from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE, Kind
 from leaderlease.controller.seals.lease_object import record_of
 from leaderlease.controller.seals.values import LeaseRecord
 from leaderlease.log_fields import about
+
+LIMIT_RANGE: Final = Kind(name="LimitRange", group="", version="v1", plural="limitranges")
+RESOURCE_QUOTA: Final = Kind(name="ResourceQuota", group="", version="v1", plural="resourcequotas")
+POLICIES_TIMEOUT_S: Final = 0.5
+"""Timeout for reading LimitRanges and ResourceQuotas. This is half of the shortest possible webhook timeout."""
 
 logger = logging.getLogger("leaderlease.operator.webhook")
 
@@ -49,3 +56,26 @@ async def _read_lease(api: Api, lease: str) -> LeaseRecord | None:
         if error.status == FORBIDDEN:
             return None
         raise
+
+
+async def read_policies(api: Api, namespace: str) -> Policies:
+    """Return a namespace's LimitRanges and ResourceQuotas.
+
+    If they cannot be read in time, return an empty result so that sidecar injection can still proceed.
+    """
+    if api.pause_s:
+        return Policies()
+    try:
+        async with asyncio.timeout(POLICIES_TIMEOUT_S):
+            ranges, _ = await api.list(LIMIT_RANGE, namespace)
+            quotas, _ = await api.list(RESOURCE_QUOTA, namespace)
+    except (ApiError, TimeoutError) as error:
+        why = str(error) or f"timed out after {POLICIES_TIMEOUT_S:g} s"
+        logger.warning(
+            "could not read the LimitRanges and ResourceQuotas in namespace %s, so the sidecar's resources may "
+            "violate them: %s",
+            namespace,
+            why,
+        )
+        return Policies()
+    return Policies(tuple(ranges), tuple(quotas))

@@ -1,0 +1,296 @@
+"""Reads from a pod what the operator needs to know about it. Performs no I/O."""
+
+import hashlib
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from leaderlease.client.transport import pod_directory
+from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
+from leaderlease.controller.kube.resource import (
+    ANNOTATION_CA,
+    ANNOTATION_DEFAULT_CONTAINER,
+    ANNOTATION_HOST_NETWORK,
+    ANNOTATION_KEEP,
+    ANNOTATION_LEASES,
+    ANNOTATION_SIDECAR,
+    ANNOTATION_STATUS,
+    ANNOTATION_WARNING,
+    DIRECT,
+    INJECTED,
+    LABEL_INJECT,
+    LABEL_ROLE,
+    SIDECAR,
+    VOLUME_IDENTITY,
+    Json,
+)
+from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
+from leaderlease.manifest.workloads import list_at, value_at
+from leaderlease.net.pems import certificates_in
+from leaderlease.parsing.values import SWITCHES, split_list
+from leaderlease.wire.session import Spec
+
+MESH_PROXIES: Final = frozenset(
+    ("istio-proxy", "linkerd-proxy", "kuma-sidecar", "consul-dataplane", "envoy-sidecar", "daprd", "queue-proxy")
+)
+"""Names of proxy containers added by service meshes and similar tools. Some are listed before the application."""
+PROBE_PERIOD_S: Final = 10
+"""The Kubernetes default for a probe's periodSeconds."""
+_DRAIN: Final = re.compile(r"""(?:^|\s)--drain[=\s]+["']?([^\s"']*)""")
+
+
+class Pod(msgspec.Struct, frozen=True):
+    """The pod fields that the operator needs.
+
+    Attributes:
+        is_over: Whether the pod is in the Succeeded or Failed phase.
+        injected: The leases listed in the pod's injection label and lease annotation.
+        sidecar: The injection state, as returned by :func:`sidecar_state`.
+        warning: The warnings that were recorded during injection.
+        ca_digest: A digest of the CA certificates that the pod trusts. Empty if TLS is disabled.
+        ips: All of the pod's IP addresses, starting with ``ip``.
+        keeps: Whether the pod keeps its lease while it is not ready.
+        account: The pod's ServiceAccount name.
+        drains: Whether it releases its lease itself when it is deleted: its sidecar runs with ``--drain``, or it needs
+            no sidecar. A request to step down would give the command of ``run`` a second SIGTERM.
+        has_exited: Whether the application container has exited and has not restarted yet.
+        restarts: The application container's restart count.
+        probe_period_s: How long the pod's probes may take to detect that it has started.
+        annotated: The value of the injection label's key among the annotations, where it has no effect.
+        container: The sidecar's container, if the pod has one.
+        is_pending: Whether a container of the pod has not started yet.
+        workload: The object with the pod's template, such as ``deployment/web``, if that template can be edited.
+        annotated_lease: The Lease that its annotation asks an endpoint for.
+        running_since: The latest start of its sidecar or application, or empty while the application is not running.
+        is_direct: Whether it asks for credentials instead of a sidecar.
+    """
+
+    namespace: str
+    name: str
+    uid: str
+    labels: dict[str, str]
+    ip: str
+    node: str
+    is_ready: bool
+    is_terminating: bool
+    is_over: bool
+    version: str = ""
+    injected: frozenset[str] = frozenset()
+    sidecar: str = "off"
+    ca_digest: str = ""
+    ips: tuple[str, ...] = ()
+    keeps: bool = False
+    account: str = ""
+    warning: str = ""
+    drains: bool = False
+    has_exited: bool = False
+    restarts: int = 0
+    probe_period_s: int = 0
+    annotated: str = ""
+    container: SidecarContainer = SidecarContainer()
+    workload: str = ""
+    is_pending: bool = False
+    annotated_lease: str = ""
+    running_since: str = ""
+    is_direct: bool = False
+
+    def address(self, family: str) -> str:
+        """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
+        return next((ip for ip in self.ips or (self.ip,) if ip and (":" in ip) == (family == "IPv6")), "")
+
+    @property
+    def is_last(self) -> bool:
+        """Whether the pod has the lowest priority in elections because it is unready or terminating."""
+        return not (self.keeps or self.is_over) and (self.is_terminating or not self.is_ready)
+
+    @property
+    def addition(self) -> str:
+        """What injection adds to the pod, for messages."""
+        return "credentials" if self.is_direct else "sidecar"
+
+    @property
+    def role(self) -> str:
+        """The value of the pod's role label, or an empty string if the label is not set."""
+        return self.labels.get(LABEL_ROLE, "")
+
+
+def lease_names(metadata: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the lease names from a pod's injection label and lease annotation, in order and without validation."""
+    label = (metadata.get("labels") or {}).get(LABEL_INJECT, "")
+    more = (metadata.get("annotations") or {}).get(ANNOTATION_LEASES, "")
+    found = [*(label.split(".") if label != "false" else ()), *split_list(more)]
+    return tuple(dict.fromkeys(name for name in found if name))
+
+
+def _is_annotation_true(metadata: Mapping[str, Any], annotation: str) -> bool:
+    """Return whether a boolean annotation is set to true. Invalid values, which the webhook rejects, count as false."""
+    return SWITCHES.get((metadata.get("annotations") or {}).get(annotation, "").strip().lower(), False)
+
+
+def _declines_sidecar(metadata: Mapping[str, Any]) -> bool:
+    return SWITCHES.get((metadata.get("annotations") or {}).get(ANNOTATION_SIDECAR, "").strip().lower()) is False
+
+
+def _has_pod_directory(spec: Mapping[str, Any]) -> bool:
+    """Return whether a pod was injected without a sidecar. Unlike annotations, its volumes cannot be edited."""
+    return any(
+        value_at(item, ("path",)) == pod_directory.POD_UID
+        for volume in spec.get("volumes") or ()
+        if volume.get("name") == VOLUME_IDENTITY
+        for source in list_at(volume, ("projected", "sources"))
+        for item in list_at(source, ("downwardAPI", "items"))
+    )
+
+
+def containers_of(spec: Mapping[str, Any]) -> list[Json]:
+    """Return a pod's init containers, followed by its regular containers."""
+    return [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
+
+
+def sidecar_state(pod: Mapping[str, Any]) -> str:
+    """Return a pod's sidecar injection state.
+
+    For a pod with a sidecar container, the state is ``injected``, or ``own`` if the pod defined the container itself.
+    For any other pod, the state is ``direct`` (injected without a sidecar), ``off`` (not requested), ``host network``
+    or ``windows`` (excluded), or ``wanted`` (requested but missing).
+
+    The status annotation alone does not prove injection, because it may have been copied, or another webhook may have
+    removed the container.
+    """
+    metadata = pod.get("metadata") or {}
+    spec = pod.get("spec") or {}
+    annotations = metadata.get("annotations") or {}
+    has_sidecar = any(container.get("name") == SIDECAR for container in containers_of(spec))
+    is_labelled = (metadata.get("labels") or {}).get(LABEL_INJECT, "false") != "false"
+    if has_sidecar and annotations.get(ANNOTATION_STATUS) == INJECTED:
+        return INJECTED
+    if _has_pod_directory(spec):
+        return DIRECT
+    if is_labelled and _declines_sidecar(metadata):
+        return "wanted"  # the exclusions below concern only a sidecar
+    if has_sidecar:
+        return "own"
+    if not is_labelled:
+        return "off"
+    if spec.get("hostNetwork") and not _is_annotation_true(metadata, ANNOTATION_HOST_NETWORK):
+        return "host network"
+    selector = spec.get("nodeSelector") or {}
+    if "windows" in ((spec.get("os") or {}).get("name"), selector.get("kubernetes.io/os")):
+        return "windows"
+    return "wanted"
+
+
+def application_container(pod: Json) -> str:
+    """Return the name of the pod's application container.
+
+    This is the container named by the ``kubectl.kubernetes.io/default-container`` annotation, or else the first
+    container that is not a proxy. Return an empty string if the pod contains only proxies and the LeaderLease sidecar.
+    """
+    names: list[str] = [one.get("name") or "" for one in (pod.get("spec") or {}).get("containers") or ()]
+    default = ((pod.get("metadata") or {}).get("annotations") or {}).get(ANNOTATION_DEFAULT_CONTAINER)
+    if default in names and default != SIDECAR:
+        return str(default)
+    return next((name for name in names if name not in MESH_PROXIES and name != SIDECAR), "")
+
+
+def pod_of(body: Mapping[str, Any]) -> Pod:
+    """Convert a pod manifest to a ``Pod``, keeping only the fields that the operator needs."""
+    metadata = body["metadata"]
+    status = body.get("status") or {}
+    conditions = status.get("conditions") or ()
+    spec = body.get("spec") or {}
+    name = application_container(dict(body))
+    containers = containers_of(spec)
+    sidecars = (read_sidecar(one, status) for one in containers if one.get("name") == SIDECAR)
+    application: Json = next((one for one in status.get("containerStatuses") or () if one.get("name") == name), {})
+    return Pod(
+        namespace=metadata["namespace"],
+        name=metadata["name"],
+        uid=metadata["uid"],
+        labels=dict(metadata.get("labels") or {}),
+        ip=status.get("podIP") or "",
+        node=spec.get("nodeName") or "",
+        is_ready=any(c["type"] == "Ready" and c["status"] == "True" for c in conditions),
+        is_terminating="deletionTimestamp" in metadata,
+        is_over=status.get("phase") in ("Succeeded", "Failed"),
+        version=metadata.get("resourceVersion", ""),
+        injected=frozenset(lease_names(metadata)),
+        sidecar=sidecar_state(body),
+        warning=(metadata.get("annotations") or {}).get(ANNOTATION_WARNING, ""),
+        ca_digest=certificates_digest((metadata.get("annotations") or {}).get(ANNOTATION_CA, "")),
+        ips=tuple(one["ip"] for one in status.get("podIPs") or () if one.get("ip")),
+        keeps=_is_annotation_true(metadata, ANNOTATION_KEEP),
+        account=spec.get("serviceAccountName") or "",
+        drains=_has_pod_directory(spec) or any(map(_is_draining_sidecar, containers)),
+        has_exited=_has_exited(application),
+        restarts=application.get("restartCount", 0),
+        probe_period_s=max(map(_probe_period_s, containers), default=0),
+        annotated=(metadata.get("annotations") or {}).get(LABEL_INJECT, ""),
+        container=next(sidecars, SidecarContainer()),
+        workload=_workload(metadata),
+        is_pending=status.get("phase") == "Pending",
+        annotated_lease=(metadata.get("annotations") or {}).get(ANNOTATION_ENDPOINT, ""),
+        running_since=_running_since(status, name),
+        is_direct=_declines_sidecar(metadata),
+    )
+
+
+def _running_since(status: Json, application: str) -> str:
+    statuses = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    starts: Json = {one["name"]: ((one.get("state") or {}).get("running") or {}).get("startedAt") for one in statuses}
+    return str(max(starts[application], starts.get(SIDECAR) or "")) if starts.get(application) else ""
+
+
+def _workload(metadata: Mapping[str, Any]) -> str:
+    """Return the Deployment, StatefulSet or DaemonSet of a pod, as kubectl names it, or else an empty string."""
+    for owner in metadata.get("ownerReferences") or ():
+        kind, name = owner.get("kind", ""), owner.get("name", "")
+        suffix = f"-{(metadata.get('labels') or {}).get('pod-template-hash')}"
+        if kind == "ReplicaSet" and name.endswith(suffix):
+            return f"deployment/{name.removesuffix(suffix)}"
+        if kind in ("StatefulSet", "DaemonSet"):
+            return f"{kind.lower()}/{name}"
+    return ""
+
+
+def _is_draining_sidecar(container: Json) -> bool:
+    """Return whether a container runs the LeaderLease sidecar with ``--drain``.
+
+    A manually added sidecar may have any container name, and may be started through a shell.
+    """
+    line = " ".join((*(container.get("command") or ()), *(container.get("args") or ())))
+    if container.get("name") != SIDECAR and "sidecar" not in line.split():
+        return False
+    # A value from a ConfigMap is unknown here. It counts as set, because SIGTERM hands the lease over in any case.
+    variables = [one for one in container.get("env") or () if one.get("name") == "LEADERLEASE_DRAIN"]
+    values = ["unknown" if "valueFrom" in one else one.get("value", "") for one in variables] + _DRAIN.findall(line)
+    return bool(values) and values[-1].strip().lower() not in ("", "none")
+
+
+def _has_exited(status: Json) -> bool:
+    """Return whether a container has exited and has not been restarted yet."""
+    state = status.get("state") or {}
+    return "terminated" in state or ("waiting" in state and "terminated" in (status.get("lastState") or {}))
+
+
+def _probe_period_s(container: Json) -> int:
+    """Return the longest time that a healthy container may take to pass its startup and readiness probes."""
+    probes = [container[kind] for kind in ("startupProbe", "readinessProbe") if container.get(kind)]
+    return sum(probe.get("periodSeconds", PROBE_PERIOD_S) * probe.get("successThreshold", 1) for probe in probes)
+
+
+def is_admitted(declared: Spec, pod: Pod) -> bool:
+    """Return whether a lease declaration allows the pod to be a candidate."""
+    is_selected = declared.pods is None or pod.uid in declared.pods
+    return is_selected and (not declared.service_accounts or pod.account in declared.service_accounts)
+
+
+def certificates_digest(pem: str) -> str:
+    """Return an order-independent digest of the certificates in ``pem``, or an empty string if there are none.
+
+    A private key changes the digest, so that the operator replaces an annotation that 0.10.0 wrote with one.
+    """
+    blocks = sorted({"".join(block.split()) for block in certificates_in(pem)})
+    return hashlib.sha256(f"{blocks}{'PRIVATE KEY' in pem}".encode()).hexdigest()[:16] if blocks else ""
