@@ -1,20 +1,18 @@
-"""A program that runs the operator's webhook on its own. It takes a PEM file and prints its port."""
+"""A program that runs the operator's webhook on its own, for Secrets only. It takes a PEM file and prints its port."""
 
 import asyncio
 import sys
 from pathlib import Path
 
-from leaderlease.controller.injection.sizing import Policies
 from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
+from leaderlease.controller.metrics import Metrics
 from leaderlease.controller.pki.webhook_certificate import Certificate
 
 
-async def _no_policies(namespace: str) -> Policies:
-    return Policies()
-
-
 async def _serve(file: Path) -> None:
-    webhook = Webhook(WebhookSettings(image="agent"), Certificate(file, file), lambda *_: None, _no_policies)
+    webhook = Webhook(
+        WebhookSettings(image="agent"), Certificate(file, file), api=None, targets=None, metrics=Metrics()
+    )
     await webhook.start("127.0.0.1", 0)
     print(webhook.port, flush=True)
     await asyncio.Event().wait()

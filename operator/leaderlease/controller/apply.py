@@ -10,7 +10,8 @@ Rule 5: after a conflict, the next reconcile reads a child from the API server, 
 
 import contextlib
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Final
 
 from leaderlease.controller.actions import (
@@ -30,7 +31,8 @@ from leaderlease.controller.actions import (
     Scale,
     Withdraw,
 )
-from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.kube.apiserver import CONFLICT, INVALID, NOT_FOUND, Api, ApiError
 from leaderlease.controller.kube.cache import WATCHED, Cache
 from leaderlease.controller.kube.conditions import is_same_status, status_patch
@@ -50,6 +52,7 @@ from leaderlease.controller.kube.resource import (
     Kind,
     lease_named,
 )
+from leaderlease.controller.metrics import Metrics
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
 
@@ -76,33 +79,20 @@ def is_report(action: Action) -> bool:
     return isinstance(action, Post | PatchStatus | Scale) or (isinstance(action, Evict) and action.is_free)
 
 
+@dataclass(eq=False, repr=False)
 class Applier:
     """Executes planned actions against the API server and the quorums.
 
     Args:
-        api: The API server client.
-        cache: The cache that is updated with the API server's responses.
-        watcher: Returns the connection to the quorum with the given name.
-        may_write: Returns whether this operator replica is the leader.
-        can_write_status: Returns whether this replica may report status because no replica can become the leader.
         instance: The name of this replica, used as ``reportingInstance`` in Events.
     """
 
-    def __init__(
-        self,
-        api: Api,
-        cache: Cache,
-        watcher: Callable[[str], QuorumWatcher | None],
-        may_write: Callable[[], bool],
-        can_write_status: Callable[[], bool],
-        instance: str,
-    ) -> None:
-        self._api = api
-        self._cache = cache
-        self._watcher = watcher
-        self._may_write = may_write
-        self._can_write_status = can_write_status
-        self._instance = instance
+    api: Api
+    cache: Cache
+    watchers: Watchers
+    leadership: Leadership
+    metrics: Metrics
+    instance: str
 
     def permits(self, action: Action) -> bool:
         """Return whether this operator replica is currently allowed to execute ``action`` (rules 1 and 3).
@@ -110,14 +100,14 @@ class Applier:
         Raises:
             NotLeading: Another replica is active.
         """
-        if self._may_write():
+        if self.leadership.is_held:
             return True
-        if not self._can_write_status():
+        if not self.leadership.can_write_status():
             raise NotLeading("another replica is active")
         return is_report(action)
 
     async def _ask_quorum(self, action: QuorumAction) -> None:
-        watcher = self._watcher(action.quorum)
+        watcher = self.watchers.get(action.quorum)
         if watcher is None:
             return
         match action:
@@ -139,31 +129,30 @@ class Applier:
             ApiError: The API server rejected the request or did not respond.
             LeaderLeaseError: The quorum did not accept the request.
         """
+        self.metrics.actions.labels(type(action).__name__).inc()
         match action:
             case Declare() | Withdraw() | ChangeMembers() | Compact():
                 await self._ask_quorum(action)
             case Scale(namespace, name, replicas):
-                await self._api.scale(STATEFUL_SET, namespace, name, replicas)
+                await self.api.scale(STATEFUL_SET, namespace, name, replicas)
                 logger.info("StatefulSet %s: scaled to %d", name, replicas)
             case Apply(kind, body, True):
-                return self._store(kind, await self._api.create(kind, body))
+                return self._store(kind, await self.api.create(kind, body))
             case Apply(kind, body):
                 metadata = body["metadata"]
                 with self._forgetting_stale(kind, metadata.get("namespace", ""), metadata["name"]):
-                    return self._store(kind, await self._api.apply(kind, body))
+                    return self._store(kind, await self.api.apply(kind, body))
             case Merge(kind, namespace, name, body):
                 with self._forgetting_stale(kind, namespace, name):
-                    return self._store(kind, await self._api.merge(kind, namespace, name, body))
+                    return self._store(kind, await self.api.merge(kind, namespace, name, body))
             case Delete(kind, namespace, name, uid, version):
-                await self._api.delete(kind, namespace, name, uid, version)
-                found = self._cache.get(kind, namespace, name)
+                await self.api.delete(kind, namespace, name, uid, version)
+                found = self.cache.get(kind, namespace, name)
                 if found is not None and found["metadata"]["uid"] == uid:
                     # A newer version stays, because it has made the deletion fail.
-                    self._cache.remove(kind, namespace, name, int(version or found["metadata"]["resourceVersion"]))
+                    self.cache.remove(kind, namespace, name, int(version or found["metadata"]["resourceVersion"]))
             case Evict(namespace, name, uid, is_free):
-                await (
-                    self._api.delete(POD, namespace, name, uid) if is_free else self._api.evict(namespace, name, uid)
-                )
+                await (self.api.delete(POD, namespace, name, uid) if is_free else self.api.evict(namespace, name, uid))
             case Label(pod, role):
                 return await self._patch_pod(pod, {"labels": {LABEL_ROLE: role}})
             case Annotate(pod, name, value):
@@ -177,34 +166,34 @@ class Applier:
     @contextlib.contextmanager
     def _forgetting_stale(self, kind: Kind, namespace: str, name: str) -> Iterator[None]:
         """Drop a child from the cache if its write conflicts (rule 5)."""
-        cached = self._cache.get(kind, namespace, name) if kind in CHILDREN else None
+        cached = self.cache.get(kind, namespace, name) if kind in CHILDREN else None
         try:
             yield
         except ApiError as error:
             if error.status == CONFLICT and cached is not None:
-                self._cache.remove(kind, namespace, name, int(cached["metadata"]["resourceVersion"]))
+                self.cache.remove(kind, namespace, name, int(cached["metadata"]["resourceVersion"]))
             raise
 
     def _store(self, kind: Kind, answer: Json) -> Json:
         # Do not cache a child whose label a policy has removed, because no watch would report its deletion.
         if kind in WATCHED and (kind not in CHILDREN or LABEL_LEASE in (answer["metadata"].get("labels") or {})):
-            self._cache.put(kind, answer)
+            self.cache.put(kind, answer)
         return answer
 
     async def _patch_pod(self, pod: Pod, changes: Json) -> Json | None:
         body = {"metadata": {"uid": pod.uid, **changes}}
         try:
-            answer = await self._api.merge(POD, pod.namespace, pod.name, body)
+            answer = await self.api.merge(POD, pod.namespace, pod.name, body)
         except ApiError as error:
             if not await self._is_gone(error, POD, pod.namespace, pod.name, pod.uid):
                 raise
             return None
-        self._cache.put_answer(answer)
+        self.cache.put_answer(answer)
         return answer
 
     async def _post_event(self, body: Json) -> None:
         try:
-            await self._api.create(EVENT, {**body, "reportingInstance": self._instance})
+            await self.api.create(EVENT, {**body, "reportingInstance": self.instance})
         except ApiError as error:
             # CONFLICT: the Event exists. NOT_FOUND: the namespace was deleted.
             if error.status not in (CONFLICT, NOT_FOUND):
@@ -235,10 +224,10 @@ class Applier:
         Fields are left over when another field manager, such as a restore tool, also owns them.
         """
         try:
-            found = await self._api.apply(action.kind, body, "status")
+            found = await self.api.apply(action.kind, body, "status")
         except ApiError as error:
             # The leftover fields may make the merged status invalid.
-            cached = self._cache.get(action.kind, action.namespace, action.name)
+            cached = self.cache.get(action.kind, action.namespace, action.name)
             if error.status != INVALID or cached is None or cached["metadata"]["resourceVersion"] != action.version:
                 raise
             found = cached
@@ -246,7 +235,7 @@ class Applier:
             return found
         version = {"resourceVersion": found["metadata"]["resourceVersion"]}
         patch = {"metadata": version, "status": status_patch(action.status, old)}
-        return await self._api.merge(action.kind, action.namespace, f"{action.name}/status", patch)
+        return await self.api.merge(action.kind, action.namespace, f"{action.name}/status", patch)
 
     async def _is_gone(self, error: ApiError, kind: Kind, namespace: str, name: str, uid: str) -> bool:
         """Return whether an API error means that the object with this uid no longer exists (rule 4)."""
@@ -254,9 +243,9 @@ class Applier:
         # because its role omits that rarely needed permission.
         if error.status not in (CONFLICT, INVALID) or kind is LEADER_QUORUM:
             return error.status == NOT_FOUND
-        found = await self._api.get(kind, namespace, name)
+        found = await self.api.get(kind, namespace, name)
         if found is not None and kind is POD:
-            self._cache.put_answer(found)
+            self.cache.put_answer(found)
         elif found is not None:
-            self._cache.put(kind, found)
+            self.cache.put(kind, found)
         return found is None or found["metadata"]["uid"] != uid

@@ -5,10 +5,9 @@ a pod whose sidecar is missing or cannot start, and one that asks for a LeaderLe
 """
 
 from collections import Counter
-from collections.abc import Mapping
 from typing import Final
 
-from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.cache import Cache, Key
 from leaderlease.controller.kube.conditions import SEALED, find
 from leaderlease.controller.kube.endpoint_names import SealReason
@@ -21,7 +20,7 @@ LEADS_ELSEWHERE: Final = (*ELECTS_ELSEWHERE, SealReason.DURATION_TOO_SHORT)
 """The reasons of the condition ``Sealed`` with which a program may still lead at the API server."""
 
 
-def pods_without_leader(cache: Cache, watchers: Mapping[str, QuorumWatcher], own_namespace: str) -> dict[Key, int]:
+def pods_without_leader(cache: Cache, watchers: Watchers, own_namespace: str) -> dict[Key, int]:
     """Return the number of pods that ask for each lease, or 0 for a lease that somebody leads.
 
     Leases that no pod asks for are omitted, and so are those of another installation.

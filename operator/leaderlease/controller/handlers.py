@@ -1,6 +1,13 @@
-"""The operator's kopf handlers. kopf runs the process and the watches, while ``Manager`` does the reconciling.
+"""The operator's kopf handlers. kopf runs the process and the watches, and the workers do the reconciling.
 
-Change handlers, daemons and timers are not used, because they would make kopf write annotations or finalizers.
+Change handlers, daemons and timers are not used, because they would make kopf write annotations or finalizers. The
+operator also replaces these parts of kopf:
+
+- The cache, because ``kopf.index`` keeps an object that was deleted between two watches.
+- The queue, because only Kubernetes events feed kopf's queues, and most work comes from the quorum.
+- The choice of the active replica, because kopf's peering needs the API server, and pauses the watches of a standby.
+- Health and metrics, because kopf's probes have one JSON path, which is closed during startup.
+- The webhook, because in kopf an error of a handler denies the pod, which defeats ``failurePolicy: Ignore``.
 """
 
 import asyncio
@@ -12,9 +19,11 @@ from typing import Any, Final
 import kopf
 
 from leaderlease.backoff import grown
+from leaderlease.controller.kube.lists import selector_of
 from leaderlease.controller.kube.resource import API_VERSION, lease_named
-from leaderlease.controller.kube.watches import KINDS, REQUEST_TIMEOUT_S, selector_of, session
+from leaderlease.controller.kube.watches import KINDS, REQUEST_TIMEOUT_S, session
 from leaderlease.controller.manager import Manager
+from leaderlease.controller.wiring import Replica
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
 
@@ -40,14 +49,14 @@ async def configure(settings: kopf.OperatorSettings, memo: kopf.Memo, **_: Any) 
     settings.networking.connect_timeout = CONNECT_TIMEOUT_S
     settings.networking.error_backoffs = _Backoffs()
     for kind in KINDS.values():
-        if selector := selector_of(kind, memo.manager.settings.pod_selector):
+        if selector := selector_of(kind, memo.replica.settings.pod_selector):
             settings.watching.label_selectors[kind.group, kind.version, kind.plural] = selector
 
 
 @kopf.on.startup()
 async def start(memo: kopf.Memo, **_: Any) -> None:
     """Start the operator's ``Manager``, and stop kopf if the manager fails."""
-    memo.running = asyncio.create_task(memo.manager.run(memo.stop))
+    memo.running = asyncio.create_task(Manager(memo.replica).run(memo.stop))
     memo.running.add_done_callback(lambda _: memo.stop.set())
 
 
@@ -57,8 +66,8 @@ async def login(memo: kopf.Memo, **_: Any) -> kopf.AiohttpSession:
 
     The session is returned only after the operator's initial list requests have succeeded.
     """
-    await memo.manager.lists.synced.wait()
-    return await session(memo.manager.configuration, memo.manager.watches.supervise)
+    await memo.replica.lists.synced.wait()
+    return await session(memo.replica.configuration, memo.replica.watches.supervise)
 
 
 @kopf.on.event(API_VERSION, "leaderleases")
@@ -69,7 +78,7 @@ async def login(memo: kopf.Memo, **_: Any) -> kopf.AiohttpSession:
 @kopf.on.event("coordination.k8s.io/v1", "leases")
 async def observe(event: kopf.RawEvent, resource: kopf.Resource, memo: kopf.Memo, **_: Any) -> None:
     """Update the cache from a watch event, and queue the affected objects for reconciliation."""
-    memo.manager.on_event(KINDS[resource.plural], event["type"], dict(event["object"]))
+    memo.replica.on_event(KINDS[resource.plural], event["type"], dict(event["object"]))
 
 
 @kopf.on.cleanup()
@@ -80,7 +89,7 @@ async def stop(memo: kopf.Memo, **_: Any) -> None:
     await memo.servers.aclose()
 
 
-async def run(manager: Manager, servers: contextlib.AsyncExitStack, stop: asyncio.Event) -> None:
+async def run(replica: Replica, servers: contextlib.AsyncExitStack, stop: asyncio.Event) -> None:
     """Run kopf until a signal arrives, or ``stop`` is set.
 
     Raises:
@@ -89,8 +98,8 @@ async def run(manager: Manager, servers: contextlib.AsyncExitStack, stop: asynci
     logging.getLogger("kopf").setLevel(logging.WARNING)
     logging.getLogger("kopf.objects").addFilter(_add_lease)
     asyncio.get_running_loop().set_exception_handler(_log_error)
-    memo = kopf.Memo(manager=manager, servers=servers, stop=stop, running=None)
-    namespaces = manager.settings.watch_namespaces
+    memo = kopf.Memo(replica=replica, servers=servers, stop=stop, running=None)
+    namespaces = replica.settings.watch_namespaces
     try:
         await kopf.operator(
             standalone=True, clusterwide=not namespaces, namespaces=namespaces, memo=memo, stop_flag=stop

@@ -9,15 +9,19 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
 from leaderlease.backoff import grown
-from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.conditions import TRUE, Condition
+from leaderlease.controller.kube.queue import Queue, QueueKey
+from leaderlease.controller.kube.settings import Settings
 from leaderlease.errors import LeaderLeaseError
 
 KEYS_EVERY_S: Final = 10.0
@@ -83,31 +87,17 @@ async def hand_over_keys(
     return failed
 
 
+@dataclass(eq=False, repr=False)
 class JwksPublisher:
-    """Keeps the ServiceAccount token verification keys up to date in every quorum.
+    """Keeps the token verification keys up to date in every quorum. Without an audience, it sends none."""
 
-    Args:
-        api: The API server client.
-        watchers: The quorum connections, keyed by name.
-        audience: The audience that tokens must have. If empty, no keys are sent.
-        is_active: Returns whether this is the active operator replica.
-        on_change: Called with a quorum's name when its ``TokenKeysStale`` condition changes.
-    """
+    settings: Settings
+    api: Api
+    queue: Queue[QueueKey]
+    watchers: Watchers
+    leadership: Leadership
 
-    def __init__(
-        self,
-        api: Api,
-        watchers: Mapping[str, QuorumWatcher],
-        *,
-        audience: str,
-        is_active: Callable[[], bool],
-        on_change: Callable[[str], None],
-    ) -> None:
-        self._api = api
-        self._watchers = watchers
-        self._audience = audience
-        self._is_active = is_active
-        self._on_change = on_change
+    def __post_init__(self) -> None:
         self._handed: Handed = {}
         self._failures: dict[str, int] = {}
         self._problems: dict[str, Condition] = {}
@@ -135,22 +125,20 @@ class JwksPublisher:
             if watchers and is_due:
                 is_done = await self._hand_over(watchers)
                 retry_s = 0.0 if is_done else grown(retry_s, first=RETRY_FIRST_S, longest=KEYS_EVERY_S)
-                due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self._api.pause_s)
+                due_s = time.monotonic() + max(retry_s or KEYS_EVERY_S, self.api.pause_s)
 
     def _reachable(self) -> list[QuorumWatcher]:
         """Return the quorums that are available to receive token verification keys.
 
         Unavailable quorums are skipped because a separate status condition already reports them.
         """
-        if not self._audience or not self._is_active():
+        if not self.settings.audience or not self.leadership.is_held:
             return []
-        return [
-            watcher for watcher in self._watchers.values() if watcher.view.is_available and watcher.is_history_known
-        ]
+        return [watcher for watcher in self.watchers.values() if watcher.view.is_available and watcher.is_history_known]
 
     async def _hand_over(self, watchers: Sequence[QuorumWatcher]) -> bool:
         try:
-            failed = await hand_over_keys(self._api, watchers, self._audience, self._handed)
+            failed = await hand_over_keys(self.api, watchers, self.settings.audience, self._handed)
         except ApiError as error:
             logger.warning("could not read the API server's token signing keys: %s", error)
             return False
@@ -163,5 +151,5 @@ class JwksPublisher:
                 self._problems[name] = before[name] if name in before and before[name].reason == found.reason else found
         for name in {*before, *self._problems}:
             if before.get(name) != self._problems.get(name):
-                self._on_change(name)
+                self.queue.add(QueueKey.quorum(name))
         return not failed

@@ -1,6 +1,6 @@
 """The operator's Prometheus metrics, which use a dedicated registry."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
@@ -10,12 +10,8 @@ from prometheus_client.registry import Collector
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.version import __version__
 
-ReadCertificate = Callable[[], tuple[Mapping[str, float], bool]]
-"""A function that reports certificate state for the metrics.
-
-It returns the expiry time of each certificate in use (Unix seconds, keyed by kind), and whether the files on disk are
-invalid.
-"""
+CertificateState = tuple[Mapping[str, float], bool]
+"""When each certificate in use expires (Unix seconds, by kind), and whether the files on disk are invalid."""
 ReadDemand = Callable[[], Mapping[tuple[str, str], int]]
 """A function that returns the number of pods without a leader, by the namespace and the name of their lease."""
 
@@ -61,6 +57,10 @@ class Metrics:
             "leaderlease_reconcile_watch_events", "Watch events received.", ["kind"], registry=self.registry
         )
 
+    def count_request(self, verb: str, kind: str, code: int) -> None:
+        """Count a request to the API server. ``code`` is 0 if there was no response."""
+        self.requests.labels(verb, kind, str(code or "none")).inc()
+
     def gauges(self, read: Callable[[], dict[str, tuple[str, float]]]) -> None:
         """Register gauges that are computed on each scrape. ``read`` returns (help text, value) pairs keyed by name."""
         self.registry.register(_Gauges(read))
@@ -69,9 +69,9 @@ class Metrics:
         """Register the gauge of the pods that have no leader."""
         self.registry.register(_Demand(read))
 
-    def certificates(self, found: Sequence[ReadCertificate]) -> None:
-        """Register gauges for this process's TLS certificates. Certificates added to ``found`` later are included."""
-        self.registry.register(_Certificates(found))
+    def certificates(self, read: Callable[[], Iterable[CertificateState]]) -> None:
+        """Register gauges for this process's TLS certificates."""
+        self.registry.register(_Certificates(read))
 
 
 class _Demand(Collector):
@@ -87,11 +87,11 @@ class _Demand(Collector):
 
 
 class _Certificates(Collector):
-    def __init__(self, found: Sequence[ReadCertificate]) -> None:
-        self._found = found
+    def __init__(self, read: Callable[[], Iterable[CertificateState]]) -> None:
+        self._read = read
 
     def collect(self) -> Iterable[Metric]:
-        read = [one() for one in self._found]
+        read = list(self._read())
         text = "Expiry time of a certificate in use, in Unix seconds."
         ends = GaugeMetricFamily("leaderlease_certificate_expiry_timestamp_seconds", text, labels=["kind"])
         for kind, end_s in (item for ends_s, _ in read for item in ends_s.items()):

@@ -17,6 +17,7 @@ from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
 from leaderlease.controller.kube.apiserver import Api, ApiError, load_configuration
 from leaderlease.controller.kube.resource import LEADER_LEASE
 from leaderlease.controller.kube.watches import session
+from leaderlease.controller.metrics import Metrics
 from leaderlease.errors import ConfigError, conceal
 from support.kubeconfig import kubeconfig
 
@@ -117,9 +118,7 @@ async def test_webhook_does_not_log_secrets_from_malformed_request(
     """The operator filters its log through ``conceal``. A malformed header is echoed only to its sender."""
     caplog.set_level(logging.DEBUG)
     plain = SimpleNamespace(context=None, run=asyncio.Event().wait)
-    webhook = Webhook(
-        WebhookSettings(image="agent"), cast(Any, plain), lambda namespace, parameters: None, cast(Any, None)
-    )
+    webhook = Webhook(WebhookSettings(image="agent"), cast(Any, plain), api=None, targets=None, metrics=Metrics())
     await webhook.start("127.0.0.1", 0)
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", webhook.port)

@@ -1,16 +1,15 @@
 """The operator asks real sidecars why their lease has no leader."""
 
-import asyncio
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from leaderlease.controller.kube.sidecar_container import SidecarContainer
 from leaderlease.controller.leases import survey
 from leaderlease.local.ports import free_ports
+from support.controller import RecordingQueue
 from support.sidecars import Sidecars
-from support.waiting import PATIENCE_S
+from support.waiting import PATIENCE_S, until_async
 from unit.controller.leases.test_vacancy import KEY, candidate
 
 
@@ -27,10 +26,11 @@ async def test_survey_reports_sidecars_that_answer_and_skips_the_others(
         sidecar.until_state("unhealthy")
         ports = {"billing-0": sidecar.pod_port, "billing-1": closed}
         pods = [candidate(name, ip="127.0.0.1", container=SidecarContainer(port=port)) for name, port in ports.items()]
-        asked: asyncio.Queue[Any] = asyncio.Queue()
-        surveys = survey.SidecarSurvey(asked.put_nowait)
+        queue = RecordingQueue()
+        surveys = survey.SidecarSurvey(queue)
         assert surveys.check(KEY, pods)[0] is None
-        assert await asked.get() == KEY
+        await until_async(lambda: queue.added)
+        assert queue.take() == [(KEY, False)]
     finally:
         sidecars.close()
     reports, _ = surveys.check(KEY, pods)

@@ -13,21 +13,11 @@ import pytest
 
 from leaderlease.client.blocking.client import Client
 from leaderlease.controller.kube.cache import WATCHED
-from leaderlease.controller.manager import WORKERS
+from leaderlease.controller.workers import WORKERS
 from support import messages as said
 from support.apiproxy import ApiProxy, Seen
 from support.apiserver import ApiServer
-from support.mirror import (
-    GROUP,
-    LEASES,
-    SERVICE,
-    SLICES,
-    World,
-    declared,
-    holder,
-    series,
-    start,
-)
+from support.mirror import GROUP, LEASES, SERVICE, SLICES, World, declared, holder, series, start
 from support.operators import Replica, condition
 from support.waiting import PATIENCE_S, until
 

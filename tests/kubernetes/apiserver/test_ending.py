@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.client.blocking.client import connect
-from leaderlease.controller.manager import WORKERS
+from leaderlease.controller.workers import WORKERS
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiServer
 from support.mirror import World, declared, holders

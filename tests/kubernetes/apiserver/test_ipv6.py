@@ -8,11 +8,12 @@ import pytest
 from apiserver.conftest import install_crds
 from leaderlease.controller.apply import Applier
 from leaderlease.controller.kube.apiserver import Api, load_configuration
-from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import ENDPOINT_SLICE, LEASE, SERVICE
 from leaderlease.controller.kube.specs import lease_spec
 from leaderlease.controller.leases.observed import Observed
+from leaderlease.controller.metrics import Metrics
 from support.apiserver import ApiServer
+from support.controller import empty_cache
 from support.mirror import World
 from support.observations import SERVICE_SPEC, ended, held, observed, plan, pod
 
@@ -30,8 +31,8 @@ async def test_leader_service_gets_ipv6_endpoint_in_ipv6_cluster(api: ApiServer,
         server.start()
         install_crds(server)
         client = Api(await load_configuration(str(server.kubeconfig)))
-        cache = Cache(lambda key, is_urgent: None, lambda name: None)
-        applier = Applier(client, cache, lambda quorum: None, lambda: True, lambda: True, "test")
+        cache = empty_cache()
+        applier = Applier(client, cache, watchers={}, leadership=None, metrics=Metrics(), instance="test")
         world = World(server, "default")
         seen = observed(ended(), {"leaderService": SERVICE_SPEC})
         body = world.apply(quorum="default", leaderService=SERVICE_SPEC)

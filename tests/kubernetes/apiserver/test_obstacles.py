@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.controller.manager import WORKERS
+from leaderlease.controller.workers import WORKERS
 from leaderlease.local.quorum import LocalQuorum
 from support.admission import REFUSAL, Admission, Request, change, refuse, resource_of
 from support.apiserver import ApiError, ApiServer

@@ -16,7 +16,6 @@ from leaderlease.controller.actions import Action, Declare
 from leaderlease.controller.apply import Applier
 from leaderlease.controller.connections.quorum_view import LeaseHistory, Member, QuorumView
 from leaderlease.controller.kube.apiserver import Api, load_configuration
-from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import (
     ANNOTATION_CA,
@@ -34,10 +33,12 @@ from leaderlease.controller.kube.resource import (
 )
 from leaderlease.controller.kube.specs import lease_spec, quorum_spec
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
+from leaderlease.controller.metrics import Metrics
 from leaderlease.controller.pki.ca_bundle import plan_ca_bundle
 from leaderlease.controller.quorums.own_quorum import CLUSTER_ROLE, find_owner_uid, plan_own_quorum
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from support.apiserver import ApiServer
+from support.controller import empty_cache
 from support.mirror import World
 from support.observations import HEALTHY, LATER, NOW, SERVICE_SPEC, WORLDS, ended, held, observed, plan, pod
 
@@ -76,8 +77,8 @@ class Server:
 
     def __init__(self, api: Api) -> None:
         self.api = api
-        cache = Cache(lambda key, is_urgent: None, lambda name: None)
-        self._applier = Applier(api, cache, lambda quorum: None, lambda: True, lambda: True, "test")
+        cache = empty_cache()
+        self._applier = Applier(api, cache, watchers={}, leadership=None, metrics=Metrics(), instance="test")
 
     async def run(self, actions: Sequence[Action]) -> None:
         """Apply the actions of a plan."""

@@ -17,6 +17,7 @@ from leaderlease.controller.kube.pods import certificates_digest
 from leaderlease.controller.kube.resource import LEADER_LEASE, POD
 from leaderlease.diagnosis.similar import COMPARED_MAX, MISSING_MAX
 from leaderlease.errors import ConfigError
+from support.controller import Listener, RecordingQueue
 from support.pods import make
 
 PROBE = {"httpGet": {"path": "/app-health/app", "port": 15020}}
@@ -62,16 +63,16 @@ def test_annotation_that_kubernetes_would_refuse_is_neither_parsed_nor_quoted() 
 
 
 def test_search_for_misspelt_leases_compares_a_bounded_number_of_names(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[str] = []
-    cache = Cache(lambda key, is_urgent: asked.append(key[1]), lambda _: None)
+    queue = RecordingQueue()
+    cache = Cache(queue, Listener())
     metadata = {"namespace": "shop", "uid": "uid", "resourceVersion": "1"}
     for number in range(100):
         cache.put(LEADER_LEASE, {"metadata": {**metadata, "name": f"shard-{number}"}})
-    asked.clear()
+    queue.take()
     compared = []
     ratio = difflib.SequenceMatcher.ratio
     monkeypatch.setattr(difflib.SequenceMatcher, "ratio", lambda self: compared.append(1) or ratio(self))
     names = ",".join(f"shrad-{number}" for number in range(42, 100))
     cache.put(POD, {"metadata": {**metadata, "name": "pod", "annotations": {"leaderlease.dev/lease": names}}})
-    assert "shard-42" in asked
+    assert ("shop", "shard-42") in dict(queue.take())
     assert len(compared) <= 2 * MISSING_MAX * COMPARED_MAX  # difflib asks twice for each match

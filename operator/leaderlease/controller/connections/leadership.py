@@ -15,13 +15,14 @@ Rule 5: before it competes, a replica lengthens the shorter lease that an earlie
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
-from typing import Final
+from dataclasses import dataclass
+from typing import Final, Protocol
 
 from leaderlease.client.lease import Lease
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.reporter import Reporter
-from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
+from leaderlease.controller.kube.settings import OWN_LEASE, Settings
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
@@ -43,32 +44,25 @@ RELEASE_TIMEOUT_S: Final = 2.0
 logger = logging.getLogger("leaderlease.operator.leadership")
 
 
+class LeadershipListener(Protocol):
+    """Is told when this replica's right to write changes."""
+
+    def on_leadership_changed(self) -> None:
+        """This replica has gained or lost the lease, or has become able to write status."""
+
+
+@dataclass(eq=False, repr=False)
 class Leadership:
-    """Competes for the lease that determines which operator replica is active.
+    """Competes for the lease that determines which operator replica is active."""
 
-    Args:
-        watcher: Returns the connection to the quorum that grants the lease, or None if there is no connection yet.
-        name: The lease name, as ``namespace/name``.
-        identity: This replica's identity.
-        on_change: Called on the event loop when this replica gains or loses leadership, or becomes able to write
-            status.
-        reporter: Chooses the replica that reports a quorum outage.
-    """
+    settings: Settings
+    watchers: Watchers
+    reporter: Reporter
+    listener: LeadershipListener
 
-    def __init__(
-        self,
-        watcher: Callable[[], QuorumWatcher | None],
-        name: str,
-        identity: str,
-        on_change: Callable[[], None],
-        reporter: Reporter,
-    ) -> None:
-        self.name = name
-        self._watcher = watcher
-        self._identity = identity
-        self._on_change = on_change
+    def __post_init__(self) -> None:
         self._lease: Lease | None = None
-        self._reporter = reporter
+        self.name = f"{self.settings.namespace}/{OWN_LEASE}"
         self._is_announced = False
 
     @property
@@ -93,14 +87,14 @@ class Leadership:
 
         Only the leader, or the replica chosen to report a quorum outage, may update them (rule 2).
         """
-        watcher = self._watcher()
+        watcher = self.watchers.get(self.settings.lease_quorum)
         if self.is_held:
             return watcher is not None and watcher.settled_view.is_available and watcher.is_history_known
-        return bool(self._is_blind()) and self._reporter.is_chosen
+        return bool(self._is_blind()) and self.reporter.is_chosen
 
     def _is_blind(self) -> bool | None:
         """Return whether this replica is unable to reach a majority, or None if it has not tried to connect yet."""
-        watcher = self._watcher()
+        watcher = self.watchers.get(self.settings.lease_quorum)
         if watcher is None or watcher.view == QuorumView():
             return None
         return not (self.is_held or watcher.view.is_available)
@@ -108,7 +102,7 @@ class Leadership:
     async def run(self) -> None:
         """Compete for the operator's lease until cancelled, then release the lease if it is held."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._reporter.run(self._is_blind))
+            group.create_task(self.reporter.run(self._is_blind))
             group.create_task(self._announce_write_access())
             group.create_task(self._campaign())
             group.create_task(self._keep_declared())
@@ -118,13 +112,13 @@ class Leadership:
             was_announced = self._is_announced
             self._is_announced = self.can_write_status()
             if self._is_announced and not was_announced:
-                self._on_change()
+                self.listener.on_leadership_changed()
             await asyncio.sleep(PERIOD_S)
 
     async def _campaign(self) -> None:
         try:
             while True:
-                watcher = self._watcher()
+                watcher = self.watchers.get(self.settings.lease_quorum)
                 if watcher is None:
                     await asyncio.sleep(RETRY_S)
                     continue
@@ -160,7 +154,7 @@ class Leadership:
     async def _keep_declared(self) -> None:
         while True:
             await asyncio.sleep(DECLARED_EVERY_S)
-            watcher = self._watcher()
+            watcher = self.watchers.get(self.settings.lease_quorum)
             if not self.is_held and watcher is not None and watcher.view.is_available and watcher.view.era:
                 await self._check_declaration(watcher)
 
@@ -186,7 +180,7 @@ class Leadership:
         client = watcher.client
         if client is None:
             return
-        lease = await client.acquire(self.name, self._identity)
+        lease = await client.acquire(self.name, self.settings.identity)
         self._lease = lease
         logger.info(
             "%s: this replica is active, term %d",
@@ -195,7 +189,7 @@ class Leadership:
             extra=about(self.name, term=lease.term, holder=lease.identity),
         )
         self._is_announced = self.can_write_status()
-        self._on_change()
+        self.listener.on_leadership_changed()
         waits = [asyncio.ensure_future(event.wait()) for event in (lease.lost, lease.step_down_requested)]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
@@ -212,4 +206,4 @@ class Leadership:
             lease.reason or "released",
             extra=about(self.name, term=lease.term, holder=lease.identity),
         )
-        self._on_change()
+        self.listener.on_leadership_changed()

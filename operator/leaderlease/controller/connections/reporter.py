@@ -1,7 +1,8 @@
 """Chooses the operator replica that reports an outage of the operator's own quorum, when no leader can be elected.
 
 A replica that cannot reach a majority is called *blind*. A blind replica cannot distinguish a quorum outage from its
-own network isolation, so it coordinates with the other replicas through an annotation on the LeaderQuorum.
+own network isolation, so it coordinates with the other replicas through an annotation on the LeaderQuorum. A heartbeat
+of the active replica would also tell them apart, but an idle cluster would then see writes.
 
 Rule 1: a blind replica writes a claim to the annotation. If the claim is unchanged after ``OBJECTION_S``, the replica
         replaces the claim with its name and becomes the reporter. Both writes use compare-and-swap, so at most one
@@ -32,6 +33,7 @@ from leaderlease.backoff import grown
 from leaderlease.controller.kube.apiserver import CONFLICT, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM, Json
+from leaderlease.controller.kube.settings import Settings
 
 OBJECTION_S: Final = 2.0
 """How long other replicas have to reject a replica's claim to be the outage reporter."""
@@ -108,22 +110,14 @@ def decide(
 
 
 class Reporter:
-    """Coordinates with the other operator replicas to choose which replica reports a quorum outage.
+    """Coordinates with the other operator replicas to choose which replica reports a quorum outage."""
 
-    Args:
-        api: The API server client.
-        cache: The cache that contains the LeaderQuorum.
-        quorum: The LeaderQuorum's name.
-        namespace: The operator's namespace. Operators in different namespaces may share a quorum.
-        identity: This replica's identity.
-    """
-
-    def __init__(self, api: Api, cache: Cache, *, quorum: str, namespace: str, identity: str) -> None:
+    def __init__(self, settings: Settings, api: Api, cache: Cache) -> None:
         self._api = api
         self._cache = cache
-        self._quorum = quorum
-        self._annotation = f"reporter.{GROUP}/{namespace}"
-        self._name = f"{identity} ({secrets.token_hex(4)})"
+        self._quorum = settings.lease_quorum
+        self._annotation = f"reporter.{GROUP}/{settings.namespace}"  # operators in two namespaces may share a quorum
+        self._name = f"{settings.identity} ({secrets.token_hex(4)})"
         self._state = ReporterState()
         self._unopposed_s = math.inf
         """The time after which this replica reports the outage even though it cannot set the annotation (rule 6)."""

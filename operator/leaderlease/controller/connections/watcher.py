@@ -11,9 +11,11 @@ Rule 3: a quorum that contains none of the previously known members has been rec
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -65,6 +67,20 @@ def is_blank(answers: Iterable[NodeStatus | LeaderLeaseError]) -> bool:
     return any(DISKS_LOST in reason for one in failures for reason in (str(one), *one.reasons.values()))
 
 
+class QuorumListener(Protocol):
+    """Is told what a quorum has decided."""
+
+    def on_history_changed(self, quorum: str, lease: str) -> None:
+        """The history of a lease has changed."""
+
+    def on_view_changed(self, quorum: str) -> None:
+        """The quorum's health has changed, or all of its leases have been read."""
+
+    def unready_pods(self) -> Iterable[str] | None:
+        """Return the UIDs of the unready pods, or None if another replica reports them to the nodes."""
+
+
+@dataclass(eq=False, repr=False)
 class QuorumWatcher:
     """The operator's connection to a quorum, and its view of the quorum's state.
 
@@ -72,8 +88,6 @@ class QuorumWatcher:
         name: The LeaderQuorum's name.
         endpoints: The nodes' client addresses.
         options: Additional arguments for ``leaderlease.connect``.
-        on_lease: Called with a lease's name when the lease's history changes.
-        on_view: Called with ``name`` when the quorum's health changes, and after all leases have been read.
         stateful_set: The name of the nodes' StatefulSet. Empty if this operator does not manage the nodes.
 
     Attributes:
@@ -83,32 +97,24 @@ class QuorumWatcher:
         is_history_known: Whether all leases have been read since the last outage.
         reads: The number of times that the full set of leases has been read.
         members: The members' UUIDs. Empty until they are known.
-        unready: Returns the UIDs of unready pods, or None if another replica is responsible for reporting them.
     """
 
-    def __init__(
-        self,
-        name: str,
-        endpoints: Sequence[str],
-        options: dict[str, Any],
-        on_lease: Callable[[str], None],
-        on_view: Callable[[str], None],
-        stateful_set: str = "",
-    ) -> None:
-        self._stateful_set = stateful_set
-        self.name = name
-        self.endpoints = tuple(endpoints)
+    name: str
+    endpoints: Sequence[str]
+    options: dict[str, Any]
+    listener: QuorumListener
+    stateful_set: str = ""
+
+    def __post_init__(self) -> None:
         self.view = self.settled_view = QuorumView()
         self.declared: dict[str, Spec] | None = None
         self.is_history_known = False
         self.reads = 0
         self.client: Client | None = None
         self.connected = asyncio.Event()
-        self.unready: Callable[[], Iterable[str] | None] = lambda: None
         self._readiness_changed = asyncio.Event()
-        self._options = options
-        self._on_view = on_view
-        self._histories = LeaseHistories(name, lambda lease: lease in (self.declared or ()), on_lease)
+        on_lease = partial(self.listener.on_history_changed, self.name)
+        self._histories = LeaseHistories(self.name, lambda lease: lease in (self.declared or ()), on_lease)
         self._outdated = asyncio.Event()
         """Set when all leases and declarations need to be reread."""
         self._floor_of = ("", 0)
@@ -130,7 +136,7 @@ class QuorumWatcher:
     @property
     def member_endpoints(self) -> tuple[str, ...]:
         """The node endpoints that new clients should use, reflecting any resize of the quorum."""
-        return member_endpoints(self.endpoints, self._stateful_set, self.view)
+        return member_endpoints(self.endpoints, self.stateful_set, self.view)
 
     @property
     def quorum(self) -> Quorum:
@@ -164,7 +170,7 @@ class QuorumWatcher:
 
         async def ask(endpoint: str) -> Standing | None:
             ip = pods.get(endpoint.partition(".")[0], "")
-            tls = self._options.get("tls")
+            tls = self.options.get("tls")
             try:
                 return await ask_standing(
                     endpoint, timeout_s=POLL_TIMEOUT_S, tls=tls, permit=permit, ip=ip, hosts=hosts
@@ -173,7 +179,7 @@ class QuorumWatcher:
                 logger.debug("quorum %s: %s", self.name, error, extra=about(peer=endpoint))
                 return None
 
-        endpoints = pod_endpoints(self.endpoints, self._stateful_set, pods)
+        endpoints = pod_endpoints(self.endpoints, self.stateful_set, pods)
         answers = zip(endpoints, await asyncio.gather(*map(ask, endpoints)), strict=True)
         # An IP address may have been reassigned to another pod. A blank node of an earlier release does not report its
         # name.
@@ -291,7 +297,7 @@ class QuorumWatcher:
     async def _run(self) -> None:
         while True:
             try:
-                async with leaderlease.connect(self.endpoints, **self._options) as client:
+                async with leaderlease.connect(self.endpoints, **self.options) as client:
                     self.client = client
                     self.connected.set()
                     logger.info(
@@ -373,7 +379,7 @@ class QuorumWatcher:
         if not self._outdated.is_set():
             self.is_history_known = True
             self.reads += 1
-            self._on_view(self.name)
+            self.listener.on_view_changed(self.name)
 
     async def _poll(self, client: Client) -> None:
         misses = 0
@@ -404,7 +410,7 @@ class QuorumWatcher:
         """Keep sending the list of unready pods to the connected node, which forwards the list to the other nodes."""
         while True:
             self._readiness_changed.clear()
-            unready = self.unready()
+            unready = self.listener.unready_pods()
             if unready is not None:
                 try:
                     await client.status(unready=tuple(islice(unready, UNREADY_MAX)))
@@ -437,8 +443,8 @@ class QuorumWatcher:
         return [one for one in (await self._ask_members(self.view)).values() if isinstance(one, NodeStatus)]
 
     async def _ask_members(self, view: QuorumView) -> dict[str, NodeStatus | LeaderLeaseError]:
-        endpoints = member_endpoints(self.endpoints, self._stateful_set, view)
-        return await leaderlease.connect(endpoints, **self._options).status_all(timeout=POLL_TIMEOUT_S)
+        endpoints = member_endpoints(self.endpoints, self.stateful_set, view)
+        return await leaderlease.connect(endpoints, **self.options).status_all(timeout=POLL_TIMEOUT_S)
 
     async def _add_member_details(self, view: QuorumView) -> QuorumView:
         answers = await self._ask_members(view)
@@ -472,4 +478,8 @@ class QuorumWatcher:
         if is_settled:
             self.settled_view = view
         if before != (view.is_available, self.settled_view.shown):
-            self._on_view(self.name)
+            self.listener.on_view_changed(self.name)
+
+
+Watchers = Mapping[str, QuorumWatcher]
+"""The current watcher of each quorum, by name. ``Connections`` replaces a watcher when its endpoints change."""

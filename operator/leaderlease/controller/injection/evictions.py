@@ -9,10 +9,11 @@ import logging
 import time
 import zlib
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from leaderlease.controller.actions import Action, Evict
+from leaderlease.controller.connections.leadership import Leadership
 from leaderlease.controller.injection.eviction_plan import (
     Progress,
     evicted,
@@ -27,8 +28,11 @@ from leaderlease.controller.injection.warnings import pod_event
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import POD
+from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.timestamps import now_text
+from leaderlease.controller.writer import Writer
 from leaderlease.errors import LeaderLeaseError
 
 PERIOD_S: Final = 1.0
@@ -59,31 +63,18 @@ class Origin(NamedTuple):
     was_injected: bool
 
 
+@dataclass(eq=False, repr=False)
 class Evictions:
-    """Periodically evicts pods that were created without a sidecar.
+    """Periodically evicts pods that were created without a sidecar."""
 
-    Args:
-        api: The API server client.
-        cache: The cache of pods and LeaderLeases.
-        apply: Executes actions.
-        is_active: Returns whether this operator replica is currently allowed to evict pods.
-        own_namespace: The operator's namespace.
-    """
+    settings: Settings
+    api: Api
+    cache: Cache
+    queue: Queue[QueueKey]
+    leadership: Leadership
+    writer: Writer
 
-    def __init__(
-        self,
-        api: Api,
-        cache: Cache,
-        apply: Callable[[Sequence[Action]], Awaitable[None]],
-        *,
-        is_active: Callable[[], bool],
-        own_namespace: str,
-    ) -> None:
-        self._api = api
-        self._cache = cache
-        self._apply = apply
-        self._is_active = is_active
-        self._own_namespace = own_namespace
+    def __post_init__(self) -> None:
         self._slots = asyncio.Semaphore(WORKLOADS_MAX)
         self._origins: dict[str, Origin] = {}
         """The ``Origin`` of each pod that has been fetched from the API server, keyed by pod UID."""
@@ -96,8 +87,8 @@ class Evictions:
     async def run(self) -> None:
         """Periodically find and evict pods that are missing their sidecar, until cancelled."""
         while True:
-            await asyncio.sleep(max(PERIOD_S, self._api.pause_s))
-            if not self._is_active():
+            await asyncio.sleep(max(PERIOD_S, self.api.pause_s))
+            if not (self.settings.is_injecting and self.settings.evict_missed and self.leadership.is_held):
                 continue
             try:
                 workloads = await self._workloads()
@@ -111,14 +102,14 @@ class Evictions:
         """Return whether the pod is missing its sidecar, and requests an existing lease."""
         if not is_missed(pod):
             return False
-        return any(self._cache.lease((pod.namespace, name)) is not None for name in pod.injected)
+        return any(self.cache.lease((pod.namespace, name)) is not None for name in pod.injected)
 
     async def _workloads(self) -> defaultdict[str, list[Pod]]:
         """Return pods grouped by their controller's UID.
 
         A workload is included only if it may need an eviction or is waiting for a replacement pod.
         """
-        pods = self._cache.all_pods()
+        pods = self.cache.all_pods()
         affected = {(pod.namespace, pod.injected) for pod in pods if self._is_candidate(pod)}
         affected |= set(self._leases.values())
         self._origins = {pod.uid: self._origins[pod.uid] for pod in pods if pod.uid in self._origins}
@@ -131,7 +122,7 @@ class Evictions:
 
     async def _origin(self, pod: Pod) -> Origin | None:
         if pod.uid not in self._origins:
-            body = await self._api.get(POD, pod.namespace, pod.name)
+            body = await self.api.get(POD, pod.namespace, pod.name)
             if body is not None and body["metadata"]["uid"] == pod.uid:
                 self._origins[pod.uid] = Origin(workload_of(body), was_injected(body))
         return self._origins.get(pod.uid)
@@ -172,10 +163,10 @@ class Evictions:
         Return an empty string on success, or the reason why the pod was not evicted.
         """
         try:
-            if obstacle := await rehearse(self._api, pod, self._own_namespace):
+            if obstacle := await rehearse(self.api, pod, self.settings.namespace):
                 return obstacle
-            await self._apply([Evict(pod.namespace, pod.name, pod.uid)])
-            found = await self._api.get(POD, pod.namespace, pod.name)
+            await self._write(pod, Evict(pod.namespace, pod.name, pod.uid))
+            found = await self.api.get(POD, pod.namespace, pod.name)
         except LeaderLeaseError as error:
             return str(error)
         if found is None or found["metadata"]["uid"] != pod.uid or "deletionTimestamp" in found["metadata"]:
@@ -193,6 +184,14 @@ class Evictions:
     async def _post_event(self, pod: Pod, reason: str, note: str, key: str) -> None:
         logger.warning("%s/%s: %s", pod.namespace, pod.name, note)
         try:
-            await self._apply([pod_event(pod, reason, action="Evict", note=note, key=key, now=now_text())])
+            await self._write(pod, pod_event(pod, reason, action="Evict", note=note, key=key, now=now_text()))
         except LeaderLeaseError as error:
             logger.warning("%s/%s: the Event %s cannot be created: %s", pod.namespace, pod.name, reason, error)
+
+    async def _write(self, pod: Pod, action: Action) -> None:
+        key = QueueKey(Subject.POD, pod.namespace, pod.name)
+        try:
+            await self.writer.submit(key, action)
+        finally:
+            # Only a pass over the pod retries an Event, or forgets a failure.
+            self.queue.add_later(key, self.writer.next_s(key) or 0.0)

@@ -1,4 +1,4 @@
-"""Plans warning Events about sidecar injection, and tracks which Events have been posted.
+"""Plans warning Events about sidecar injection. Performs no I/O.
 
 Rule 1: a pod that requests a sidecar but has none is reported, because it can never become the leader. Either the
         webhook was unavailable when the pod was created, or the pod is excluded from injection.
@@ -8,20 +8,17 @@ Rule 3: each Event is posted once per pod. It is delayed by ``GRACE_S``, because
 Rule 4: warnings that the webhook stored in the pod's annotation are posted as an Event.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Collection
 from typing import Final
 
-from leaderlease.controller.actions import Action, Post
+from leaderlease.controller.actions import Post
 from leaderlease.controller.injection.parameters import PREFIX
-from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import DIRECT, LABEL_INJECT, POD
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 
 GRACE_S: Final = 5.0
-TOLD_MAX: Final = 4_096
-"""Maximum number of posted Events remembered to avoid duplicates."""
 NAME_CHARS_MAX: Final = 200
 """Maximum length of the pod name within an Event name, which is limited to 253 characters."""
 
@@ -75,46 +72,6 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: st
             )
         )
     return found
-
-
-class InjectionWarnings:
-    """Checks pods for sidecar injection problems, and posts warning Events.
-
-    Args:
-        cache: The cache of pods and LeaderLeases.
-        apply: Executes actions.
-        is_injecting: See :func:`plan_pod`.
-    """
-
-    def __init__(
-        self,
-        cache: Cache,
-        apply: Callable[[Sequence[Action]], Awaitable[None]],
-        *,
-        is_injecting: bool,
-    ) -> None:
-        self._cache = cache
-        self._apply = apply
-        self._is_injecting = is_injecting
-        self._told: set[str] = set()
-
-    async def check(self, namespace: str, name: str, now: str) -> None:
-        """Check a pod for injection problems, and post any warning Events that have not been posted yet.
-
-        Raises:
-            LeaderLeaseError: The API server rejected the Event, or another operator replica is active.
-        """
-        pod = self._cache.pod(namespace, name)
-        if pod is None or pod.is_over or pod.is_terminating:
-            return
-        existing = [one for one in pod.injected if self._cache.lease((namespace, one)) is not None]
-        for post in plan_pod(pod, existing, is_injecting=self._is_injecting, now=now):
-            told = post.body["metadata"]["name"]
-            if told not in self._told:
-                await self._apply([post])
-                if len(self._told) >= TOLD_MAX:
-                    self._told.clear()
-                self._told.add(told)
 
 
 def pod_event(pod: Pod, reason: str, action: str, note: str, key: str, now: str) -> Post:

@@ -10,12 +10,13 @@ Rule 5: a pod is an orphan if it has a role label that no LeaderLease manages. A
         orphan, because a watch also reports a deletion when a pod stops matching its selector.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Set
-from typing import Final
+from collections.abc import Iterable, Iterator, Set
+from typing import Final, Protocol
 
 import msgspec
 
 from leaderlease.controller.kube.pods import Pod, pod_of
+from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import (
     CHILDREN,
     LABEL_LEASE,
@@ -54,26 +55,27 @@ class Entry(msgspec.Struct):
     error: str = ""
 
 
-class Cache:
-    """An in-memory cache of the watched Kubernetes objects, indexed by kind.
+class CacheListener(Protocol):
+    """Is told of the changes that need more than a key in the queue."""
 
-    Args:
-        on_lease: Called when a LeaderLease may need reconciling, with its key and an urgency flag.
-        on_quorum: Called with the name of a LeaderQuorum that has changed or been deleted.
+    def on_quorum_changed(self, name: str) -> None:
+        """A LeaderQuorum has changed, or was deleted."""
+
+    def on_unready_changed(self) -> None:
+        """``Cache.unready`` has changed."""
+
+
+class Cache:
+    """An in-memory cache of the watched Kubernetes objects, which queues the objects that a change concerns.
 
     Attributes:
         unready: The UIDs of unready pods, which have the lowest priority in elections.
-        on_unready: Called when ``unready`` changes.
-        on_orphan: Called with the namespace and name of a pod whose role label may no longer be managed by any
-            LeaderLease (rule 5).
     """
 
-    def __init__(self, on_lease: Callable[[Key, bool], None], on_quorum: Callable[[str], None]) -> None:
-        self._on_lease = on_lease
-        self._on_quorum = on_quorum
+    def __init__(self, queue: Queue[QueueKey], listener: CacheListener) -> None:
+        self._queue = queue
+        self._listener = listener
         self.unready: set[str] = set()
-        self.on_unready: Callable[[], None] = lambda: None
-        self.on_orphan: Callable[[str, str], None] = lambda namespace, name: None
         self._objects: dict[str, dict[Key, Entry]] = {
             kind.name: {} for kind in (LEADER_LEASE, LEADER_QUORUM, *CHILDREN)
         }
@@ -198,7 +200,7 @@ class Cache:
         known = self.pod(pod.namespace, pod.name)
         if known is None:
             if pod.role:
-                self.on_orphan(pod.namespace, pod.name)
+                self._queue.add(QueueKey(Subject.ROLE, pod.namespace, pod.name))
         elif not _is_relabelled(known, pod):
             self.put(POD, body)
 
@@ -211,7 +213,7 @@ class Cache:
                 del self._pods[namespace][name]
                 self._note_unready(pod.uid, is_last=False)
                 self._announce_pod(pod)
-                self.on_orphan(namespace, name)
+                self._queue.add(QueueKey(Subject.ROLE, namespace, name))
             return
         entry = self._objects[kind.name].get((namespace, name))
         if entry is None or entry.version > version:
@@ -226,7 +228,7 @@ class Cache:
         if kind is LEADER_LEASE and entry.spec is not None and entry.spec.leader_service is not None:
             service = entry.spec.leader_service.name
         for waiting in list(self._leases_wanting_service(namespace, service)) if service else ():
-            self._on_lease((namespace, waiting), True)
+            self._queue.add(QueueKey.lease(namespace, waiting), is_urgent=True)
 
     def replace(self, kind: Kind, bodies: Iterable[Json], version: int, namespace: str = "") -> None:
         """Replace the cached objects of a kind with a complete list result, optionally for a single namespace."""
@@ -268,12 +270,12 @@ class Cache:
 
     def _announce_orphans(self, pods: Iterable[Pod]) -> None:
         for pod in filter(self.is_orphan, pods):
-            self.on_orphan(pod.namespace, pod.name)
+            self._queue.add(QueueKey(Subject.ROLE, pod.namespace, pod.name))
 
     def _note_unready(self, uid: str, *, is_last: bool) -> None:
         if (uid in self.unready) != is_last:
             (self.unready.add if is_last else self.unready.discard)(uid)
-            self.on_unready()
+            self._listener.on_unready_changed()
 
     def _index_child(self, kind: Kind, key: Key, before: Entry | None, body: Json | None) -> None:
         for known, is_there in ((before.body if before else None, False), (body, True)):
@@ -287,13 +289,13 @@ class Cache:
 
     def _announce(self, kind: Kind, key: Key, body: Json, *, is_urgent: bool) -> None:
         if kind is LEADER_QUORUM:
-            self._on_quorum(key[1])
+            self._listener.on_quorum_changed(key[1])
         elif kind is LEADER_LEASE:
-            self._on_lease(key, is_urgent)
+            self._queue.add(QueueKey.lease(*key), is_urgent=is_urgent)
             if is_urgent:
                 self._announce_orphans(self.pods(key[0]))
         elif owner := (body["metadata"].get("labels") or {}).get(LABEL_LEASE):
-            self._on_lease((key[0], owner), False)
+            self._queue.add(QueueKey.lease(key[0], owner))
 
     def _announce_pod(self, pod: Pod) -> None:
         names = pod.injected & self._names.get(pod.namespace, set())
@@ -304,12 +306,12 @@ class Cache:
             if holder.get("podUID") == pod.uid:
                 names |= {name}
         for name in names:
-            self._on_lease((pod.namespace, name), True)
+            self._queue.add(QueueKey.lease(pod.namespace, name), is_urgent=True)
         # The condition of a LeaderLease names the pods that have misspelt it.
         existing = self.lease_names(pod.namespace)
         for missing in sorted(pod.injected - existing)[:MISSING_MAX]:
             for name in set(similar_words(missing, existing)) - names:
-                self._on_lease((pod.namespace, name), False)
+                self._queue.add(QueueKey.lease(pod.namespace, name))
 
 
 def _generation(entry: Entry) -> int:

@@ -59,6 +59,8 @@ class Condition(msgspec.Struct, frozen=True):
     status: str
     reason: str
     message: str
+    cause: str = ""
+    """For ``LeaderElected``, the value of ``status.cause``, which is more exact than the reason."""
 
 
 def merge(old: Sequence[Json], wanted: Iterable[Condition], generation: int, now: str) -> list[Json]:

@@ -1,8 +1,9 @@
 """Populates the cache by listing the watched objects at startup, periodically, and after an API server outage.
 
 Rule 1: a namespace is not reconciled until every kind has been listed in it. Otherwise, objects missing from the cache
-        would appear to be deleted.
+        would appear to be deleted, and a missing Role would withdraw the declarations of running leaders.
 Rule 2: each watched namespace is listed independently, with its own backoff, so that it cannot delay other namespaces.
+        A deleted namespace, for example, takes the operator's Role with it.
 Rule 3: a watched namespace is considered unreadable if listing it fails while listing LeaderQuorums succeeds. It is not
         reconciled until it has been listed successfully. An API server outage does not mark namespaces as unreadable.
 Rule 4: access to each watched namespace is checked between relists, because an open watch continues after its
@@ -14,19 +15,36 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Callable, Coroutine, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Coroutine, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
 
+from leaderlease.backoff import doubled
 from leaderlease.controller.kube.apiserver import FORBIDDEN, NOT_FOUND, TOO_MANY, Api, ApiError
 from leaderlease.controller.kube.cache import WATCHED, Cache
 from leaderlease.controller.kube.conditions import TRUE, Condition
-from leaderlease.controller.kube.resource import LABEL_ROLE, LEADER_LEASE, LEADER_QUORUM, POD, Json, Kind, lease_named
+from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
+from leaderlease.controller.kube.resource import (
+    CHILDREN,
+    LABEL_LEASE,
+    LABEL_ROLE,
+    LEADER_LEASE,
+    LEADER_QUORUM,
+    POD,
+    Json,
+    Kind,
+    lease_named,
+)
 from leaderlease.controller.kube.settings import Settings
-from leaderlease.controller.kube.watches import REFUSAL_CHARS_MAX, backoff_s, selector_of
 from leaderlease.log_fields import about
 
 RETRY_S: Final = 1.0
 """The delay between list retries, and between probes, during an API server outage."""
+BACKOFF_FIRST_S: Final = 0.25
+BACKOFF_MAX_S: Final = 15.0
+"""Bounds of the retry delay after a list or a watch fails. The delay doubles with each consecutive failure."""
+REFUSAL_CHARS_MAX: Final = 400
+"""Maximum length of an API error quoted in a condition. The condition's message must fit into an Event."""
 FORBIDDEN_RETRY_MAX_S: Final = 5.0
 FAILED_RETRY_MAX_S: Final = 30.0
 """Maximum backoff for list requests after a 403 error and after other errors, which may be expensive to retry."""
@@ -45,6 +63,16 @@ NAMES_MAX: Final = 6
 UNREADABLE: Final = "NamespacesUnreadable"
 
 logger = logging.getLogger("leaderlease.operator.lists")
+
+
+def selector_of(kind: Kind, pod_selector: str) -> str:
+    """Return the label selector for listing and watching ``kind``. An empty string selects all objects."""
+    return LABEL_LEASE if kind in CHILDREN else pod_selector if kind is POD else ""
+
+
+def backoff_s(failures: int, longest_s: float = BACKOFF_MAX_S) -> float:
+    """Return the retry delay in seconds after ``failures`` consecutive failures. ``failures`` must be at least 1."""
+    return doubled(failures - 1, first=BACKOFF_FIRST_S, longest=longest_s)
 
 
 def unreadable_condition(refusals: Mapping[str, str]) -> Condition | None:
@@ -78,47 +106,41 @@ class _Scope:
         """Set to trigger an immediate relist."""
 
 
+class ListsListener(Protocol):
+    """Is told what has been listed."""
+
+    def is_active(self) -> bool:
+        """Return whether this is the active replica."""
+
+    def on_listed(self, namespace: str) -> None:
+        """All objects of a namespace must be reconciled. An empty string means all namespaces."""
+
+    def on_quorums_listed(self) -> None:
+        """The LeaderQuorums have been listed."""
+
+    def on_api_back(self) -> None:
+        """The API server has recovered from an outage."""
+
+
+@dataclass(eq=False, repr=False)
 class Lists:
     """Relists the watched objects to keep the cache complete, and tracks namespaces that cannot be listed.
-
-    Args:
-        api: The API server client.
-        cache: The cache to populate.
-        settings: The operator's settings.
-        on_listed: Called with a namespace whose objects must all be reconciled. An empty string means all namespaces.
-        on_quorums: Called after the LeaderQuorums have been listed.
-        on_problem: Called when the return value of ``problem`` changes.
-        on_gap: Called when the API server recovers from an outage.
-        is_active: Returns whether this is the active operator replica.
 
     Attributes:
         synced: Set once the LeaderQuorums have been listed and a first list has been attempted in every namespace.
     """
 
-    def __init__(
-        self,
-        api: Api,
-        cache: Cache,
-        settings: Settings,
-        *,
-        on_listed: Callable[[str], None],
-        on_quorums: Callable[[], None],
-        on_problem: Callable[[], None],
-        on_gap: Callable[[], None],
-        is_active: Callable[[], bool],
-    ) -> None:
-        self._api = api
-        self._cache = cache
-        self._settings = settings
-        self._on_listed = on_listed
-        self._on_quorums = on_quorums
-        self._on_problem = on_problem
-        self._on_gap = on_gap
-        self._is_active = is_active
+    settings: Settings
+    api: Api
+    cache: Cache
+    queue: Queue[QueueKey]
+    listener: ListsListener
+
+    def __post_init__(self) -> None:
         self.synced = asyncio.Event()
         self._quorums = _Scope([LEADER_QUORUM])
         kinds = [kind for kind in WATCHED if kind.is_namespaced]
-        self._namespaces = {name: _Scope(kinds, name) for name in settings.watch_namespaces or ("",)}
+        self._namespaces = {name: _Scope(kinds, name) for name in self.settings.watch_namespaces or ("",)}
         self._refusals: dict[str, str] = {}
         """The error message for each namespace that is reported as unreadable."""
         self._is_away = False
@@ -156,7 +178,7 @@ class Lists:
         for scope in (self._quorums, *self._namespaces.values()):
             scope.wanted.set()
 
-    def doubt(self, namespace: str) -> None:
+    def list_namespace(self, namespace: str) -> None:
         """Trigger a relist of a namespace after one of its watches has failed."""
         if namespace:
             self._namespaces[namespace].wanted.set()
@@ -167,13 +189,13 @@ class Lists:
         If ``namespace`` is empty, the result covers all namespaces.
         """
         try:
-            self._cache.replace(kind, bodies, version, namespace)
+            self.cache.replace(kind, bodies, version, namespace)
         except Exception:  # noqa: BLE001  _put logs it
-            self._cache.replace(kind, [body for body in bodies if self._put(kind, body)], version, namespace)
+            self.cache.replace(kind, [body for body in bodies if self._put(kind, body)], version, namespace)
 
     def _put(self, kind: Kind, body: Json) -> bool:
         try:
-            self._cache.put(kind, body)
+            self.cache.put(kind, body)
         except Exception:
             metadata = body["metadata"]
             logger.exception(
@@ -192,7 +214,7 @@ class Lists:
                 await self._list(scope)
                 await self._wait(scope)
             except ApiError as error:
-                await asyncio.sleep(max(await self._note_failure(scope, error), self._api.pause_s))
+                await asyncio.sleep(max(await self._note_failure(scope, error), self.api.pause_s))
 
     async def _list(self, scope: _Scope) -> None:
         scope.wanted.clear()
@@ -200,7 +222,7 @@ class Lists:
             for kind in scope.kinds:
                 await self._check(kind, scope)  # no full lists while one kind is refused
         for kind in scope.kinds:
-            bodies, version = await self._api.list(kind, scope.namespace, self._selector(kind))
+            bodies, version = await self.api.list(kind, scope.namespace, self._selector(kind))
             self.store(kind, bodies, version, scope.namespace)
         scope.is_listed = True
         scope.failures = 0
@@ -208,24 +230,24 @@ class Lists:
         scope.tried.set()
         if self._refusals.pop(scope.namespace, None) is not None:
             logger.info("namespace %s is served again", scope.namespace)
-            self._on_problem()
+            self.queue.add(QueueKey.quorum(self.settings.lease_quorum))
         if scope is self._quorums:
             await self._finish_start()
-            self._on_quorums()
+            self.listener.on_quorums_listed()
         else:
-            self._on_listed(scope.namespace)
+            self.listener.on_listed(scope.namespace)
             await self._find_unwatched(scope.namespace)
 
     async def _finish_start(self) -> None:
         if self.synced.is_set():
             return
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(FIRST_LISTS_S if self._settings.watch_namespaces else None):
+            async with asyncio.timeout(FIRST_LISTS_S if self.settings.watch_namespaces else None):
                 for scope in self._namespaces.values():
                     await scope.tried.wait()
         self.synced.set()
-        logger.info("ready: %d LeaderLeases", len(self._cache.keys(LEADER_LEASE)))
-        self._on_listed("")
+        logger.info("ready: %d LeaderLeases", len(self.cache.keys(LEADER_LEASE)))
+        self.listener.on_listed("")
 
     async def _find_unwatched(self, namespace: str) -> None:
         """Queue pods for reconciliation if they have a role label but do not match the watch selector.
@@ -233,23 +255,23 @@ class Lists:
         Their labels may have changed while no operator was running.
         """
         await self.synced.wait()
-        if not self._settings.pod_selector or not self._is_active():
+        if not self.settings.pod_selector or not self.listener.is_active():
             return
-        bodies, _ = await self._api.list(POD, namespace, LABEL_ROLE)
+        bodies, _ = await self.api.list(POD, namespace, LABEL_ROLE)
         for key in ((body["metadata"]["namespace"], body["metadata"]["name"]) for body in bodies):
-            if self._cache.pod(*key) is None:
-                self._cache.on_orphan(*key)
+            if self.cache.pod(*key) is None:
+                self.queue.add(QueueKey(Subject.ROLE, *key))
 
     async def _wait(self, scope: _Scope) -> None:
         """Wait until the next relist is due, periodically checking that the namespace is still readable (rule 4)."""
-        due_s = time.monotonic() + self._settings.resync_s
+        due_s = time.monotonic() + self.settings.resync_s
         check_s = max(CHECK_S, len(self._namespaces) / CHECKS_PER_S_MAX)
         while (rest_s := due_s - time.monotonic()) > 0:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(rest_s, check_s)):
                     await scope.wanted.wait()
                     return
-            if scope.namespace and not self._api.pause_s:
+            if scope.namespace and not self.api.pause_s:
                 await self._check(LEADER_LEASE, scope)
 
     async def _note_failure(self, scope: _Scope, error: ApiError) -> float:
@@ -273,13 +295,13 @@ class Lists:
             logger.warning("ignoring namespace %s until its objects can be listed: %s", scope.namespace, why)
         if scope.failures >= FAILURES_REPORTED and self._refusals.get(scope.namespace) != why:
             self._refusals[scope.namespace] = why
-            self._on_problem()
+            self.queue.add(QueueKey.quorum(self.settings.lease_quorum))
 
     async def _probe(self) -> None:
         """Poll an unreachable API server until it responds again."""
         while True:
             await asyncio.sleep(RETRY_S)
-            if self._is_away or not self._api.is_reachable:
+            if self._is_away or not self.api.is_reachable:
                 await self._is_api_working()
 
     async def _is_api_working(self) -> bool:
@@ -294,12 +316,12 @@ class Lists:
             return False
         if self._is_away:
             self._is_away = False
-            self._on_gap()
+            self.listener.on_api_back()
             self.list_all()
         return True
 
     async def _check(self, kind: Kind, scope: _Scope) -> None:
-        await self._api.request("GET", "list", kind, kind.path(scope.namespace), query=[("limit", "1")])
+        await self.api.request("GET", "list", kind, kind.path(scope.namespace), query=[("limit", "1")])
 
     def _selector(self, kind: Kind) -> str:
-        return selector_of(kind, self._settings.pod_selector)
+        return selector_of(kind, self.settings.pod_selector)

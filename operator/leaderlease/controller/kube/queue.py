@@ -7,13 +7,15 @@ Rule 1: tenants are served in round-robin order, so that a tenant with many keys
 Rule 2: other tenants' urgent keys can delay a tenant's keys only for a limited time.
 Rule 3: a key that gives way to urgent keys keeps its place in the queue.
 Rule 4: a few workers process overdue keys without giving way, because urgent keys may never stop arriving.
+        Strict priority would stop every status, and making old keys urgent would delay traffic in all workers.
 """
 
 import asyncio
 import random
 import time
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Final, Generic, TypeVar
+from enum import StrEnum
+from typing import Final, Generic, NamedTuple, Self, TypeVar
 
 from leaderlease.backoff import doubled, jittered
 
@@ -28,8 +30,41 @@ OVERDUE_MAX: Final = 2
 """Maximum number of workers that process overdue keys. The others remain free for urgent keys."""
 
 Key = TypeVar("Key", bound=Hashable)
-QueueKey = tuple[str, str, str]
-"""A work queue key, as (kind, namespace, name). The kind is ``lease``, ``quorum``, ``nodes``, ``pod`` or ``role``."""
+
+
+class Subject(StrEnum):
+    """What a key stands for. The value is the label ``kind`` of the metrics."""
+
+    LEASE = "lease"
+    QUORUM = "quorum"
+    POD = "pod"
+    ROLE = "role"
+    """The role label of a pod that may have lost its LeaderLease."""
+    NODES = "nodes"
+    """The operator's own nodes. They have a loop of their own, so this key only names their writes."""
+
+
+class QueueKey(NamedTuple):
+    """An object that may have changed. Its namespace is its tenant."""
+
+    subject: Subject
+    namespace: str = ""
+    name: str = ""
+
+    @classmethod
+    def lease(cls, namespace: str, name: str) -> Self:
+        """Return the key of a LeaderLease."""
+        return cls(Subject.LEASE, namespace, name)
+
+    @classmethod
+    def quorum(cls, name: str) -> Self:
+        """Return the key of a LeaderQuorum."""
+        return cls(Subject.QUORUM, name=name)
+
+    @property
+    def lease_name(self) -> str:
+        """The lease, as ``namespace/name``, or an empty string for any other subject."""
+        return f"{self.namespace}/{self.name}" if self.subject is Subject.LEASE else ""
 
 
 class _Tenant(Generic[Key]):

@@ -19,7 +19,8 @@ import base64
 import contextlib
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final, NoReturn
 from urllib.parse import unquote_to_bytes, urlsplit
@@ -29,29 +30,19 @@ import kopf
 import msgspec
 from kubernetes.aio import client
 
-from leaderlease.backoff import doubled
 from leaderlease.controller.kube.apiserver import connection_problem, items_of, message_of, tls_context
 from leaderlease.controller.kube.cache import WATCHED
 from leaderlease.controller.kube.conditions import TRUE, Condition
-from leaderlease.controller.kube.resource import (
-    API_VERSION,
-    CHILDREN,
-    GROUP,
-    LABEL_LEASE,
-    LEADER_LEASE,
-    LEADER_QUORUM,
-    POD,
-    Json,
-    Kind,
-)
+from leaderlease.controller.kube.lists import REFUSAL_CHARS_MAX, Lists, backoff_s
+from leaderlease.controller.kube.queue import Queue, QueueKey
+from leaderlease.controller.kube.resource import API_VERSION, GROUP, LEADER_LEASE, LEADER_QUORUM, Json, Kind
+from leaderlease.controller.kube.settings import Settings
+from leaderlease.controller.metrics import Metrics
 
 KINDS: Final = {kind.plural: kind for kind in WATCHED}
 OUR_PLURALS: Final = frozenset((LEADER_LEASE.plural, LEADER_QUORUM.plural))
 REQUEST_TIMEOUT_S: Final = 30
 """Timeout for kopf's list requests, including any backoff delay added by this module."""
-BACKOFF_FIRST_S: Final = 0.25
-BACKOFF_MAX_S: Final = 15.0
-"""Bounds of the retry delay after a watch fails. The delay doubles with each consecutive failure."""
 HOLD_S: Final = 5.0
 """How long a request waits for an unreadable namespace to become readable (rule 6)."""
 STEADY_S: Final = 60.0
@@ -60,8 +51,6 @@ SHORT_S: Final = 1.0
 """A watch that closes within this time counts as failed, even without an error."""
 REFUSALS_REPORTED: Final = 5
 """The number of consecutive failures, spanning about 4 s, after which a rejected watch is reported."""
-REFUSAL_CHARS_MAX: Final = 400
-"""Maximum length of an API error quoted in a condition. The condition's message must fit into an Event."""
 EVENT_BYTES_MAX: Final = 16 << 20
 _GONE: Final = b'{"type": "ERROR", "object": {"code": 410}}\n'
 
@@ -69,16 +58,6 @@ logger = logging.getLogger("leaderlease.operator.watches")
 
 Watch = tuple[Kind, str]
 """The kind and namespace that identify a watch. An empty namespace means all namespaces."""
-
-
-def selector_of(kind: Kind, pod_selector: str) -> str:
-    """Return the label selector for listing and watching ``kind``. An empty string selects all objects."""
-    return LABEL_LEASE if kind in CHILDREN else pod_selector if kind is POD else ""
-
-
-def backoff_s(failures: int, longest_s: float = BACKOFF_MAX_S) -> float:
-    """Return the retry delay in seconds after ``failures`` consecutive failures. ``failures`` must be at least 1."""
-    return doubled(failures - 1, first=BACKOFF_FIRST_S, longest=longest_s)
 
 
 async def session(configuration: client.Configuration, *outer: aiohttp.ClientMiddlewareType) -> kopf.AiohttpSession:
@@ -118,31 +97,16 @@ class _Failures(msgspec.Struct):
     is_logged: bool = False
 
 
+@dataclass(eq=False, repr=False)
 class Watches:
-    """Intercepts kopf's API requests, so that watch failures are retried and reported.
+    """Intercepts kopf's API requests, so that watch failures are retried and reported."""
 
-    Args:
-        on_list: Called with the kind, objects, resourceVersion and namespace of each list response (rule 3).
-        on_gap: Called after a relist, which means that a watch may have missed events.
-        on_error: Called with a watch's namespace on the first error in a series.
-        on_problem: Called when the return value of ``problem`` changes.
-        until_readable: Waits until the given namespace can be listed (rule 6).
-    """
+    settings: Settings
+    lists: Lists
+    queue: Queue[QueueKey]
+    metrics: Metrics
 
-    def __init__(
-        self,
-        *,
-        on_list: Callable[[Kind, list[Json], int, str], None],
-        on_gap: Callable[[], None],
-        on_error: Callable[[str], None],
-        on_problem: Callable[[], None],
-        until_readable: Callable[[str], Awaitable[None]],
-    ) -> None:
-        self._on_list = on_list
-        self._on_gap = on_gap
-        self._on_error = on_error
-        self._on_problem = on_problem
-        self._until_readable = until_readable
+    def __post_init__(self) -> None:
         self._are_kinds_found = False
         self._unknown: set[Watch] = set()
         """Watches for resource kinds that the API server does not recognize."""
@@ -215,7 +179,7 @@ class Watches:
     async def _wait_until_readable(self, watch: Watch) -> None:
         try:
             async with asyncio.timeout(HOLD_S):
-                await self._until_readable(watch[1])
+                await self.lists.until_readable(watch[1])
         except TimeoutError:
             self._unknown.discard(watch)
             self._failures.pop(watch, None)
@@ -230,9 +194,9 @@ class Watches:
             version = int(page["metadata"]["resourceVersion"])
         except (ValueError, KeyError, TypeError, RecursionError) as error:
             await self._refuse(watch, f"could not parse the list response: {error}")
-        self._on_list(kind, bodies, version, namespace)
+        self.lists.store(kind, bodies, version, namespace)
         if watch in self._listed:
-            self._on_gap()
+            self.metrics.gaps.inc()
         self._listed.add(watch)
 
     async def _events(self, watch: Watch, content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
@@ -253,13 +217,13 @@ class Watches:
         failures = self._count(watch, why)
         if failures >= REFUSALS_REPORTED and self._refusals.get(watch) != why:
             self._refusals[watch] = why
-            self._on_problem()
+            self.queue.add(QueueKey.quorum(self.settings.lease_quorum))
         await asyncio.sleep(backoff_s(failures))
         raise aiohttp.ClientPayloadError(why)
 
     def _withdraw_report(self, watch: Watch) -> None:
         if self._refusals.pop(watch, None) is not None:
-            self._on_problem()
+            self.queue.add(QueueKey.quorum(self.settings.lease_quorum))
 
     def _count(self, watch: Watch, why: str) -> int:
         """Record a watch failure, and return the number of consecutive failures (rule 2).
@@ -275,7 +239,7 @@ class Watches:
         if why and not failures.is_logged:
             failures.is_logged = True
             logger.warning("the watch of %s failed, and is retried: %s", _name(watch), why)
-            self._on_error(watch[1])
+            self.lists.list_namespace(watch[1])
         return failures.count
 
 

@@ -1,7 +1,7 @@
 """Builds the status condition and Events that report failed writes. Performs no I/O."""
 
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from leaderlease.controller.actions import Delete, PatchStatus, Post
@@ -48,10 +48,12 @@ def failed_event(body: Json, note: str, key: str, now: str) -> Post:
     return Post(event(body, reason=WRITE_FAILED, action="Write", note=note, key=key, now=now, kind="Warning"))
 
 
-def refused_status_event(body: Json, failure: Failure, now: str) -> Post:
-    """Return an action that reports a failed status update as an Event, since the status itself cannot be written."""
-    key = f"{zlib.crc32(failure.reason.encode()):08x}.status"
-    return failed_event(body, f"the status is out of date: {failure.message}", key=key, now=now)
+def refused_status_events(body: Json, failures: Iterable[Failure], now: str) -> Iterator[Post]:
+    """Yield an Event for a failed status update, since the status itself cannot report it."""
+    for failure in failures:
+        if failure.target.verb == PatchStatus.__name__:
+            key = f"{zlib.crc32(failure.reason.encode()):08x}.status"
+            yield failed_event(body, f"the status is out of date: {failure.message}", key=key, now=now)
 
 
 def _describe_failure(failure: Failure) -> str:

@@ -25,12 +25,13 @@ Rule 9: the holder of a lease with ``replaces`` is never asked, because its prog
 import datetime
 import logging
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
+from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.kube.pods import Pod, is_admitted
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.leases.observed import Observed
@@ -61,6 +62,7 @@ DISMISSED_MAX: Final = 64
 """Maximum number of step-down requests to ineligible pods that are remembered per lease (rule 7)."""
 
 logger = logging.getLogger("leaderlease.operator.handover")
+reconcile_logger = logging.getLogger("leaderlease.operator.reconcile")
 
 
 class Known(msgspec.Struct, frozen=True):
@@ -220,21 +222,13 @@ def _request_step_down(known: Known, reason: str, better: str, now_s: float) -> 
 
 
 class Handover:
-    """Tracks lease holders, and asks them to step down when necessary.
+    """Tracks lease holders, and asks them to step down when necessary."""
 
-    Args:
-        pods: Returns the pods in a namespace.
-        ask: Sends a step-down request, given the quorum name, the lease name and the ``Decision``.
-    """
-
-    def __init__(
-        self, pods: Callable[[str], Iterable[Pod]], ask: Callable[[str, str, Decision], Awaitable[None]]
-    ) -> None:
-        self._pods = pods
-        self._request_step_down = ask
+    def __init__(self, watchers: Watchers) -> None:
+        self._watchers = watchers
         self._known: dict[str, Known] = {}
 
-    async def check(self, seen: Observed) -> float | None:
+    async def check(self, seen: Observed, pods: Iterable[Pod]) -> float | None:
         """Ask the lease's holder to step down if the state of its pod requires it.
 
         Returns:
@@ -243,12 +237,11 @@ class Handover:
         Raises:
             LeaderLeaseError: The step-down request failed. The next check retries it.
         """
-        pods = self._pods(seen.body["metadata"]["namespace"])
         known = self._known.get(seen.name, Known())
         decision = decide(seen, pods, known, now_s=time.monotonic(), unix_s=time.time())
         if decision.reason:
             try:
-                await self._request_step_down(seen.spec.quorum, seen.name, decision)
+                await self._ask(seen.spec.quorum, seen.name, decision)
             except NotHolder:
                 logger.debug(
                     "%s: term %d has ended before its holder was asked",
@@ -267,3 +260,17 @@ class Handover:
             del self._known[next(iter(self._known))]
         self._known[seen.name] = decision.known
         return decision.pause_s
+
+    async def _ask(self, quorum: str, name: str, decision: Decision) -> None:
+        watcher = self._watchers.get(quorum)
+        if watcher is not None:
+            identity = decision.successor if decision.is_named else ""
+            await watcher.step_down(name, identity, decision.term, needs_successor=bool(decision.successor))
+            successor = decision.successor or "any candidate"
+            reconcile_logger.info(
+                "%s: its holder %s and was asked to step down for %s",
+                name,
+                decision.reason,
+                successor,
+                extra=about(name, term=decision.term, holder=decision.holder),
+            )

@@ -9,14 +9,13 @@ Rule 4: a failed read is reported like a failed write, and the remaining objects
 """
 
 import time
-from collections.abc import Callable
 from typing import Final
 
 import msgspec
 
 from leaderlease.controller.attempts import NO_ANSWER, READ, REFUSED, Failure, Target
 from leaderlease.controller.connections.quorum_view import EMPTY, LeaseHistory
-from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.cache import Cache, Entry, Key
 from leaderlease.controller.kube.mirror import is_election
@@ -48,16 +47,12 @@ FETCHED_S: Final = 10.0
 
 
 class Observer:
-    """Collects the state of one LeaderLease and its related objects.
+    """Collects the state of one LeaderLease and its related objects."""
 
-    Args:
-        watcher: Finds a quorum by its name.
-    """
-
-    def __init__(self, api: Api, cache: Cache, watcher: Callable[[str], QuorumWatcher | None]) -> None:
+    def __init__(self, api: Api, cache: Cache, watchers: Watchers) -> None:
         self._api = api
         self._cache = cache
-        self._watcher = watcher
+        self._watchers = watchers
         self._fetched: dict[str, tuple[Pod, float]] = {}
         """Leader pods that are not covered by a watch, with their cache expiry times, keyed by the holder's nonce."""
 
@@ -68,7 +63,7 @@ class Observer:
             ConfigError: The spec contains an invalid duration, which the CRD schema should have rejected.
         """
         namespace, name = key
-        watcher = self._watcher(spec.quorum)
+        watcher = self._watchers.get(spec.quorum)
         pods = self._cache.pods(namespace)
         seen = Observed(
             body=entry.body,
@@ -115,7 +110,7 @@ class Observer:
             or not pod.injected <= existing
             or (selector is not None and selector.matches(pod.labels))
         )
-        watcher = self._watcher(seen.spec.quorum)
+        watcher = self._watchers.get(seen.spec.quorum)
         return msgspec.structs.replace(
             seen,
             related_pods=related,

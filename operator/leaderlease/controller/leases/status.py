@@ -11,6 +11,8 @@ Rule 4: while the API server elects for a LeaderLease with ``replaces``, it is r
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from leaderlease.controller.actions import Action, PatchStatus, Post
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.conditions import (
@@ -102,20 +104,19 @@ def _build_status(seen: Observed) -> Json:
         status["quorum"] = {**QuorumView(total=total).counts, "summary": f"0/{total}"}
     conditions = _build_conditions(seen, is_declared)
     status["conditions"] = merge(old.get("conditions") or [], conditions, generation, seen.now)
-    if cause := _cause(seen, status):
+    if cause := _cause(seen, status, conditions):
         status["cause"] = cause
     return status
 
 
-def _cause(seen: Observed, status: Json) -> str:
+def _cause(seen: Observed, status: Json, conditions: list[Condition]) -> str:
     """Return in one word why the status shows no leader, or an empty string if it shows one."""
-    elected = find(status, LEADER_ELECTED)
-    if elected["status"] == TRUE or ("holder" in status and not seen.is_quorum_available):
+    elected = next(one for one in conditions if one.type == LEADER_ELECTED)
+    if elected.status == TRUE or ("holder" in status and not seen.is_quorum_available):
         return ""
     if seen.declared is None and find(status, READY)["reason"] == NOT_DECLARED:
         return NOT_DECLARED
-    # The reason of this condition is coarse, but its message begins with the cause.
-    return str(elected["message"].partition(":")[0])
+    return elected.cause
 
 
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
@@ -194,11 +195,11 @@ def _elected_condition(seen: Observed, sealed: Condition | None) -> Condition:
     if not seen.is_quorum_available:
         quorum = _quorum_condition(seen)
         message = f"{quorum.reason}: the leader is unknown; {quorum.message}"
-        return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message)
+        return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message, cause=quorum.reason)
     history = seen.history
     if history.holder is None and sealed is not None and sealed.status != TRUE:
         status = FALSE if sealed.reason in (SealReason.SEALING, SealReason.UNSEALING) else UNKNOWN
-        return Condition(LEADER_ELECTED, status, sealed.reason, vacant_condition(seen, sealed).message)
+        return replace(vacant_condition(seen, sealed), status=status, reason=sealed.reason)
     if history.holder is None or seen.is_in_lock_delay:
         return vacant_condition(seen, sealed)
     serves = served_lease(seen.holder_pod) if seen.holder_pod is not None else ""

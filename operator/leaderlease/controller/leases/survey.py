@@ -5,11 +5,12 @@ Rule 2: requests run in the background. A NetworkPolicy may drop them, and no re
 Rule 3: a report that shows the same cause replaces the previous one at most every ``REWORD_S``. Its text can
         contain counters, and each new text is a write to the API server.
 Rule 4: the request is a GET of a fixed path at the pod's own address. Redirects are not followed.
+        Reading the sidecar's log instead would need that right for every pod.
 """
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,6 +18,7 @@ import aiohttp
 
 from leaderlease.controller.kube.cache import Key
 from leaderlease.controller.kube.pods import Pod
+from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.diagnosis.endpoints import SILENCE_MIN_MS
 from leaderlease.diagnosis.facts import SidecarReport
 from leaderlease.diagnosis.sidecars import REPORT_BYTES_MAX, obstacle_in, parse_report
@@ -42,14 +44,10 @@ class _Vacancy:
 
 
 class SidecarSurvey:
-    """Keeps the latest reports of the sidecars for each lease without a leader.
+    """Keeps the latest reports of the sidecars for each lease without a leader, and queues it when they change."""
 
-    Args:
-        on_reports: Called with the key of a lease whose sidecars have been asked.
-    """
-
-    def __init__(self, on_reports: Callable[[Key], None]) -> None:
-        self._on_reports = on_reports
+    def __init__(self, queue: Queue[QueueKey]) -> None:
+        self._queue = queue
         self._vacancies: dict[Key, _Vacancy] = {}
         self._slots = asyncio.Semaphore(LEASES_MAX)
 
@@ -87,7 +85,7 @@ class SidecarSurvey:
                 return
             vacancy.reword_at_s = time.monotonic() + REWORD_S
         vacancy.reports = reports
-        self._on_reports(key)
+        self._queue.add(QueueKey.lease(*key))
 
 
 def _causes(reports: dict[str, SidecarReport]) -> dict[str, tuple[object, ...]]:

@@ -54,17 +54,20 @@ def vacant_condition(seen: Observed, sealed: Condition | None = None) -> Conditi
     unasked = pods_to_ask(facts) if seen.reports is None else set()
     pods = (_before_survey(facts, pod) if pod.uid in unasked else pod for pod in facts.pods or ())
     explanation = explain(replace(facts, pods=tuple(filter(None, pods))))
-    message = condition_message(explanation)
+    cause, message = explanation.reason, condition_message(explanation)
     old = find(seen.body.get("status") or {}, LEADER_ELECTED).get("message", "")
     is_open_question = unasked and explanation.reason in (causes.NO_CANDIDATE, causes.ELECTING)
-    if is_open_question and (before := cause_in(old)) is not None:
+    if is_open_question and (before := cause_in(old)) is not None and before.reason in causes.OBSTACLES:
         # An operator that has just become active keeps its predecessor's finding until it has its own.
-        message = old if before.reason in causes.OBSTACLES else message
-    return Condition(LEADER_ELECTED, FALSE, _reason(seen), message)
+        cause, message = before.reason, old
+    return Condition(LEADER_ELECTED, FALSE, _reason(seen), message, cause)
 
 
 def _before_survey(facts: Facts, pod: PodFacts) -> PodFacts | None:
-    """Return a pod as it counts until its sidecar was asked (rule 2). An endpoint's program may just be sleeping."""
+    """Return what to assume about a pod whose sidecar has not been asked yet, or None to ignore the pod.
+
+    A Lease endpoint counts as a waiting candidate, because its program may only be sleeping between two attempts.
+    """
     if not pod.serves or facts.is_closed:
         return None
     return replace(pod, not_running="", running_ms=0, report=SidecarReport("waiting"))

@@ -10,7 +10,7 @@ Rule 3: if the CA file cannot be read, pods keep their current bundle. The error
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +18,7 @@ from leaderlease.background.blocking_call import BlockingCall
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod, certificates_digest
+from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import ANNOTATION_CA, DIRECT, INJECTED, LEADER_QUORUM
 from leaderlease.controller.kube.specs import is_of_another
 from leaderlease.errors import ConfigError
@@ -54,30 +55,23 @@ def plan_ca_bundle(pod: Pod, pem: str, *, is_ours: bool) -> list[Action]:
     return [Annotate(pod, ANNOTATION_CA, pem)]
 
 
+@dataclass(eq=False, repr=False)
 class CaBundle:
-    """Monitors the operator's CA bundle file, and propagates changes to injected pods.
+    """Monitors the operator's CA bundle file, and queues the injected pods when it changes.
 
     Args:
         ca: The path to the nodes' CA bundle, in PEM format.
         namespace: The operator's namespace.
-        cache: The cache that contains the pods.
-        apply: Executes actions.
-        on_change: Called when the certificates in the file change.
+        nodes_due: Set to check the operator's own nodes at once, because ``status.access`` contains the bundle.
     """
 
-    def __init__(
-        self,
-        ca: Path,
-        namespace: str,
-        cache: Cache,
-        apply: Callable[[Sequence[Action]], Awaitable[None]],
-        on_change: Callable[[], None],
-    ) -> None:
-        self._ca = ca
-        self._namespace = namespace
-        self._cache = cache
-        self._apply = apply
-        self._on_change = on_change
+    ca: Path
+    namespace: str
+    cache: Cache
+    queue: Queue[QueueKey]
+    nodes_due: asyncio.Event
+
+    def __post_init__(self) -> None:
         self._seen: tls.Stamp | None = None
         self.pem = ""
 
@@ -90,42 +84,35 @@ class CaBundle:
                 await reading.result(PERIOD_S)
             if certificates_digest(self.pem) != certificates_digest(told):
                 told = self.pem
-                self._on_change()
+                self.nodes_due.set()
+                for pod in self.cache.all_pods():
+                    if pod.ca_digest:
+                        self.queue.add(QueueKey(Subject.POD, pod.namespace, pod.name))
             await asyncio.sleep(PERIOD_S)
 
     def poll(self) -> bool:
         """Return whether the certificates in the CA bundle file have changed (rule 3). May block on file I/O."""
-        stamp = tls.stamp((self._ca,))
+        stamp = tls.stamp((self.ca,))
         if stamp == self._seen:
             return False
         self._seen = stamp
         try:
-            pem = read_ca_bundle(self._ca)
+            pem = read_ca_bundle(self.ca)
         except ValueError as error:
             logger.error("could not reload the CA bundle, so pods will keep their current CA certificates: %s", error)
             return False
         before, self.pem = self.pem, pem
         return certificates_digest(before) != certificates_digest(pem)
 
-    async def reconcile(self, namespace: str, name: str) -> None:
-        """Update a pod's CA annotation to the current CA bundle.
-
-        Raises:
-            LeaderLeaseError: The API server rejected the patch, or another operator replica is active.
-        """
-        pod = self._cache.pod(namespace, name)
-        if pod is not None and (actions := self._plan(pod)):
-            await self._apply(actions)
-            logger.info("%s/%s: received the CA certificates of the nodes", namespace, name)
-
     def behind(self) -> int:
         """Return the number of pods whose CA bundle is out of date."""
-        return sum(bool(self._plan(pod)) for pod in self._cache.all_pods())
+        return sum(bool(self.plan(pod)) for pod in self.cache.all_pods())
 
-    def _plan(self, pod: Pod) -> list[Action]:
+    def plan(self, pod: Pod) -> list[Action]:
+        """Return the action that gives a pod the current bundle, if it needs one."""
         return plan_ca_bundle(pod, self.pem, is_ours=self._is_ours(pod)) if self.pem else []
 
     def _is_ours(self, pod: Pod) -> bool:
-        specs = [entry.spec for name in pod.injected if (entry := self._cache.lease((pod.namespace, name)))]
+        specs = [entry.spec for name in pod.injected if (entry := self.cache.lease((pod.namespace, name)))]
         quorums = {spec.quorum for spec in specs if spec is not None}
-        return any(not is_of_another(self._cache.get(LEADER_QUORUM, "", one), self._namespace) for one in quorums)
+        return any(not is_of_another(self.cache.get(LEADER_QUORUM, "", one), self.namespace) for one in quorums)

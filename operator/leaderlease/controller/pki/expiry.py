@@ -12,15 +12,18 @@ import asyncio
 import contextlib
 import ssl
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 from cryptography import x509
 
 from leaderlease.client.transport.endpoints import parse_endpoint
+from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.conditions import TRUE, Condition
-from leaderlease.controller.kube.resource import GROUP, Json
+from leaderlease.controller.kube.queue import Queue, QueueKey
+from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM
 from leaderlease.errors import ConfigError
 from leaderlease.net.dns import Names
 from leaderlease.net.tls_dial import dial_options
@@ -108,34 +111,30 @@ async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | No
     return Validity(ssl.cert_time_to_seconds(found["notBefore"]), ssl.cert_time_to_seconds(found["notAfter"]))
 
 
+@dataclass(eq=False, repr=False)
 class Expiry:
     """Monitors an installation's certificates for overdue renewals.
 
     Args:
         quorum: The name of the installation's LeaderQuorum.
         tls: The operator's TLS configuration for connections to the nodes, or None if TLS is disabled.
-        body: Returns the LeaderQuorum object.
-        on_change: Called when the return value of :meth:`problem` changes.
-
-    Attributes:
         webhook: The webhook's certificate reloader, or None if the webhook is disabled.
     """
 
-    def __init__(
-        self, quorum: str, tls: ClientTls | None, *, body: Callable[[], Json | None], on_change: Callable[[], None]
-    ) -> None:
-        self._quorum = quorum
-        self._tls = tls
-        self._body = body
-        self._on_change = on_change
+    quorum: str
+    cache: Cache
+    queue: Queue[QueueKey]
+    tls: ClientTls | None
+    webhook: Reloader | None
+
+    def __post_init__(self) -> None:
         self._nodes: list[Validity] = []
         self._next_handshake_s = 0.0
-        self.webhook: Reloader | None = None
 
-    def problem(self, quorum: str) -> Condition | None:
+    def problem(self) -> Condition | None:
         """Return the quorum's ``CertificateExpiresSoon`` condition, or None if no renewal is overdue."""
-        body = self._body()
-        if quorum != self._quorum or body is None:
+        body = self.cache.get(LEADER_QUORUM, "", self.quorum)
+        if body is None:
             return None
         return plan_expiry(self._in_use(), body["metadata"].get("annotations") or {}, time.time())
 
@@ -144,26 +143,27 @@ class Expiry:
         before = None
         while True:
             await self._ask_nodes()
-            if (after := self.problem(self._quorum)) != before:
+            if (after := self.problem()) != before:
                 before = after
-                self._on_change()
+                self.queue.add(QueueKey.quorum(self.quorum))
             await asyncio.sleep(PERIOD_S)
 
     async def _ask_nodes(self) -> None:
-        endpoints = ((self._body() or {}).get("spec") or {}).get("endpoints") or ()
-        if self._tls is None or (self._nodes and time.monotonic() < self._next_handshake_s):
+        body = self.cache.get(LEADER_QUORUM, "", self.quorum) or {}
+        endpoints = (body.get("spec") or {}).get("endpoints") or ()
+        if self.tls is None or (self._nodes and time.monotonic() < self._next_handshake_s):
             return
         self._next_handshake_s = time.monotonic() + HANDSHAKE_EVERY_S
-        answers = await asyncio.gather(*(read_validity(one, self._tls.context) for one in endpoints))
+        answers = await asyncio.gather(*(read_validity(one, self.tls.context) for one in endpoints))
         # Keep the previous results if no node answers, so that an outage does not clear the warning.
         self._nodes = [one for one in answers if one is not None] or self._nodes
 
     def _in_use(self) -> Iterator[tuple[str, Validity]]:
         yield from (("The certificate of the nodes", one) for one in self._nodes)
-        if self._tls is not None:
-            yield from (("The certificate of the operator", one) for one in _parse(self._tls.pem("leaf"))[:1])
+        if self.tls is not None:
+            yield from (("The certificate of the operator", one) for one in _parse(self.tls.pem("leaf"))[:1])
             # During an overlap, the CA that expires last takes over.
-            authorities = sorted(_parse(self._tls.pem("authority")), key=lambda one: one.ends_s)
+            authorities = sorted(_parse(self.tls.pem("authority")), key=lambda one: one.ends_s)
             yield from (("The CA of the nodes", one) for one in authorities[-1:])
         if self.webhook is not None:
             yield from (("The certificate of the webhook", one) for one in _parse(self.webhook.pem("leaf"))[:1])

@@ -5,20 +5,22 @@ Rule 1: the annotations are read before the pods are queried, so a ``give-up`` a
 Rule 2: the nodes' ConfigMap is written before any pod is restarted or permitted to bootstrap a new era.
 """
 
+import contextlib
 import logging
 import zlib
-from collections.abc import Callable
 from typing import Final
 
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Evict
+from leaderlease.controller.connections.leadership import LEASE_DURATION_MS
 from leaderlease.controller.connections.watcher import QuorumWatcher
-from leaderlease.controller.kube.apiserver import ApiError
+from leaderlease.controller.kube.apiserver import Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.events import event
-from leaderlease.controller.kube.resource import LEADER_QUORUM, Json
-from leaderlease.controller.kube.specs import quorum_spec
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, Json
+from leaderlease.controller.kube.settings import Settings
+from leaderlease.controller.kube.specs import LeaseSpec, declaration, quorum_spec
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.quorums.config_maps import own_data
 from leaderlease.controller.quorums.nodes import SUFFIX_CLUSTERS, SUFFIX_PEERS, NodeSet
@@ -29,7 +31,9 @@ from leaderlease.controller.quorums.recovery import ANNOTATION_GIVE_UP, ANNOTATI
 from leaderlease.controller.quorums.resize import KEY_PEERS, pods_needed
 from leaderlease.controller.quorums.steps import Objects, step
 from leaderlease.conventions.eras import cluster_of
+from leaderlease.errors import ConfigError
 from leaderlease.parsing.values import split_list
+from leaderlease.wire.session import Spec
 from leaderlease.wire.standing import Standing
 
 WRITES_MAX: Final = 4
@@ -44,27 +48,23 @@ logger = logging.getLogger("leaderlease.operator.nodes")
 class Recoverer:
     """Maintains the operator's cluster record, and authorizes the nodes to bootstrap or recover the cluster.
 
-    Args:
-        cache: The object cache, which includes the LeaderQuorums that store cluster records.
-        longest_ms: Returns the longest grant duration among leases that are declared or about to be declared.
-
     Attributes:
         plan: The latest plan whose record has been stored, or None if there is no such plan yet.
         pods_wanted: After a reinstallation, the replica count needed to give each previous member a pod. Otherwise 0.
     """
 
-    def __init__(self, objects: Objects, cache: Cache, longest_ms: Callable[[], int]) -> None:
-        self._objects = objects
+    def __init__(self, settings: Settings, api: Api, cache: Cache) -> None:
+        self._settings = settings
+        self._api = api
         self._cache = cache
-        self._longest_ms = longest_ms
-        self._nodes = f"{objects.namespace}/{objects.name}"
+        self._nodes = f"{settings.namespace}/{settings.nodes}"
         self._unposted: dict[Record, list[Json]] = {}
         """The last record written, with the Events to post once it is confirmed as stored."""
         self._refused: Verdict | None = None
         self.plan: Plan | None = None
         self.pods_wanted = 0
 
-    async def check(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet) -> None:
+    async def check(self, objects: Objects, watcher: QuorumWatcher, body: Json, nodes: NodeSet) -> None:
         """Plan the next recovery step, store the updated cluster record, and execute the plan.
 
         Args:
@@ -73,19 +73,19 @@ class Recoverer:
         Raises:
             LeaderLeaseError: A read or write failed. The steps that depend on it were skipped.
         """
-        clusters = await self._objects.config_map(SUFFIX_CLUSTERS)
-        site = await self._site(watcher, body, nodes, own_data(clusters))
+        clusters = await objects.config_map(SUFFIX_CLUSTERS)
+        site = await self._site(objects, watcher, body, nodes, own_data(clusters))
         if not site.origin:
             return
-        plan = await self._settle(site, body)
+        plan = await self._settle(objects, site, body)
         if plan.data is None:
             return
         if plan.data or clusters is not None:
-            await self._objects.write(SUFFIX_CLUSTERS, clusters, plan.data)
+            await objects.write(SUFFIX_CLUSTERS, clusters, plan.data)
         for pod in plan.restart:
             with step(f"restart {pod.name}"):
-                await self._objects.apply(
-                    [Evict(namespace=self._objects.namespace, name=pod.name, uid=pod.uid, is_free=True)]
+                await objects.writes.require(
+                    [Evict(namespace=self._settings.namespace, name=pod.name, uid=pod.uid, is_free=True)]
                 )
         if plan.permit is not None:
             await watcher.standings(_addresses(nodes), plan.permit)
@@ -93,13 +93,13 @@ class Recoverer:
             with step("confirm that the holders of permanent locks have stopped"):
                 await watcher.quorum.confirm_locks(plan.era)
                 note = f"permanent locks from before era {plan.era} have ended, and the quorum grants them again"
-                await self._objects.post(
+                await objects.post(
                     event(
                         body, reason="LocksEnded", action="Recover", note=note, key=f"{plan.era}.locks", now=now_text()
                     )
                 )
 
-    async def _settle(self, site: Site, body: Json) -> Plan:
+    async def _settle(self, objects: Objects, site: Site, body: Json) -> Plan:
         """Repeatedly plan the recovery and store the cluster record, until the record is stable or a write fails."""
         name = record_name(site.origin, self._nodes)
         for writes_left in range(WRITES_MAX, -1, -1):
@@ -107,7 +107,7 @@ class Recoverer:
             stored = read_record(found)
             for due in self._unposted.pop(stored, ()) if stored is not None else ():
                 logger.warning("%s: %s", site.quorum, due["note"])
-                await self._objects.post(due)
+                await objects.post(due)
             plan = plan_recovery(stored, site)
             if plan.unready_hosts:
                 site = replace(site, ready_hosts=await self._ready(plan.unready_hosts) | site.ready_hosts)
@@ -121,7 +121,7 @@ class Recoverer:
                 self._unposted = {plan.record: _events(body, stored, plan, site)}
                 write = plan_store(found, plan.record, origin=site.origin, quorum=site.quorum, nodes=self._nodes)
                 with step("store the record of the cluster"):
-                    await self._objects.apply([write])
+                    await objects.writes.require([write])
                 if self._cache.get(LEADER_QUORUM, "", name) == found:
                     break
         return plan
@@ -130,19 +130,21 @@ class Recoverer:
         record = plan.record
         is_earlier = record.installation != site.installation and (record.is_permitted or not record.is_founding)
         self.plan = plan
-        self.pods_wanted = pods_needed(self._objects.name, (one.name for one in record.members if is_earlier))
+        self.pods_wanted = pods_needed(self._settings.nodes, (one.name for one in record.members if is_earlier))
 
-    async def _site(self, watcher: QuorumWatcher, body: Json, nodes: NodeSet, data: dict[str, str]) -> Site:
+    async def _site(
+        self, objects: Objects, watcher: QuorumWatcher, body: Json, nodes: NodeSet, data: dict[str, str]
+    ) -> Site:
         pods = [pod for pod in nodes.pods if not pod.is_terminating]
         answers = await watcher.standings(_addresses(nodes))
         origin = (
-            quorum_spec(self._objects.own_quorum).cluster_uid
+            quorum_spec(self._settings.own_quorum or {}).cluster_uid
             or quorum_spec(body).cluster_uid
             or next(iter(data.get(KEY_CLUSTERS, "").split()), "")
             or next((one.origin for one in answers.values()), "")
         ).lower()
         answers = {name: one for name, one in answers.items() if _is_of(origin, one)}
-        peers = {} if watcher.view.is_available else own_data(await self._objects.config_map(SUFFIX_PEERS))
+        peers = {} if watcher.view.is_available else own_data(await objects.config_map(SUFFIX_PEERS))
         metadata = body["metadata"]
         annotations = metadata.get("annotations") or {}
         quorums = (self._cache.get(LEADER_QUORUM, *key) for key in self._cache.keys(LEADER_QUORUM))
@@ -164,7 +166,7 @@ class Recoverer:
             give_up=annotations.get(ANNOTATION_GIVE_UP, ""),
             locks_ended=annotations.get(ANNOTATION_LOCKS_ENDED, ""),
             refused=self._refused,
-            longest_grant_ms=max(self._longest_ms(), watcher.view.longest_grant_ms),
+            longest_grant_ms=max(self._longest_ms(watcher), watcher.view.longest_grant_ms),
             data=data,
             shown_cluster=(body.get("status") or {}).get("clusterUID", ""),
             founders=tuple(one.partition("=")[0] for one in split_list(peers.get(KEY_PEERS, "")) if nodes.is_resizable),
@@ -173,12 +175,24 @@ class Recoverer:
             quorum=metadata["name"],
         )
 
+    def _longest_ms(self, watcher: QuorumWatcher) -> int:
+        """Return the longest lease duration, including lock delay, among current and pending lease declarations."""
+        specs = [*(watcher.declared or {}).values(), Spec(LEASE_DURATION_MS)]
+        # Include the LeaderLeases too: the nodes may be unreachable, and an earlier installation may have declared
+        # these leases without recording them.
+        entries = filter(None, map(self._cache.lease, self._cache.keys(LEADER_LEASE)))
+        wanted = (one.spec for one in entries if one.spec is not None and one.spec.quorum == watcher.name)
+        for duration, delay in {(one.lease_duration, one.lock_delay) for one in wanted}:
+            with contextlib.suppress(ConfigError):
+                specs.append(declaration(LeaseSpec(lease_duration=duration, lock_delay=delay), ()))
+        return max((spec.duration_ms or 0) + spec.lock_delay_ms for spec in specs)
+
     async def _ready(self, hosts: tuple[str, ...]) -> frozenset[str]:
         """Return the Kubernetes nodes in ``hosts`` that are Ready, omitting any that cannot be fetched."""
         ready = set()
         for name in filter(None, hosts):
             try:
-                found = await self._objects.api.get(HOST, "", name) or {}
+                found = await self._api.get(HOST, "", name) or {}
             except ApiError as error:
                 logger.warning("could not read Kubernetes node %s: %s", name, error)
                 continue

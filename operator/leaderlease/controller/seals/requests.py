@@ -1,12 +1,13 @@
-"""Sends the requests of the steps to the API server and the quorum."""
+"""Sends the requests of the steps to the API server and the quorum, without the ``writer`` (see there)."""
 
 import asyncio
 import secrets
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
-from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.connections.watcher import QuorumWatcher, Watchers
 from leaderlease.controller.kube.apiserver import CONFLICT, MERGE, Api, ApiError
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL, LABEL_SEALED
@@ -44,32 +45,26 @@ FINALIZER_ATTEMPTS: Final = 5
 TOKEN_BYTES: Final = 8
 
 
+@dataclass(eq=False, repr=False)
 class Requests:
     """Carries out the requests for one LeaderLease.
 
     Args:
         uid: The UID of the LeaderLease.
         pod_selector: Selects the pods that the operator watches.
-        watcher: Returns the connection to the quorum of the LeaderLease.
+        quorum: The name of the quorum of the LeaderLease.
         view: Returns the current view, or None if the operator must stop.
     """
 
-    def __init__(
-        self,
-        api: Api,
-        cache: Cache,
-        *,
-        uid: str,
-        pod_selector: str,
-        watcher: Callable[[], QuorumWatcher],
-        view: Callable[[], View | None],
-    ) -> None:
-        self._api = api
-        self._cache = cache
-        self._uid = uid
-        self._pod_selector = pod_selector
-        self._watcher = watcher
-        self._view = view
+    api: Api
+    cache: Cache
+    watchers: Watchers
+    uid: str
+    pod_selector: str
+    quorum: str
+    view: Callable[[], View | None]
+
+    def __post_init__(self) -> None:
         self._lease: Json | None = None
         """The Lease, as it was last read or written."""
         self._seen: tuple[str, float] | None = None
@@ -88,7 +83,7 @@ class Requests:
         namespace, _, name = view.replaces.partition("/")
         match request:
             case ReadLease():
-                return self._note(await self._api.get(LEASE, namespace, name))
+                return self._note(await self.api.get(LEASE, namespace, name))
             case ReadDeclaration():
                 return Declared(*await self._watcher().read_declaration(view.name))
             case Declare(spec, after):
@@ -98,7 +93,7 @@ class Requests:
                 return await self._seal(lease, view)
             case Unseal(lease):
                 patch = lease_object.if_unchanged(lease_object.unsealing_patch(), lease.version)
-                self._note(await self._api.merge(LEASE, namespace, name, patch))
+                self._note(await self.api.merge(LEASE, namespace, name, patch))
             case CheckPolicy(lease, is_exact):
                 if is_exact or not self._was_denied:
                     self._was_denied = await self._is_holder_denied(lease, view)
@@ -113,6 +108,11 @@ class Requests:
                 return await self._win(view)
         return None
 
+    def _watcher(self) -> QuorumWatcher:
+        if (found := self.watchers.get(self.quorum)) is None:
+            raise LeaderLeaseError(f"there is no LeaderQuorum {self.quorum!r}")
+        return found
+
     def _note(self, body: Json | None) -> LeaseRecord:
         version = body["metadata"]["resourceVersion"] if body is not None else ""
         now_s = time.monotonic()
@@ -124,11 +124,11 @@ class Requests:
     async def _seal(self, lease: LeaseRecord, view: View) -> LeaseRecord:
         sealed = lease_object.sealed_lease(view.replaces, owner=view.name, token=secrets.token_hex(TOKEN_BYTES))
         if not lease.version:
-            found = self._note(await self._api.create(LEASE, sealed))
+            found = self._note(await self.api.create(LEASE, sealed))
         else:
             namespace, _, name = view.replaces.partition("/")
             patch = lease_object.if_unchanged(lease_object.sealing_patch(self._lease or sealed, sealed), lease.version)
-            found = self._note(await self._api.merge(LEASE, namespace, name, patch))
+            found = self._note(await self.api.merge(LEASE, namespace, name, patch))
         if found.sealed_by != view.name or found.holder or found.version == lease.version:
             raise LeaderLeaseError("an admission policy or webhook changes the seal")
         return found
@@ -140,9 +140,9 @@ class Requests:
         try:
             if lease.version:
                 path = LEASE.path(namespace, name)
-                await self._api.request("PATCH", "dry_run", LEASE, path, held, query=dry, content=MERGE)
+                await self.api.request("PATCH", "dry_run", LEASE, path, held, query=dry, content=MERGE)
             else:
-                await self._api.request("POST", "dry_run", LEASE, LEASE.path(namespace), held, query=dry)
+                await self.api.request("POST", "dry_run", LEASE, LEASE.path(namespace), held, query=dry)
         except ApiError as error:
             # A missing right, a quota or another policy proves nothing about the program's own requests.
             if "ValidatingAdmissionPolicy" in str(error) and LABEL_SEALED in str(error):
@@ -152,17 +152,17 @@ class Requests:
 
     async def _has_endpoint(self, view: View) -> bool:
         namespace, _, name = view.name.partition("/")
-        bodies, version = await self._api.list(POD, namespace, self._pod_selector)
+        bodies, version = await self.api.list(POD, namespace, self.pod_selector)
         if endpoints_of(map(pod_of, bodies), name, view.replaces) is Endpoints.NONE:
             return False
-        self._cache.replace(POD, bodies, version, namespace)
+        self.cache.replace(POD, bodies, version, namespace)
         return True
 
     async def _set_finalizer(self, view: View, *, is_wanted: bool) -> None:
         namespace, _, name = view.name.partition("/")
         for left in reversed(range(FINALIZER_ATTEMPTS)):
-            found = await self._api.get(LEADER_LEASE, namespace, name)
-            if found is None or found["metadata"]["uid"] != self._uid:
+            found = await self.api.get(LEADER_LEASE, namespace, name)
+            if found is None or found["metadata"]["uid"] != self.uid:
                 if is_wanted:
                     raise LeaderLeaseError("the LeaderLease no longer exists")
                 self._forget(namespace, name)
@@ -172,12 +172,12 @@ class Requests:
                 changed = [one for one in finalizers if one != FINALIZER_UNSEAL] + [FINALIZER_UNSEAL] * is_wanted
                 patch = {"metadata": {"finalizers": changed, "resourceVersion": found["metadata"]["resourceVersion"]}}
                 try:
-                    found = await self._api.merge(LEADER_LEASE, namespace, name, patch)
+                    found = await self.api.merge(LEADER_LEASE, namespace, name, patch)
                 except ApiError as error:
                     if error.status == CONFLICT and left:
                         continue
                     raise
-            self._cache.put(LEADER_LEASE, found)
+            self.cache.put(LEADER_LEASE, found)
             if (FINALIZER_UNSEAL in (found["metadata"].get("finalizers") or ())) != is_wanted:
                 raise LeaderLeaseError("an admission policy or webhook changes metadata.finalizers")
             if "deletionTimestamp" in found["metadata"] and not found["metadata"].get("finalizers"):
@@ -186,15 +186,15 @@ class Requests:
 
     def _forget(self, namespace: str, name: str) -> None:
         """Remove the deleted LeaderLease from the cache, so that no round begins before the watch reports it."""
-        cached = self._cache.get(LEADER_LEASE, namespace, name)
-        if cached is not None and cached["metadata"]["uid"] == self._uid:
-            self._cache.remove(LEADER_LEASE, namespace, name, int(cached["metadata"]["resourceVersion"]))
+        cached = self.cache.get(LEADER_LEASE, namespace, name)
+        if cached is not None and cached["metadata"]["uid"] == self.uid:
+            self.cache.remove(LEADER_LEASE, namespace, name, int(cached["metadata"]["resourceVersion"]))
 
     async def _win(self, view: View) -> bool:
         until_s = time.monotonic() + WIN_MAX_S
         while not await self._watcher().win_and_release(view.name, UNSEALER):
             await asyncio.sleep(WIN_PAUSE_S)
-            now = self._view()
+            now = self.view()
             if now is None or now.endpoints is not view.endpoints or time.monotonic() >= until_s:
                 return False
         return True

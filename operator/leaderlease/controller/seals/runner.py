@@ -10,14 +10,19 @@ import asyncio
 import contextlib
 import logging
 import secrets
-from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import Final
 
 from leaderlease.backoff import doubled
-from leaderlease.controller.connections.watcher import QuorumWatcher
+from leaderlease.controller.actions import Post
+from leaderlease.controller.apply import NotLeading
+from leaderlease.controller.connections.leadership import Leadership
+from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache, Key
 from leaderlease.controller.kube.events import event
+from leaderlease.controller.kube.lists import Lists
+from leaderlease.controller.kube.queue import Queue, QueueKey
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.kube.settings import Settings
 from leaderlease.controller.kube.specs import LeaseSpec, is_gone
@@ -26,7 +31,7 @@ from leaderlease.controller.seals.requests import Requests
 from leaderlease.controller.seals.steps import RECHECK_S, START, State, Step, advance
 from leaderlease.controller.seals.values import Answer, Declare, Declared, Failed, ReadDeclaration, Rest, Verdict, View
 from leaderlease.controller.seals.views import view_of
-from leaderlease.errors import LeaderLeaseError
+from leaderlease.controller.writer import Writer
 from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import closed
@@ -64,35 +69,26 @@ class Migration:
         self.changed = asyncio.Event()
         self.task: asyncio.Task[None] | None = None
 
+    @property
+    def keeps_failing(self) -> bool:
+        """Whether enough rounds have failed for the condition to report it."""
+        return self.failures >= FAILURES_REPORTED
 
+
+@dataclass(eq=False, repr=False)
 class Seals:
-    """Starts and wakes the task of each LeaderLease with ``replaces``.
+    """Starts and wakes the task of each LeaderLease with ``replaces``."""
 
-    Args:
-        watcher: Finds a quorum by its name.
-        may_write: Returns whether this replica is active, and has listed a namespace.
-        on_change: Called with a LeaderLease whose status may have to change.
-        post: Creates an Event about a LeaderLease.
-    """
+    settings: Settings
+    api: Api
+    cache: Cache
+    queue: Queue[QueueKey]
+    watchers: Watchers
+    leadership: Leadership
+    lists: Lists
+    writer: Writer
 
-    def __init__(
-        self,
-        api: Api,
-        cache: Cache,
-        settings: Settings,
-        *,
-        watcher: Callable[[str], QuorumWatcher | None],
-        may_write: Callable[[str], bool],
-        on_change: Callable[[Key], None],
-        post: Callable[[Key, Json], Awaitable[None]],
-    ) -> None:
-        self._api = api
-        self._cache = cache
-        self._settings = settings
-        self._watcher = watcher
-        self._may_write = may_write
-        self._on_change = on_change
-        self._post = post
+    def __post_init__(self) -> None:
         self._running: dict[Key, Migration] = {}
 
     def check(self, key: Key, body: Json, spec: LeaseSpec) -> Migration | None:
@@ -126,36 +122,33 @@ class Seals:
 
     def _is_redeclared(self, quorum: str, view: View, migration: Migration) -> bool:
         """Return whether another writer, or a new era, has changed the declaration since the last round."""
-        watcher = self._watcher(quorum)
+        watcher = self.watchers.get(quorum)
         is_known = watcher is not None and watcher.declared is not None and not migration.declare_error
         return is_known and watcher is not None and (watcher.declared or {}).get(view.name) != migration.declared
 
     def _view(self, key: Key, uid: str) -> View | None:
         namespace, _ = key
-        entry = self._cache.lease(key)
-        if entry is None or entry.spec is None or not entry.spec.replaces or not self._may_write(namespace):
+        entry = self.cache.lease(key)
+        may_write = self.leadership.is_held and self.lists.is_listed(namespace)
+        if entry is None or entry.spec is None or not entry.spec.replaces or not may_write:
             return None
         if entry.body["metadata"]["uid"] != uid or is_gone(entry.body):
             return None
-        return view_of(entry.body, entry.spec, pods=self._cache.pods(namespace), allowed=self._settings.allow_replace)
+        return view_of(entry.body, entry.spec, pods=self.cache.pods(namespace), allowed=self.settings.allow_replace)
 
     async def _run(self, key: Key, quorum: str, migration: Migration) -> None:
-        def watcher() -> QuorumWatcher:
-            if (found := self._watcher(quorum)) is None:
-                raise LeaderLeaseError(f"there is no LeaderQuorum {quorum!r}")
-            return found
-
         requests = Requests(
-            self._api,
-            self._cache,
+            self.api,
+            self.cache,
+            self.watchers,
             uid=migration.uid,
-            pod_selector=self._settings.pod_selector,
-            watcher=watcher,
+            pod_selector=self.settings.pod_selector,
+            quorum=quorum,
             view=lambda: self._view(key, migration.uid),
         )
         try:
             while (pause_s := await self._run_round(key, migration, requests)) is not None:
-                await asyncio.sleep(max(ROUND_PAUSE_S, self._api.pause_s))
+                await asyncio.sleep(max(ROUND_PAUSE_S, self.api.pause_s))
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(pause_s):
                         await migration.changed.wait()
@@ -165,7 +158,7 @@ class Seals:
         finally:
             if self._running.get(key) is migration:
                 del self._running[key]
-                self._on_change(key)
+                self.queue.add(QueueKey.lease(*key))
 
     async def _run_round(self, key: Key, migration: Migration, requests: Requests) -> float | None:
         """Run one round, and return the pause until the next one, or None if the task must end (rule 1)."""
@@ -176,7 +169,7 @@ class Seals:
         while view is not None:
             if isinstance(state.request, Rest):
                 if is_awaited:  # the reconciler writes no status while it waits for the declaration
-                    self._on_change(key)
+                    self.queue.add(QueueKey.lease(*key))
                 return self._end_round(key, migration, state.request, state.verdict)
             self._report(key, migration, state.verdict)
             answer = await requests.answer(state.request, view)
@@ -193,18 +186,18 @@ class Seals:
         if rest.failure.is_outage:
             return RECHECK_S
         migration.failures += 1
-        if migration.failures >= FAILURES_REPORTED:
+        if migration.keeps_failing:
             self._report(key, migration, verdict, is_failure=True)
         return doubled(migration.failures - 1, first=RETRY_FIRST_S, longest=RECHECK_S)
 
     def _report(self, key: Key, migration: Migration, verdict: Verdict | None, *, is_failure: bool = False) -> None:
         # While a failure repeats, the steps before it would change the condition back and forth.
-        if verdict is None or verdict == migration.verdict or (migration.failures >= FAILURES_REPORTED) > is_failure:
+        if verdict is None or verdict == migration.verdict or (migration.keeps_failing and not is_failure):
             return
         migration.verdict = verdict
         name = "/".join(key)
         logger.log(logging.WARNING if is_failure else logging.INFO, "%s: %s", name, verdict.message, extra=about(name))
-        self._on_change(key)
+        self.queue.add(QueueKey.lease(*key))
 
     async def _note(self, key: Key, migration: Migration, state: State, answer: Answer, view: View) -> None:
         """Tell the reconciler about the declaration, and post an Event for a step that changed the election."""
@@ -217,13 +210,14 @@ class Seals:
             elif isinstance(answer, Failed):
                 migration.declare_error = answer.message
             if before != (migration.declared, migration.declare_error):
-                self._on_change(key)
+                self.queue.add(QueueKey.lease(*key))
         if isinstance(answer, Failed):
             logger.debug("%s: could not %s: %s", view.name, state.step.value, answer.message, extra=about(view.name))
-        elif (entry := self._cache.lease(key)) is not None and (news := news_of(state, view, entry.body)) is not None:
+        elif (entry := self.cache.lease(key)) is not None and (news := news_of(state, view, entry.body)) is not None:
             level = logging.WARNING if news["type"] == "Warning" else logging.INFO
             logger.log(level, "%s: %s", view.name, news["note"], extra=about(view.name))
-            await self._post(key, news)
+            with contextlib.suppress(NotLeading):
+                await self.writer.submit(QueueKey.lease(*key), Post(news))
 
 
 def news_of(state: State, view: View, body: Json) -> Json | None:

@@ -137,7 +137,7 @@ def _rest(seconds: float = 0.0, verdict: Verdict | None = None) -> State:
 
 def _known(state: State) -> tuple[LeaseRecord, Declared]:
     if state.lease is None or state.declared is None:
-        raise ValueError(f"step {state.step.name} needs the Lease and the declaration")
+        raise ValueError(f"internal error: step {state.step.name} ran before the Lease and the declaration were read")
     return state.lease, state.declared
 
 

@@ -13,6 +13,7 @@ import pytest
 import leaderlease
 from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.local.quorum import LocalQuorum
+from support.controller import Listener
 from support.durations import LONG_LEASE, SHORT_LEASE
 from support.relay import Relay
 from support.waiting import PATIENCE_S, until_async
@@ -31,12 +32,12 @@ async def following(endpoints: list[str]) -> AsyncIterator[tuple[QuorumWatcher, 
     """Yield a ``QuorumWatcher`` and the list of holder names that it has reported. An empty name means no holder."""
     named = [""]
 
-    def on_lease(name: str) -> None:
+    def on_lease(quorum: str, name: str) -> None:
         holder = watcher.history(NAME).holder
         if named[-1] != (holder.name if holder else ""):
             named.append(holder.name if holder else "")
 
-    watcher = QuorumWatcher("default", endpoints, {"timeout": 2.0}, on_lease, lambda name: None)
+    watcher = QuorumWatcher("default", endpoints, {"timeout": 2.0}, Listener(on_history_changed=on_lease))
     watcher.start()
     try:
         await until_async(lambda: watcher.is_history_known)

@@ -10,6 +10,7 @@ import pytest
 
 from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.local.quorum import LocalQuorum
+from support.controller import Listener
 from support.observations import HEALTHY
 
 
@@ -19,7 +20,9 @@ class Watched:
     def __init__(self, nodes: LocalQuorum) -> None:
         self._news = asyncio.Event()
         self.told = 0
-        self.watcher = QuorumWatcher("default", nodes.endpoints, {"timeout": 2.0}, lambda name: None, self._on_view)
+        self.watcher = QuorumWatcher(
+            "default", nodes.endpoints, {"timeout": 2.0}, Listener(on_view_changed=self._on_view)
+        )
 
     def _on_view(self, name: str) -> None:
         self.told += 1
@@ -58,7 +61,7 @@ async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
 def test_operator_is_notified_of_availability_changes_but_not_of_new_ballots() -> None:
     """Every election increases the highest ballot. That increase must not cause all objects to be reconciled."""
     told: list[str] = []
-    watcher = QuorumWatcher("default", ["127.0.0.1:1"], {}, lambda name: None, told.append)
+    watcher = QuorumWatcher("default", ["127.0.0.1:1"], {}, Listener(on_view_changed=told.append))
     for changes, news in (
         ({"is_available": True}, 1),
         ({"ballot_highest": 7}, 0),

@@ -11,6 +11,7 @@ from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.wire.session import Transition
+from support.controller import Listener
 from support.durations import LONG_LEASE
 from support.waiting import until, until_async
 
@@ -26,7 +27,8 @@ async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQu
     """A newly started node reports no holder, so the watcher checks with a majority before reporting a lost leader."""
     name = f"shop/{kind}"
     changed: asyncio.Queue[str] = asyncio.Queue()
-    watcher = QuorumWatcher("default", quorum.endpoints, {}, changed.put_nowait, changed.put_nowait)
+    listener = Listener(on_history_changed=lambda _, name: changed.put_nowait(name), on_view_changed=changed.put_nowait)
+    watcher = QuorumWatcher("default", quorum.endpoints, {}, listener)
     watcher.start()
     try:
         await watcher.connected.wait()
@@ -49,9 +51,9 @@ async def test_vacancy_reported_by_single_node_does_not_end_term(quorum: LocalQu
 
 async def test_unready_pods_are_reported_to_nodes(quorum: LocalQuorum) -> None:
     """The responsible operator replica sends the set of unready pods whenever the set changes."""
-    watcher = QuorumWatcher("default", quorum.endpoints, {}, lambda name: None, lambda name: None)
+    watcher = QuorumWatcher("default", quorum.endpoints, {}, Listener())
     told: list[set[str] | None] = [None]
-    watcher.unready = lambda: told[-1]
+    watcher.listener.unready_pods = lambda: told[-1]
     watcher.start()
 
     def look() -> None:
@@ -79,7 +81,7 @@ async def test_pod_addresses_are_sent_to_nodes_even_when_quorum_is_available(mon
         told.append(hosts)
 
     monkeypatch.setattr("leaderlease.controller.connections.watcher.ask_standing", ask_standing)
-    watcher = QuorumWatcher("default", ["node-0.node:7400"], {}, lambda name: None, lambda name: None, "node")
+    watcher = QuorumWatcher("default", ["node-0.node:7400"], {}, Listener(), "node")
     watcher.view = QuorumView(is_known=True, is_available=True)
     await watcher.standings({"node-0": "10.0.0.1", "node-1": "10.0.0.2", "node-2": ""})
     assert told == [{"node-0": "10.0.0.1", "node-1": "10.0.0.2"}] * 3

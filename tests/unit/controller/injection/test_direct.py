@@ -8,11 +8,11 @@ from leaderlease.controller.demand import pods_without_leader
 from leaderlease.controller.injection.eviction_plan import is_missed
 from leaderlease.controller.injection.inject import PATH_IDENTITY, inject, stand_by
 from leaderlease.controller.injection.parameters import read_parameters
-from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import pod_of, sidecar_state
 from leaderlease.controller.kube.resource import LEADER_LEASE, POD
 from leaderlease.controller.pki.ca_bundle import plan_ca_bundle
 from leaderlease.errors import ConfigError
+from support.controller import empty_cache
 from support.pods import CA, INJECTION, Pod, make
 from support.refusals import names
 
@@ -112,7 +112,7 @@ def test_deleted_pod_is_left_to_release_its_lease_itself() -> None:
 
 @pytest.mark.parametrize(("ready_when", "count"), [("LeaderElected", 1), ("Declared", None)])
 def test_idle_pod_counts_for_the_alert_only_if_the_lease_needs_a_leader(ready_when: str, count: int | None) -> None:
-    cache = Cache(lambda key, is_urgent: None, lambda name: None)
+    cache = empty_cache()
     cache.put(LEADER_LEASE, {"metadata": dict(STORED), "spec": {"readyWhen": ready_when}})
     cache.put(POD, stored(injected()))
     assert pods_without_leader(cache, {}, "system").get(("shop", "billing")) == count

@@ -6,11 +6,13 @@ from typing import Any, cast
 import pytest
 
 from leaderlease.controller.injection.parameters import read_parameters
-from leaderlease.controller.injection.targets import targets
+from leaderlease.controller.injection.targets import Targets
 from leaderlease.controller.kube.cache import Cache
+from leaderlease.controller.kube.lists import Lists
+from leaderlease.controller.kube.queue import Queue
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM
-from leaderlease.controller.manager import Manager
 from leaderlease.errors import ConfigError
+from support.controller import Listener, empty_cache
 from support.refusals import refused
 
 
@@ -21,51 +23,51 @@ def put(cache: Cache, kind: Any, name: str, namespace: str = "", labels: Any = N
 
 
 @pytest.fixture
-def manager() -> Manager:
-    """Return a fake manager for the operator in namespace ``first``.
+def targets() -> Targets:
+    """Return the webhook's lookups for the operator in namespace ``first``.
 
     Its cache has a LeaderQuorum and a LeaderLease for this operator, and for another operator in namespace ``second``.
     """
-    cache = Cache(lambda key, is_urgent: None, lambda name: None)
+    cache = empty_cache()
     for quorum, namespace in (("default", "first"), ("other", "second")):
         put(cache, LEADER_QUORUM, quorum, labels={"leaderlease.dev/operator": namespace})
         put(cache, LEADER_LEASE, f"of-{quorum}", "shop", quorum=quorum)
     settings = SimpleNamespace(namespace="first", watch_namespaces=(), lease_quorum="default")
     watchers = {"default": SimpleNamespace(member_endpoints=("a:7400",))}
-    return cast(Manager, SimpleNamespace(is_synced=True, cache=cache, settings=settings, watchers=watchers))
+    lists = Lists(settings, cast(Any, None), cache, Queue(), Listener())
+    lists.synced.set()
+    return Targets(settings, cache, watchers, lists)
 
 
-def find(manager: Manager, label: str, **annotations: str) -> Any:
+def find(targets: Targets, label: str, **annotations: str) -> Any:
     """Look up the quorum for a pod with this label and these annotations."""
     told = {f"leaderlease.dev/{key.replace('_', '-')}": value for key, value in annotations.items()}
     pod = {"metadata": {"labels": {"leaderlease.dev/inject": label}, "annotations": told}}
-    return targets(manager.settings, manager.cache, manager.watchers, lambda: manager.is_synced)(
-        "shop", read_parameters(pod)
-    )
+    return targets.find("shop", read_parameters(pod))
 
 
-def test_webhook_skips_pods_of_another_installation(manager: Manager) -> None:
+def test_webhook_skips_pods_of_another_installation(targets: Targets) -> None:
     """The API server calls both webhooks for each pod. One injects the sidecar; the other must not reject the pod."""
-    assert find(manager, "of-default").endpoints == ("a:7400",)
-    assert find(manager, "of-other") is None
-    assert find(manager, "not-there-yet", quorum="other") is None
-    assert find(manager, "not-there-yet").missing == ("not-there-yet",)
+    assert find(targets, "of-default").endpoints == ("a:7400",)
+    assert find(targets, "of-other") is None
+    assert find(targets, "not-there-yet", quorum="other") is None
+    assert find(targets, "not-there-yet").missing == ("not-there-yet",)
 
 
-def test_pod_in_the_operators_namespace_may_ask_for_any_lease_but_the_operators(manager: Manager) -> None:
+def test_pod_in_the_operators_namespace_may_ask_for_any_lease_but_the_operators(targets: Targets) -> None:
     """As its holder, the pod would stop the operator for all namespaces."""
-    assert find(manager, "operator").endpoints
-    manager.settings.namespace = "shop"
-    put(manager.cache, LEADER_QUORUM, "own", labels={"leaderlease.dev/operator": "shop"})
-    manager.watchers["own"] = manager.watchers["default"]
-    assert find(manager, "web", quorum="own").endpoints
+    assert find(targets, "operator").endpoints
+    targets.settings.namespace = "shop"
+    put(targets.cache, LEADER_QUORUM, "own", labels={"leaderlease.dev/operator": "shop"})
+    targets.watchers["own"] = targets.watchers["default"]
+    assert find(targets, "web", quorum="own").endpoints
     with pytest.raises(ConfigError, match="shop/operator elects the operator"):
-        find(manager, "web.operator", quorum="own")
+        find(targets, "web.operator", quorum="own")
 
 
-def test_unknown_quorum_is_rejected_and_named_in_error(manager: Manager) -> None:
+def test_unknown_quorum_is_rejected_and_named_in_error(targets: Targets) -> None:
     with pytest.raises(ConfigError) as error:
-        find(manager, "not-there-yet", quorum="nowhere")
+        find(targets, "not-there-yet", quorum="nowhere")
     refused(error.value, "invalid", ("'nowhere'", "default"))
 
 
@@ -79,40 +81,40 @@ def test_unknown_quorum_is_rejected_and_named_in_error(manager: Manager) -> None
     ids=["ordinary sidecar", "another Lease", "nothing replaced"],
 )
 def test_l7_pod_must_serve_the_lease_that_its_leaderlease_replaces(
-    manager: Manager, label: str, served: str | None, told: tuple[str, ...]
+    targets: Targets, label: str, served: str | None, told: tuple[str, ...]
 ) -> None:
-    put(manager.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old", leaseDuration="16s")
+    put(targets.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old", leaseDuration="16s")
     with pytest.raises(ConfigError) as error:
-        find(manager, label, **({"lease_endpoint": served} if served else {}))
+        find(targets, label, **({"lease_endpoint": served} if served else {}))
     refused(error.value, "invalid", (f"shop/{label}", *told))
-    assert find(manager, "replacing", lease_endpoint="shop/old").warnings == ()
-    assert find(manager, "not-there-yet", lease_endpoint="shop/new").missing == ("not-there-yet",)
-    assert find(manager, "of-other", lease_endpoint="shop/old") is None
+    assert find(targets, "replacing", lease_endpoint="shop/old").warnings == ()
+    assert find(targets, "not-there-yet", lease_endpoint="shop/new").missing == ("not-there-yet",)
+    assert find(targets, "of-other", lease_endpoint="shop/old") is None
 
 
-def test_endpoint_with_a_misspelled_label_is_refused_if_a_leaderlease_replaces_its_lease(manager: Manager) -> None:
-    put(manager.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old", leaseDuration="16s")
+def test_endpoint_with_a_misspelled_label_is_refused_if_a_leaderlease_replaces_its_lease(targets: Targets) -> None:
+    put(targets.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old", leaseDuration="16s")
     with pytest.raises(ConfigError) as error:
-        find(manager, "replacing-2", lease_endpoint="shop/old")
+        find(targets, "replacing-2", lease_endpoint="shop/old")
     refused(error.value, "invalid", ("shop/replacing-2", "shop/old", "leaderlease.dev/inject: replacing"))
 
 
-def test_endpoint_is_warned_about_a_leaderlease_that_keeps_it_from_leading(manager: Manager) -> None:
+def test_endpoint_is_warned_about_a_leaderlease_that_keeps_it_from_leading(targets: Targets) -> None:
     metadata = {"name": "replacing", "namespace": "shop", "uid": "1", "resourceVersion": "1"}
     status = {"conditions": [{"type": "Sealed", "reason": "PolicyMissing", "message": "needs 1.30"}]}
-    manager.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {"replaces": "shop/old"}, "status": status})
-    sealing, duration = find(manager, "replacing", lease_endpoint="shop/old").warnings
+    targets.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {"replaces": "shop/old"}, "status": status})
+    sealing, duration = find(targets, "replacing", lease_endpoint="shop/old").warnings
     assert "needs 1.30" in sealing
     assert "default leaseDuration 3s" in duration
 
     status = {"conditions": [{"type": "Sealed", "reason": "DurationTooShort", "message": "at least 16s"}]}
     metadata = metadata | {"resourceVersion": "2"}
-    manager.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {"replaces": "shop/old"}, "status": status})
-    (duration,) = find(manager, "replacing", lease_endpoint="shop/old").warnings
+    targets.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {"replaces": "shop/old"}, "status": status})
+    (duration,) = find(targets, "replacing", lease_endpoint="shop/old").warnings
     assert "at least 16s" in duration
 
 
-def test_pod_without_sidecar_is_refused_for_a_lease_that_needs_an_endpoint(manager: Manager) -> None:
-    put(manager.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old")
+def test_pod_without_sidecar_is_refused_for_a_lease_that_needs_an_endpoint(targets: Targets) -> None:
+    put(targets.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old")
     with pytest.raises(ConfigError, match=r"leaderlease\.dev/sidecar with leaderlease\.dev/lease-endpoint"):
-        find(manager, "replacing", sidecar="false")
+        find(targets, "replacing", sidecar="false")

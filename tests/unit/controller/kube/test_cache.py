@@ -6,15 +6,18 @@ import pytest
 
 from leaderlease.controller.kube import cache
 from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.queue import Subject
 from leaderlease.controller.kube.resource import LABEL_LEASE, LEADER_LEASE, LEASE, POD, Json, Kind
+from support.controller import Listener, RecordingQueue
 
 
 class Seen:
     """A cache with one LeaderLease, and the reconciliations that it has requested."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[Key, bool]] = []
-        self.cache = Cache(lambda key, is_urgent: self.asked.append((key, is_urgent)), lambda _: None)
+        self.queue = RecordingQueue()
+        self.listener = Listener()
+        self.cache = Cache(self.queue, self.listener)
         self._version = 0
         self.put(LEADER_LEASE, "billing", generation=1)
 
@@ -31,8 +34,7 @@ class Seen:
 
     def take(self) -> list[tuple[Key, bool]]:
         """Return the reconciliations requested since the last call."""
-        asked, self.asked = self.asked, []
-        return asked
+        return self.queue.take()
 
 
 BILLING = ("shop", "billing")
@@ -71,7 +73,7 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 def test_cache_tracks_unready_pods(seen: Seen, about: Json, status: Json, is_last: bool) -> None:
     """The set of unready pods is sent to the nodes. It is also updated when a pod is deleted or its name is reused."""
     told: list[bool] = []
-    seen.cache.on_unready = lambda: told.append(True)
+    seen.listener.on_unready_changed = lambda: told.append(True)
     seen.put(POD, "billing-0", spec={}, status=status, labels={"app": "billing"}, **about)
     assert (seen.cache.unready, bool(told)) == ({"billing-0"} if is_last else set(), is_last)
     seen.put(POD, "billing-0", spec={}, status=READY, uid="next")
@@ -109,17 +111,16 @@ def test_deletion_history_is_bounded_and_evicts_oldest_entry(seen: Seen, monkeyp
 @pytest.mark.parametrize("is_watch_first", [True, False])
 def test_api_response_does_not_restore_pod_that_is_no_longer_watched(seen: Seen, is_watch_first: bool) -> None:
     """The pod loses its inject label just before the operator sets its role label. It must not remain a candidate."""
-    orphans: list[str] = []
     seen.put(POD, "left", spec={}, labels={"app": "billing", "leaderlease.dev/inject": "billing"})
-    seen.cache.on_orphan = lambda namespace, name: orphans.append(name)
+    seen.take()
     labels = {"app": "billing", "leaderlease.dev/role": "leader"}
     metadata = {"namespace": "shop", "name": "left", "uid": "left", "resourceVersion": "1001", "labels": labels}
     if is_watch_first:
         seen.cache.remove(POD, "shop", "left", 1_000)
-        orphans.clear()
+        seen.take()
     seen.cache.put_answer({"metadata": metadata})
     seen.cache.remove(POD, "shop", "left", 1_000)
-    assert (seen.cache.pods("shop"), orphans) == ([], ["left"])
+    assert (seen.cache.pods("shop"), seen.queue.take(Subject.ROLE)) == ([], [(("shop", "left"), False)])
 
 
 def test_pod_that_stops_matching_selector_triggers_urgent_reconcile(seen: Seen) -> None:

@@ -4,20 +4,17 @@ from typing import Any, cast
 
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.lists import NAMES_MAX, Lists, unreadable_condition
+from leaderlease.controller.kube.queue import Queue
 from leaderlease.controller.kube.resource import POD
 from leaderlease.controller.kube.settings import Settings
+from support.controller import Listener, empty_cache
 
 EVENT_NOTE_BYTES_MAX = 1024
 
 
 def lists_of(cache: Cache, *namespaces: str) -> Lists:
     settings = Settings(quorums={}, namespace="system", lease_quorum="q", identity="a", watch_namespaces=namespaces)
-    hooks: Any = dict.fromkeys(("on_listed", "on_quorums", "on_problem", "on_gap", "is_active"), lambda *_: None)
-    return Lists(cast(Any, None), cache, settings, **hooks)
-
-
-def empty_cache() -> Cache:
-    return Cache(lambda key, is_urgent: None, lambda name: None)
+    return Lists(settings, cast(Any, None), cache, Queue(), Listener())
 
 
 def test_no_condition_is_set_when_all_namespaces_are_readable() -> None:

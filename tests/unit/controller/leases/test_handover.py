@@ -1,5 +1,6 @@
 """Tests for the operator's decision to request a lease handover, and for its choice of successor."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -193,47 +194,52 @@ def test_pod_outside_selector_is_not_chosen_as_successor() -> None:
     assert [world.after(0), world.after(ASK_AGAIN_S)] == [None, None]
 
 
+def asking(step_down: Any) -> Handover:
+    """Return a ``Handover`` whose quorum answers with this function."""
+    return Handover({"default": SimpleNamespace(step_down=step_down)})
+
+
 async def test_failed_handover_request_is_retried() -> None:
     """The delay between requests starts only after a request has been delivered."""
     failures, asked = [LeaderLeaseError("no majority")], []
 
-    async def ask(quorum: str, name: str, decision: Decision) -> None:
+    async def ask(name: str, successor: str, term: int, *, needs_successor: bool) -> None:
         if failures:
             raise failures.pop()
-        asked.append((quorum, name, decision.successor))
+        asked.append((name, successor))
 
     pods = (candidate(0, is_terminating=True), STANDBY)
-    handover, seen = Handover(lambda namespace: pods, ask), observed(held(), pods=pods)
+    handover, seen = asking(ask), observed(held(), pods=pods)
     with pytest.raises(LeaderLeaseError):
-        await handover.check(seen)
-    assert await handover.check(seen) == ASK_AGAIN_S
-    await handover.check(seen)
-    assert asked == [("default", "shop/billing", "billing-1")]
+        await handover.check(seen, pods)
+    assert await handover.check(seen, pods) == ASK_AGAIN_S
+    await handover.check(seen, pods)
+    assert asked == [("shop/billing", "billing-1")]
 
 
 async def test_handover_tries_the_next_candidate_if_the_successor_does_not_respond() -> None:
     asked = []
 
-    async def ask(quorum: str, name: str, decision: Decision) -> None:
-        asked.append((decision.successor, decision.term))
+    async def ask(name: str, successor: str, term: int, *, needs_successor: bool) -> None:
+        asked.append((successor, term))
         raise LeaseRefused("it does not answer")
 
     pods = (candidate(0, is_terminating=True), STANDBY, msgspec.structs.replace(STANDBY, name="billing-2"))
-    handover, seen = Handover(lambda namespace: pods, ask), observed(held(), pods=pods)
-    assert [await handover.check(seen) for _ in range(2)] == [0, 0]
-    assert 0 < await handover.check(seen) <= SILENT_S
+    handover, seen = asking(ask), observed(held(), pods=pods)
+    assert [await handover.check(seen, pods) for _ in range(2)] == [0, 0]
+    assert 0 < await handover.check(seen, pods) <= SILENT_S
     assert asked == [("billing-1", seen.history.term), ("billing-2", seen.history.term)]
     assert seen.history.term > 0
 
 
 async def test_only_the_first_rejected_successor_of_a_term_is_a_warning(caplog: pytest.LogCaptureFixture) -> None:
-    async def ask(quorum: str, name: str, decision: Decision) -> None:
-        raise LeaseRefused(f"{decision.successor} is not waiting")
+    async def ask(name: str, successor: str, term: int, *, needs_successor: bool) -> None:
+        raise LeaseRefused(f"{successor} is not waiting")
 
     pods = (candidate(0, is_terminating=True), STANDBY, candidate(2))
-    handover, seen = Handover(lambda namespace: pods, ask), observed(held(), pods=pods)
+    handover, seen = asking(ask), observed(held(), pods=pods)
     with caplog.at_level("WARNING"):
-        assert [await handover.check(seen) for _ in range(2)] == [0, 0]
+        assert [await handover.check(seen, pods) for _ in range(2)] == [0, 0]
     assert caplog.messages == ["billing-1 is not waiting"]
 
 
@@ -254,11 +260,11 @@ def test_unresponsive_successor_becomes_eligible_again_after_timeout() -> None:
 
 
 async def test_handover_request_is_not_an_error_if_the_term_has_already_ended() -> None:
-    async def ask(quorum: str, name: str, decision: Decision) -> None:
+    async def ask(name: str, successor: str, term: int, *, needs_successor: bool) -> None:
         raise NotHolder("its term is 2")
 
     pods = (candidate(0, is_terminating=True), STANDBY)
-    assert await Handover(lambda namespace: pods, ask).check(observed(held(), pods=pods)) == ASK_AGAIN_S
+    assert await asking(ask).check(observed(held(), pods=pods), pods) == ASK_AGAIN_S
 
 
 def read(sidecar: Any = None, app: Any = None, statuses: Any = ()) -> Pod:

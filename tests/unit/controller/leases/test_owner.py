@@ -5,7 +5,7 @@ from typing import Any, cast
 import pytest
 
 from leaderlease.controller.kube.apiserver import Api, ApiError
-from leaderlease.controller.kube.cache import Cache, Key
+from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.resource import (
     API_VERSION,
     ENDPOINT_SLICE,
@@ -17,6 +17,7 @@ from leaderlease.controller.kube.resource import (
 )
 from leaderlease.controller.leases.observe import Observer
 from leaderlease.controller.leases.observed import Foreign, Observed
+from support.controller import Listener, RecordingQueue
 from support.observations import SERVICE_SPEC
 
 
@@ -24,8 +25,8 @@ class Store:
     """A fake API server and a cache. An object can exist on the server without being cached."""
 
     def __init__(self) -> None:
-        self.asked: list[Key] = []
-        self.cache = Cache(lambda key, is_urgent: self.asked.append(key), lambda name: None)
+        self.queue = RecordingQueue()
+        self.cache = Cache(self.queue, Listener())
         self.server: dict[tuple[str, str], Json] = {}
         self._version = 0
 
@@ -59,9 +60,7 @@ class Store:
         entry = self.cache.lease(("shop", name))
         assert entry is not None
         assert entry.spec is not None
-        return await Observer(cast("Api", self), self.cache, lambda _: None).observe(
-            ("shop", name), entry, entry.spec, ""
-        )
+        return await Observer(cast("Api", self), self.cache, {}).observe(("shop", name), entry, entry.spec, "")
 
 
 @pytest.fixture
@@ -106,9 +105,9 @@ async def test_oldest_lease_gets_unclaimed_service_name(store: Store) -> None:
 def test_lease_is_reconciled_when_the_service_name_it_needs_becomes_free(store: Store) -> None:
     store.child(SERVICE, "billing-leader", "orders")
     for kind, name in ((SERVICE, "billing-leader"), (LEADER_LEASE, "orders")):
-        store.asked.clear()
+        store.queue.take()
         store.cache.remove(kind, "shop", name, 1_000)
-        assert ("shop", "billing") in store.asked
+        assert ("shop", "billing") in dict(store.queue.take())
 
 
 OURS = {LABEL_LEASE: "orders", "app.kubernetes.io/managed-by": "leaderlease"}

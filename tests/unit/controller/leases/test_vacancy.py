@@ -16,6 +16,7 @@ from leaderlease.controller.leases.observed import Observed
 from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, SidecarReport
+from support.controller import RecordingQueue
 from support.observations import condition, done, ended, held, observed, plan, pod, status
 
 KEY = ("shop", "billing")
@@ -149,5 +150,7 @@ def test_advice_names_the_workload_that_has_the_pod_template(kind: str, name: st
 
 async def test_survey_asks_nobody_during_a_failover() -> None:
     before = asyncio.all_tasks()
-    reports, pause_s = survey.SidecarSurvey(pytest.fail).check(KEY, [candidate()])
+    queue = RecordingQueue()
+    reports, pause_s = survey.SidecarSurvey(queue).check(KEY, [candidate()])
     assert (reports, pause_s, asyncio.all_tasks()) == (None, pytest.approx(survey.FIRST_S), before)
+    assert not queue.added

@@ -1,6 +1,8 @@
 """The operator keeps the nodes' CA bundle up to date in running pods."""
 
+import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -10,8 +12,12 @@ import trustme
 from leaderlease.controller.actions import Action, Annotate
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod, certificates_digest, pod_of
+from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD
 from leaderlease.controller.pki.ca_bundle import CaBundle, plan_ca_bundle, read_ca_bundle
+from leaderlease.controller.reconcilers.pod import PodReconciler
+from leaderlease.controller.writer import Writer
+from support.controller import SETTINGS, empty_cache
 
 SPEC = {"initContainers": [{"name": "leaderlease"}]}
 OLD, NEW = (trustme.CA().cert_pem.bytes().decode() for _ in range(2))
@@ -96,7 +102,7 @@ def test_ca_file_with_a_damaged_certificate_is_refused(tmp_path: Path, content: 
 
 def known(quorum_of: str = "leaderlease-system") -> Cache:
     """Return a cache with one pod, its LeaderLease, and the LeaderQuorum of an operator."""
-    cache = Cache(lambda key, is_urgent: None, lambda name: None)
+    cache = empty_cache()
     cache.put(LEADER_LEASE, {"metadata": {"namespace": "shop", "name": "billing", "resourceVersion": "1"}, "spec": {}})
     labels = {"leaderlease.dev/operator": quorum_of}
     cache.put(LEADER_QUORUM, {"metadata": {"name": "default", "resourceVersion": "1", "labels": labels}, "spec": {}})
@@ -104,23 +110,32 @@ def known(quorum_of: str = "leaderlease-system") -> Cache:
     return cache
 
 
+async def reconciled(trust: CaBundle, name: str) -> list[Action]:
+    """Reconcile a pod, and return the actions that would be sent."""
+    applied: list[Action] = []
+
+    async def carry_out(action: Action) -> None:
+        applied.append(action)
+
+    applier = SimpleNamespace(permits=lambda action: True, carry_out=carry_out)
+    writer = Writer(applier, trust.cache, trust.queue, QueueKey.quorum("default"), trust.nodes_due)
+    with writer.reconciling(QueueKey(Subject.POD, "shop", name)) as writes:
+        await PodReconciler(SETTINGS, None, trust.cache, trust).reconcile("shop", name, writes)
+    return applied
+
+
 async def test_renewed_ca_file_is_propagated_to_pods(tmp_path: Path) -> None:
     file = tmp_path / "ca.crt"
     file.write_text(OLD)
-    applied: list[Action] = []
-
-    async def apply(actions: Any) -> None:
-        applied.extend(actions)
-
-    trust = CaBundle(file, "leaderlease-system", known(), apply, lambda: None)
+    trust = CaBundle(file, "leaderlease-system", known(), Queue(), asyncio.Event())
     assert trust.poll()
     assert (trust.behind(), trust.poll()) == (0, False)
     (tmp_path / "new").write_text(OLD + NEW)
     (tmp_path / "new").rename(file)
     assert trust.poll()
     assert trust.behind() == 1
-    await trust.reconcile("shop", "billing-0")
-    await trust.reconcile("shop", "gone")
+    applied = await reconciled(trust, "billing-0")
+    assert await reconciled(trust, "gone") == []
     assert [(one.name, one.value) for one in applied if isinstance(one, Annotate)] == [
         ("leaderlease.dev/ca", OLD + NEW)
     ]
@@ -130,14 +145,10 @@ async def test_pods_of_another_operator_are_not_updated(tmp_path: Path) -> None:
     """Each installation in a cluster has its own CA."""
     file = tmp_path / "ca.crt"
     file.write_text(NEW)
-
-    async def apply(actions: Any) -> None:
-        raise AssertionError(actions)
-
-    trust = CaBundle(file, "leaderlease-system", known("elsewhere"), apply, lambda: None)
+    trust = CaBundle(file, "leaderlease-system", known("elsewhere"), Queue(), asyncio.Event())
     trust.poll()
     assert trust.behind() == 0
-    await trust.reconcile("shop", "billing-0")
+    assert await reconciled(trust, "billing-0") == []
 
 
 @pytest.mark.parametrize("content", ["", "no certificate", OLD.replace("MII", "!!!"), "x" * 70_000])
@@ -147,7 +158,7 @@ def test_invalid_ca_file_is_ignored_and_logged_once(
     """Pods could not connect to the nodes with an invalid bundle."""
     file = tmp_path / "ca.crt"
     file.write_text(OLD)
-    trust = CaBundle(file, "x", known(), lambda actions: None, lambda: None)  # type: ignore[arg-type, return-value]
+    trust = CaBundle(file, "x", known(), Queue(), asyncio.Event())
     trust.poll()
     file.write_text(content)
     assert (trust.poll(), trust.poll()) == (False, False)
