@@ -1,11 +1,11 @@
 """Sends planned writes to the API server and to quorums.
 
-Rule 1: before each write, the operator replica checks that it is still allowed to write.
-Rule 2: the response to a write is cached, so that the next reconcile sees the change even before the watch reports it.
-Rule 3: while no replica can become the leader, only actions that do not require leadership are executed.
-Rule 4: a write is dropped if its object has been deleted, or recreated under the same name. All other errors, including
-        conflicts, are raised so that the write is retried.
-Rule 5: after a conflict, the next reconcile reads a child from the API server, so traffic need not wait for a watch.
+- Before each write, the operator replica checks that it is still allowed to write.
+- The response to a write is cached, so that the next reconcile sees the change even before the watch reports it.
+- While no replica can become the leader, only actions that do not require leadership are executed.
+- A write is dropped if its object has been deleted, or recreated under the same name. All other errors, including
+  conflicts, are raised so that the write is retried.
+- After a conflict, the next reconcile reads a child from the API server, so traffic need not wait for a watch.
 """
 
 import contextlib
@@ -95,7 +95,7 @@ class Applier:
     instance: str
 
     def permits(self, action: Action) -> bool:
-        """Return whether this operator replica is currently allowed to execute ``action`` (rules 1 and 3).
+        """Return whether this operator replica is currently allowed to execute ``action``.
 
         Raises:
             NotLeading: Another replica is active.
@@ -165,7 +165,7 @@ class Applier:
 
     @contextlib.contextmanager
     def _forgetting_stale(self, kind: Kind, namespace: str, name: str) -> Iterator[None]:
-        """Drop a child from the cache if its write conflicts (rule 5)."""
+        """Drop a child from the cache if its write conflicts."""
         cached = self.cache.get(kind, namespace, name) if kind in CHILDREN else None
         try:
             yield
@@ -238,7 +238,7 @@ class Applier:
         return await self.api.merge(action.kind, action.namespace, f"{action.name}/status", patch)
 
     async def _is_gone(self, error: ApiError, kind: Kind, namespace: str, name: str, uid: str) -> bool:
-        """Return whether an API error means that the object with this uid no longer exists (rule 4)."""
+        """Return whether an API error means that the object with this uid no longer exists."""
         # A patch with the wrong uid fails as invalid, not as a conflict. The operator cannot get a single LeaderQuorum,
         # because its role omits that rarely needed permission.
         if error.status not in (CONFLICT, INVALID) or kind is LEADER_QUORUM:

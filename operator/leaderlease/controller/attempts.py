@@ -1,10 +1,10 @@
 """Tracks the operator's write attempts and decides when to retry. Performs no I/O.
 
-Rule 1: a failed write is retried with exponential backoff. A write with different content skips the backoff, so that
-        earlier failures do not delay the updates for a new leader.
-Rule 2: if the same write is needed repeatedly, another writer is reverting it. The write is then treated as failed, so
-        that the two writers do not overwrite each other in a tight loop.
-Rule 3: a conflict only means that the cached object was stale. Conflicts are reported only if they keep recurring.
+- A failed write is retried with exponential backoff. A write with different content skips the backoff, so that earlier
+  failures do not delay the updates for a new leader.
+- If the same write is needed repeatedly, another writer is reverting it. The write is then treated as failed, so that
+  the two writers do not overwrite each other in a tight loop.
+- A conflict only means that the cached object was stale. Conflicts are reported only if they keep recurring.
 """
 
 from typing import Final
@@ -34,7 +34,7 @@ from leaderlease.controller.kube.resource import EVENT, LEADER_QUORUM, POD
 
 PAUSE_FIRST_S: Final = 0.25
 PAUSE_MAX_S: Final = 15.0
-"""Bounds of the backoff after a failed write (rule 1)."""
+"""Bounds of the backoff after a failed write."""
 REPEATS_MAX: Final = 3
 """How many times a write may be repeated, or may conflict, before it is treated as failed."""
 CALM_S: Final = 15.0
@@ -141,7 +141,7 @@ def _content(action: Action) -> object:
 
 
 def is_due(known: Attempts | None, action: Action, now_s: float) -> bool:
-    """Return whether ``action`` may be attempted now, given the previous attempts in ``known`` (rule 1)."""
+    """Return whether ``action`` may be attempted now, given the previous attempts in ``known``."""
     if known is None or _content(known.action) != _content(action):
         return True
     # The Event exists, or the plan has not seen the written version of the pod yet.
@@ -150,7 +150,7 @@ def is_due(known: Attempts | None, action: Action, now_s: float) -> bool:
 
 
 def after_success(known: Attempts | None, action: Action, now_s: float) -> Attempts:
-    """Return the updated attempt history after a successful write (rule 2)."""
+    """Return the updated attempt history after a successful write."""
     # Other actions are requests, which may be repeated until they take effect.
     is_kept = isinstance(action, Apply | Merge | Delete | Scale | Label | Annotate | PatchStatus)
     if known is None or not is_kept or is_forgotten(known, now_s):
@@ -172,7 +172,7 @@ def after_success(known: Attempts | None, action: Action, now_s: float) -> Attem
 
 
 def after_failure(known: Attempts | None, action: Action, now_s: float, reason: str, message: str) -> Attempts:
-    """Return the updated attempt history, including the next retry time, after a failed write (rule 1)."""
+    """Return the updated attempt history, including the next retry time, after a failed write."""
     failed = known.failed + 1 if known is not None else 1
     return Attempts(
         action=action,
@@ -186,7 +186,7 @@ def after_failure(known: Attempts | None, action: Action, now_s: float, reason: 
 
 
 def after_conflict(known: Attempts | None, action: Action, now_s: float, message: str) -> Attempts:
-    """Return the updated attempt history after a write conflict caused by a stale cached object (rule 3)."""
+    """Return the updated attempt history after a write conflict caused by a stale cached object."""
     if known is not None and known.failed >= REPEATS_MAX:
         return after_failure(known, action, now_s, UNDONE, message)
     known = known or Attempts(action, now_s)

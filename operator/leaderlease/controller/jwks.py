@@ -1,8 +1,8 @@
 """Sends the API server's public keys to the quorums, so that nodes can verify ServiceAccount tokens locally.
 
-Rule 1: the keys are resent whenever the keys, the issuer or the audience change.
-Rule 2: the keys are resent immediately after each quorum outage, because a recreated or recovered quorum has no keys.
-Rule 3: failures are retried with exponential backoff. A persistent failure is reported as a LeaderQuorum condition.
+- The keys are resent whenever the keys, the issuer or the audience change.
+- The keys are resent immediately after each quorum outage, because a recreated or recovered quorum has no keys.
+- Failures are retried with exponential backoff. A persistent failure is reported as a LeaderQuorum condition.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from leaderlease.errors import LeaderLeaseError
 KEYS_EVERY_S: Final = 10.0
 """How often the API server's issuer and public keys are read."""
 PERIOD_S: Final = 0.2
-"""How often to check for quorums that are back after an outage (rule 2)."""
+"""How often to check for quorums that are back after an outage."""
 RETRY_FIRST_S: Final = 0.5
 """The initial retry delay, which doubles after each failure up to ``KEYS_EVERY_S``."""
 FAILURES_MAX: Final = 3
@@ -48,7 +48,7 @@ class _Discovery(msgspec.Struct):
 async def hand_over_keys(
     api: Api, watchers: Sequence[QuorumWatcher], audience: str, handed: Handed
 ) -> dict[str, Condition]:
-    """Send the API server's token verification keys to every quorum that does not have them yet (rule 1).
+    """Send the API server's token verification keys to every quorum that does not have them yet.
 
     Args:
         api: The client for the API server to read the keys from.

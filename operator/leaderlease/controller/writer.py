@@ -5,18 +5,17 @@ writes. Two parts bypass the writer, and retry by themselves. ``seals`` needs th
 step, and must read again after a failure. ``connections.reporter`` writes while its replica may not use the writer,
 because its writes decide which replica may.
 
-Rule 0: each write has its own backoff. With one for each LeaderLease, a new leader would wait for an old refusal.
-Rule 1: callers wait only briefly for a write, because an admission webhook can delay it by 30 s. A slow write continues
-        in the background, and its key is requeued when it finishes. The same object is not written again until
-        then.
-Rule 2: in a namespace with slow writes, the wait is shorter and concurrent writes are limited, so that one namespace
-        cannot occupy all workers or connections.
-Rule 3: a failure is remembered for as long as the write is still needed. Each Event is planned only once, so rejected
-        Events are stored here for retry.
-Rule 4: nothing is created for objects in a terminating namespace. These objects are tracked by UID, so that a new
-        namespace with the same name is not delayed.
-Rule 5: a status update or Event that could not reach the API server is retried. The failure is not reported, because
-        the report could only be delivered after the problem was resolved.
+- Each write has its own backoff. With one for each LeaderLease, a new leader would wait for an old refusal.
+- Callers wait only briefly for a write, because an admission webhook can delay it by 30 s. A slow write continues in
+  the background, and its key is requeued when it finishes. The same object is not written again until then.
+- In a namespace with slow writes, the wait is shorter and concurrent writes are limited, so that one namespace cannot
+  occupy all workers or connections.
+- A failure is remembered for as long as the write is still needed. Each Event is planned only once, so rejected Events
+  are stored here for retry.
+- Nothing is created for objects in a terminating namespace. These objects are tracked by UID, so that a new namespace
+  with the same name is not delayed.
+- A status update or Event that could not reach the API server is retried. The failure is not reported, because the
+  report could only be delivered after the problem was resolved.
 """
 
 import asyncio
@@ -50,7 +49,7 @@ SLOW_MAX: Final = 4
 EVENTS_MAX: Final = 10
 """Maximum number of rejected Events stored for retry per queue key. The oldest Event is dropped first."""
 ENDING_S: Final = 30.0
-"""How long to suspend object creation in a namespace after the API server reports it as terminating (rule 4)."""
+"""How long to suspend object creation in a namespace after the API server reports it as terminating."""
 UNANSWERED: Final = "no answer yet; an admission webhook may be slow"
 
 logger = logging.getLogger("leaderlease.operator.apply")
@@ -94,7 +93,7 @@ class Writer:
         """For each queue key, the pending writes that are slow or are blocked by other slow writes."""
         self._failing: set[QueueKey] = set()
         self._ending: dict[str, float] = {}
-        """The uids of objects in terminating namespaces, each with the time at which the entry expires (rule 4)."""
+        """The uids of objects in terminating namespaces, each with the time at which the entry expires."""
         self._swept_s = time.monotonic()
 
     # --- writing ---------------------------------------------------------------------------------------------
@@ -207,7 +206,7 @@ class Writer:
                     yield failure
 
     def is_ending(self, namespace: str) -> bool:
-        """Return whether a namespace is known to be terminating (rule 4)."""
+        """Return whether a namespace is known to be terminating."""
         now_s = time.monotonic()
         return bool(self._ending) and any(self._ending.get(uid, 0.0) > now_s for uid in self.cache.uids(namespace))
 

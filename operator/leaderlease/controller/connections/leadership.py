@@ -1,15 +1,14 @@
 """Elects the active operator replica, using a lease in the operator's own quorum.
 
-Rule 1: a replica may write while its lease is valid. Validity is checked before each write.
-Rule 2: when the quorum has no majority, no replica can hold the lease. The ``reporter`` module then chooses one replica
-        to report the outage.
-Rule 3: a valid lease proves that a majority is available. If the holder's view shows the quorum as unavailable, the
-        view is stale or comes from an isolated node, so the holder does not update any status.
-Rule 4: every standby checks that the operator's lease is still declared, because no other component declares it. If the
-        declaration is lost during recovery into a new era, existing candidates keep waiting instead of receiving an
-        error.
-Rule 5: before it competes, a replica lengthens the shorter lease that an earlier release has declared. It leaves an
-        administrator's declaration alone.
+- A replica may write while its lease is valid. Validity is checked before each write.
+- When the quorum has no majority, no replica can hold the lease. The ``reporter`` module then chooses one replica to
+  report the outage.
+- A valid lease proves that a majority is available. If the holder's view shows the quorum as unavailable, the view is
+  stale or comes from an isolated node, so the holder does not update any status.
+- Every standby checks that the operator's lease is still declared, because no other component declares it. If the
+  declaration is lost during recovery into a new era, existing candidates keep waiting instead of receiving an error.
+- Before it competes, a replica lengthens the shorter lease that an earlier release has declared. It leaves an
+  administrator's declaration alone.
 """
 
 import asyncio
@@ -38,7 +37,7 @@ RETRY_S: Final = 0.5
 PERIOD_S: Final = 0.1
 """How often an operator replica checks whether it is allowed to write status."""
 DECLARED_EVERY_S: Final = 1.0
-"""How often a standby checks that its lease is declared (rule 4)."""
+"""How often a standby checks that its lease is declared."""
 RELEASE_TIMEOUT_S: Final = 2.0
 
 logger = logging.getLogger("leaderlease.operator.leadership")
@@ -85,7 +84,7 @@ class Leadership:
     def can_write_status(self) -> bool:
         """Return whether this operator replica may update resource statuses.
 
-        Only the leader, or the replica chosen to report a quorum outage, may update them (rule 2).
+        Only the leader, or the replica chosen to report a quorum outage, may update them.
         """
         watcher = self.watchers.get(self.settings.lease_quorum)
         if self.is_held:
@@ -159,7 +158,7 @@ class Leadership:
                 await self._check_declaration(watcher)
 
     async def _check_declaration(self, watcher: QuorumWatcher) -> None:
-        """Declare the operator's lease if it is missing or too short (rules 4 and 5)."""
+        """Declare the operator's lease if it is missing or too short."""
         if watcher.client is None:
             return
         try:

@@ -1,16 +1,15 @@
 """Keeps the operator's lease histories consistent with a majority of the quorum's nodes.
 
-Rule 1: grants, releases and revocations arrive on a single watch stream, and are applied immediately.
-Rule 2: all other reports reflect only one node's view. If such a report differs from the history, the lease is read
-        from a majority until the result is conclusive (see ``unconfirmed``). A grant, release or revocation that arrives in
-        the meantime cancels the read.
-Rule 3: a watch can silently miss changes, so the connected node's lease list is periodically compared with the
-        histories.
-Rule 4: at startup and after an outage, the histories are not trusted until a majority has confirmed every declared or
-        held lease.
-Rule 5: no transition marks the start of a lock delay. The periodic comparison notices it, and a majority confirms it.
-Rule 6: there may be a million vacant leases. Lists and the watch omit those that the node keeps only on disk. A
-        declared lease is never among them.
+- Grants, releases and revocations arrive on a single watch stream, and are applied immediately.
+- All other reports reflect only one node's view. If such a report differs from the history, the lease is read from a
+  majority until the result is conclusive (see ``unconfirmed``). A grant, release or revocation that arrives in the
+  meantime cancels the read.
+- A watch can silently miss changes, so the connected node's lease list is periodically compared with the histories.
+- At startup and after an outage, the histories are not trusted until a majority has confirmed every declared or held
+  lease.
+- No transition marks the start of a lock delay. The periodic comparison notices it, and a majority confirms it.
+- There may be a million vacant leases. Lists and the watch omit those that the node keeps only on disk. A declared
+  lease is never among them.
 """
 
 import asyncio
@@ -75,7 +74,7 @@ class LeaseHistories:
         return self._histories.get(name, EMPTY)
 
     def is_in_lock_delay(self, name: str) -> bool:
-        """Return whether the holder of a lease has stopped renewing, and its time has run out (rule 5)."""
+        """Return whether the holder of a lease has stopped renewing, and its time has run out."""
         history = self.get(name)
         return history.holder is not None and self._delayed.get(name) == history.term
 
@@ -104,7 +103,7 @@ class LeaseHistories:
             await asyncio.gather(*reads, return_exceptions=True)
 
     def take(self, client: Client, transition: Transition) -> None:
-        """Apply a lease transition from the watch, or start a majority read if it needs confirming (rules 1 and 2)."""
+        """Apply a lease transition from the watch, or start a majority read if it needs confirming."""
         name = transition.name
         before = self.get(transition.name)
         if transition.kind not in DECISIONS:
@@ -123,7 +122,7 @@ class LeaseHistories:
     async def compare(self, client: Client) -> None:
         """Compare the connected node's leases with the recorded histories, and verify differences by majority read.
 
-        This detects changes that the watch has missed (rule 3).
+        This detects changes that the watch has missed.
 
         Raises:
             LeaderLeaseError: The node did not respond.
@@ -151,7 +150,7 @@ class LeaseHistories:
             self._on_lease(name)
 
     async def confirm(self, client: Client, declared: list[str]) -> None:
-        """Refresh the history of every declared or held lease with a majority read (rule 4).
+        """Refresh the history of every declared or held lease with a majority read.
 
         Raises:
             LeaderLeaseError: The connected node, or a majority of nodes, did not respond.

@@ -4,17 +4,16 @@ A replica that cannot reach a majority is called *blind*. A blind replica cannot
 own network isolation, so it coordinates with the other replicas through an annotation on the LeaderQuorum. A heartbeat
 of the active replica would also tell them apart, but an idle cluster would then see writes.
 
-Rule 1: a blind replica writes a claim to the annotation. If the claim is unchanged after ``OBJECTION_S``, the replica
-        replaces the claim with its name and becomes the reporter. Both writes use compare-and-swap, so at most one
-        replica succeeds.
-Rule 2: a replica that can reach a majority removes the annotation, which cancels any claim and stops the reporter.
-Rule 3: the current reporter rejects a new claim by writing its own name back.
-Rule 4: a replica whose claim was rejected retries with backoff, because the replica that rejected the claim may have
-        crashed since.
-Rule 5: the waiting period is longer after an API server outage, because the other replicas' watches take time to
-        resume.
-Rule 6: if there is no LeaderQuorum, or the API server rejects the annotation, every blind replica reports the outage
-        after ``OBJECTION_S``. Duplicate reports are better than an unreported outage.
+- A blind replica writes a claim to the annotation. If the claim is unchanged after ``OBJECTION_S``, the replica
+  replaces the claim with its name and becomes the reporter. Both writes use compare-and-swap, so at most one replica
+  succeeds.
+- A replica that can reach a majority removes the annotation, which cancels any claim and stops the reporter.
+- The current reporter rejects a new claim by writing its own name back.
+- A replica whose claim was rejected retries with backoff, because the replica that rejected the claim may have crashed
+  since.
+- The waiting period is longer after an API server outage, because the other replicas' watches take time to resume.
+- If there is no LeaderQuorum, or the API server rejects the annotation, every blind replica reports the outage after
+  ``OBJECTION_S``. Duplicate reports are better than an unreported outage.
 """
 
 import asyncio
@@ -68,7 +67,7 @@ class ReporterState(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         due_s: When a ``SILENT`` replica may claim the reporter role, or a ``CLAIMANT`` becomes the reporter.
-        pause_s: The most recent backoff delay (rule 4), or 0 if no claim has been rejected.
+        pause_s: The most recent backoff delay, or 0 if no claim has been rejected.
     """
 
     role: Role = Role.SILENT
@@ -120,7 +119,7 @@ class Reporter:
         self._name = f"{settings.identity} ({secrets.token_hex(4)})"
         self._state = ReporterState()
         self._unopposed_s = math.inf
-        """The time after which this replica reports the outage even though it cannot set the annotation (rule 6)."""
+        """The time after which this replica reports the outage even though it cannot set the annotation."""
         self._is_refused = False
         """Whether the API server rejected the last attempt to write the annotation."""
         self._retry_s = -math.inf

@@ -1,12 +1,12 @@
 """Updates a lease's history from a majority read, and decides whether to read again. Performs no I/O.
 
-Rule 1: an ``expired`` report from a single node does not end a term. The report only supplies the reason and end time
-        once the term is confirmed to be over.
-Rule 2: a node reports the end of a term only once. If the majority still reports a holder, the read is therefore
-        repeated until the term is over, or has lasted so long that it must have been renewed.
-Rule 3: a term recorded as ended is reopened only if it must have been renewed. A restarted node resets its expiry
-        timers even for expired terms, which makes those terms appear to be held.
-Rule 4: a lease that is unknown to the majority has been removed by a compaction or a recovery, so its term is over.
+- An ``expired`` report from a single node does not end a term. The report only supplies the reason and end time once
+  the term is confirmed to be over.
+- A node reports the end of a term only once. If the majority still reports a holder, the read is therefore repeated
+  until the term is over, or has lasted so long that it must have been renewed.
+- A term recorded as ended is reopened only if it must have been renewed. A restarted node resets its expiry timers even
+  for expired terms, which makes those terms appear to be held.
+- A lease that is unknown to the majority has been removed by a compaction or a recovery, so its term is over.
 """
 
 from typing import Final
@@ -40,7 +40,7 @@ class UnconfirmedChange(msgspec.Struct, frozen=True):
 def with_expiry(history: LeaseHistory, change: UnconfirmedChange) -> LeaseHistory:
     """Return the lease history with its latest term marked as expired, if a node has reported that expiry.
 
-    The caller must already have confirmed that the term is over (rule 1).
+    The caller must already have confirmed that the term is over.
     """
     is_expired = change.end is not None and change.end.kind == "expired" and change.end.term == history.term
     return apply_transition(history, change.end) if change.end is not None and is_expired else history

@@ -1,11 +1,11 @@
 """Tracks a quorum's leases, declarations and health over a single client session.
 
-Rule 1: the ``lease_histories`` module tracks the leases. All leases and declarations are reread after an outage, and
-        when the quorum enters a new era.
-Rule 2: node status is polled once per second. A change is reported when two consecutive polls agree.
-Rule 3: a quorum that contains none of the previously known members has been recreated. Its terms restart at 1, so the
-        old lease histories are discarded. Recreation is detected from the member UUIDs, because the cluster UUID is
-        fixed for the installation.
+- The ``lease_histories`` module tracks the leases. All leases and declarations are reread after an outage, and when the
+  quorum enters a new era.
+- Node status is polled once per second. A change is reported when two consecutive polls agree.
+- A quorum that contains none of the previously known members has been recreated. Its terms restart at 1, so the old
+  lease histories are discarded. Recreation is detected from the member UUIDs, because the cluster UUID is fixed for the
+  installation.
 """
 
 import asyncio
@@ -58,7 +58,7 @@ logger = logging.getLogger("leaderlease.operator.quorum")
 
 
 class _QuorumRecreated(Exception):
-    """Raised when the quorum contains none of its previously known members, so it must have been recreated (rule 3)."""
+    """Raised when the quorum contains none of its previously known members, so it must have been recreated."""
 
 
 def is_blank(answers: Iterable[NodeStatus | LeaderLeaseError]) -> bool:
@@ -360,7 +360,7 @@ class QuorumWatcher:
         self._outdated.set()
 
     def _record_members(self, status: NodeStatus) -> None:
-        """Store the member UUIDs, and raise ``_QuorumRecreated`` if none of the previous members remains (rule 3)."""
+        """Store the member UUIDs, and raise ``_QuorumRecreated`` if none of the previous members remains."""
         before = self.members
         self.members = frozenset({status.member, *(uid for _, uid, _, _ in status.peers)})
         if before and not before & self.members:

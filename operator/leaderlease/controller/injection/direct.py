@@ -1,8 +1,8 @@
 """Prepares a pod whose application connects to the nodes itself, with the SDK or ``leaderlease run``. Performs no I/O.
 
-Rule 1: settings are files in one directory, and not variables. A client prefers its own variables to those files, so
-        they win even if they come from ``envFrom``, which injection cannot read.
-Rule 2: the containers of a service mesh are left alone.
+- Settings are files in one directory, and not variables. A client prefers its own variables to those files, so they win
+  even if they come from ``envFrom``, which injection cannot read.
+- The containers of a service mesh are left alone.
 """
 
 import posixpath

@@ -1,15 +1,14 @@
 """Selects pods to evict because they were created without a sidecar. Performs no I/O.
 
-Rule 1: a pod is evicted only if its controller can recreate it without losing work, and the pod template has the
-        injection label.
-Rule 2: a pod whose sidecar was removed after injection is not evicted, because its replacement would lose the sidecar
-        too.
-Rule 3: each workload has one pod evicted at a time. The next eviction waits until the replacement exists and has a
-        sidecar. A ready pod is evicted only after the previous replacement is also ready. This wait has a timeout,
-        because some pods become ready only as leader.
-Rule 4: a replacement without a sidecar counts as a failure. The delay increases after each failure, and evictions for
-        the workload stop when the failure limit is reached.
-Rule 5: a blocked eviction is retried with backoff.
+- A pod is evicted only if its controller can recreate it without losing work, and the pod template has the injection
+  label.
+- A pod whose sidecar was removed after injection is not evicted, because its replacement would lose the sidecar too.
+- Each workload has one pod evicted at a time. The next eviction waits until the replacement exists and has a sidecar. A
+  ready pod is evicted only after the previous replacement is also ready. This wait has a timeout, because some pods
+  become ready only as leader.
+- A replacement without a sidecar counts as a failure. The delay increases after each failure, and evictions for the
+  workload stop when the failure limit is reached.
+- A blocked eviction is retried with backoff.
 """
 
 from collections.abc import Sequence
@@ -50,7 +49,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
         before: The UIDs of the workload's pods at the last eviction, or None if no replacement is pending.
         evicted_s: The time of the last eviction.
         failures: The number of consecutive replacement pods that had no sidecar.
-        retry_s: The current retry delay for a blocked eviction (rule 5). Reset to 0 by a successful eviction.
+        retry_s: The current retry delay for a blocked eviction. Reset to 0 by a successful eviction.
         due_s: The earliest time for the next eviction.
     """
 
@@ -62,7 +61,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_given_up(self) -> bool:
-        """Whether evictions have stopped because too many replacement pods had no sidecar (rule 4)."""
+        """Whether evictions have stopped because too many replacement pods had no sidecar."""
         return self.failures > len(FAILURE_PAUSES_S)
 
 
@@ -72,7 +71,7 @@ def is_missed(pod: Pod) -> bool:
 
 
 def workload_of(body: Json) -> str:
-    """Return the UID of the pod's controller, or an empty string if the pod must not be evicted (rules 1 and 2)."""
+    """Return the UID of the pod's controller, or an empty string if the pod must not be evicted."""
     metadata = body["metadata"]
     owner: Json = next(iter(controllers_of(body)), {})
     if (owner.get("apiVersion"), owner.get("kind")) not in RECREATING or _is_labelled_later(metadata):
@@ -81,7 +80,7 @@ def workload_of(body: Json) -> str:
 
 
 def was_injected(body: Json) -> bool:
-    """Return whether the webhook has injected a sidecar into this pod (rule 2).
+    """Return whether the webhook has injected a sidecar into this pod.
 
     The sidecar's state volume is also checked, because the annotation could have been copied from another pod.
     """
@@ -129,6 +128,6 @@ def evicted(pods: Sequence[Pod], progress: Progress, now_s: float) -> Progress:
 
 
 def postponed(progress: Progress, now_s: float) -> Progress:
-    """Return the updated eviction state, with a longer retry delay, after an eviction was blocked (rule 5)."""
+    """Return the updated eviction state, with a longer retry delay, after an eviction was blocked."""
     retry_s = grown(progress.retry_s, first=RETRY_FIRST_S, longest=RETRY_MAX_S, factor=RETRY_GROWTH)
     return replace(progress, retry_s=retry_s, due_s=now_s + retry_s)

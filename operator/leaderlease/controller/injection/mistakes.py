@@ -1,7 +1,7 @@
 """Generates warnings about pod settings that are valid but probably unintended. Performs no I/O.
 
-Rule 1: these checks never reject a pod or change its sidecar, because a pod can use ports that it does not declare.
-Rule 2: the sidecar's ports change only when an annotation overrides them, because applications hard-code these ports.
+- These checks never reject a pod or change its sidecar, because a pod can use ports that it does not declare.
+- The sidecar's ports change only when an annotation overrides them, because applications hard-code these ports.
 """
 
 from collections.abc import Collection, Iterator
@@ -13,7 +13,7 @@ from leaderlease.manifest.workloads import value_at
 
 
 def about_own_ports(spec: Json, asked: Collection[str], port: int, pod_port: int) -> Iterator[str]:
-    """Yield a warning for each default sidecar port that may conflict with an application port (rule 2)."""
+    """Yield a warning for each default sidecar port that may conflict with an application port."""
     probed = probes(spec, containers_of(spec))
     # The kubelet cannot reach the local API, which listens on 127.0.0.1.
     if "port" not in asked and any(probe.port == port for probe in probed):

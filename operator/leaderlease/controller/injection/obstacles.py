@@ -1,12 +1,13 @@
 """Decides whether a new pod with a Lease endpoint could not lead until somebody acts (L15). Performs no I/O.
 
-Such a pod becomes ready all the same, so a rolling update would replace the leader with it.
+Such a pod becomes ready all the same, so a rolling update would replace the leader with it. Nobody would see a warning,
+and the endpoint cannot stay unready, because it finds the cause only when its program writes.
 
-Rule 1: while the Lease is sealed, by whichever LeaderLease, or the quorum may elect for it, nothing is an obstacle.
-        No old leader is left to protect, and the pod may be needed as a replacement.
-Rule 2: only a certain cause is an obstacle.
-Rule 3: a cause that the LeaderLease and the Lease show themselves does not wait for the status. One ``helm upgrade``
-        creates the first pod before the operator has written it. A correction counts at once for the same reason.
+- While the Lease is sealed, by whichever LeaderLease, or the quorum may elect for it, nothing is an obstacle. No old
+  leader is left to protect, and the pod may be needed as a replacement.
+- Only a certain cause is an obstacle.
+- A cause that the LeaderLease and the Lease show themselves does not wait for the status. One ``helm upgrade`` creates
+  the first pod before the operator has written it. A correction counts at once for the same reason.
 """
 
 from collections.abc import Container

@@ -1,11 +1,14 @@
 """Points a pod's containers at its Lease endpoint instead of the API server (L15). Performs no I/O.
 
-Rule 1: only a container that mounts a service account is redirected. Its mount moves, and the endpoint's directory
-        takes its place. The links in that directory are resolved in the container, so it keeps its own token.
-Rule 2: the containers of a service mesh are left alone. The endpoint's own connections may lead through them.
-Rule 3: if the application's container names the API server, as on Gardener and AKS, the endpoint gets that address.
-        A container that names another one is left alone, so that its token goes to no other server.
-Rule 4: a later webhook may overwrite the endpoint's address. When the API server calls again, rule 3 is restored.
+- Only a container that mounts a service account is redirected. Its mount moves, and the endpoint's directory takes its
+  place. The links in that directory are resolved in the container, so it keeps its own token.
+- The containers of a service mesh are left alone. The endpoint's own connections may lead through them.
+- If the application's container names the API server, as on Gardener and AKS, the endpoint gets that address. A
+  container that names another one is left alone, so that its token goes to no other server.
+- A later webhook may overwrite the endpoint's address. When the API server calls again, that address is restored.
+
+The variable is ``KUBERNETES_SERVICE_HOST``, which every in-cluster configuration reads. cert-manager, for example,
+ignores ``KUBECONFIG``.
 """
 
 import posixpath
@@ -91,7 +94,7 @@ def redirect(pod: Json, endpoint: Json, *, volume: str, port: int) -> None:
 
 
 def repaired(pod: Json) -> Json:
-    """Return a copy of an injected pod whose redirected containers point at the endpoint again (rule 4)."""
+    """Return a copy of an injected pod whose redirected containers point at the endpoint again."""
     lists = {key: [*map(dict, pod["spec"][key])] for key in ("initContainers", "containers") if pod["spec"].get(key)}
     result = {**pod, "spec": pod["spec"] | lists}
     containers = containers_of(result["spec"])
@@ -199,7 +202,7 @@ def _check(container: Json, account: Json) -> None:
 
 
 def _candidates(spec: Json) -> list[Json]:
-    """Return the containers that are not a part of a service mesh (rule 2)."""
+    """Return the containers that are not a part of a service mesh."""
     return [one for one in containers_of(spec) if one.get("name") not in (*MESH_PROXIES, *REDIRECTORS)]
 
 

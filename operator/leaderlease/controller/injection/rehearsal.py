@@ -2,7 +2,8 @@
 
 The operator sends a dry-run eviction that carries the pod's labels. The API server forwards the request to the webhook
 using the same selectors and connection as for a new pod. The webhook denies the request, and reports the result of the
-check in its error message. If the webhook is not called, the dry run succeeds and has no effect.
+check in its error message. If the webhook is not called, the dry run succeeds and has no effect. So evictions
+cannot loop. A dry run of a new pod would prove the same, but needs that permission.
 """
 
 from typing import Final

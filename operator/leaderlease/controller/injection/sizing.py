@@ -1,14 +1,14 @@
 """Adjusts the sidecar's resource requests and limits to satisfy pod and namespace constraints. Performs no I/O.
 
-Rule 1: values that the API server would accept are left unchanged. Increasing a request could exceed a quota or the
-        host's capacity.
-Rule 2: any other value is replaced with the nearest acceptable value, unless a pod annotation sets it explicitly.
-Rule 3: if there are no acceptable values, the pod is rejected. The API server would also reject the pod, but its error
-        would not mention the annotation to change.
-Rule 4: a warning is issued if the pod loses its Guaranteed QoS class, or if the sidecar gets too little CPU to renew
-        leases in time.
-Rule 5: a BestEffort pod becomes Burstable, because a sidecar without a resource request can be starved on a busy host.
-        The pod stays BestEffort only if a quota would otherwise reject it.
+- Values that the API server would accept are left unchanged. Increasing a request could exceed a quota or the host's
+  capacity.
+- Any other value is replaced with the nearest acceptable value, unless a pod annotation sets it explicitly.
+- If there are no acceptable values, the pod is rejected. The API server would also reject the pod, but its error would
+  not mention the annotation to change.
+- A warning is issued if the pod loses its Guaranteed QoS class, or if the sidecar gets too little CPU to renew leases
+  in time.
+- A BestEffort pod becomes Burstable, because a sidecar without a resource request can be starved on a busy host. The
+  pod stays BestEffort only if a quota would otherwise reject it.
 """
 
 import math
@@ -140,7 +140,7 @@ def fit(
         needs: The limits that this kind of sidecar needs.
 
     Raises:
-        ConfigError: No values satisfy all constraints (rule 3).
+        ConfigError: No values satisfy all constraints.
     """
     demanded = _required_by_quotas(spec, policies.quotas, "NotBestEffort")
     is_best_effort = not any(_amount(one, kind, name) for one in _all_resources(spec) for kind, name in _FIELDS)
@@ -175,7 +175,7 @@ def fit(
 def _nearest(
     name: str, bounds: _Bounds, request: int, limit: int | None, *, fixed: Collection[str], needs: Needs
 ) -> tuple[int, int | None]:
-    """Return the values closest to ``request`` and ``limit`` that satisfy ``bounds`` (rules 2 and 3)."""
+    """Return the values closest to ``request`` and ``limit`` that satisfy ``bounds``."""
     keys = [f"resources-{kind}-{name}" for kind in ("requests", "limits")]
     is_request_free, is_limit_free = (key not in fixed for key in keys)
     lowest = min(needs.lowest[name], needs.lowest[name] if limit is None else limit)
@@ -259,7 +259,7 @@ def _required_by_quotas(spec: Json, quotas: tuple[Json, ...], quality: str) -> s
 
 
 def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None], needs: Needs) -> Iterator[str]:
-    """Yield a warning if the sidecar changes the pod's QoS class from Guaranteed to Burstable (rule 4).
+    """Yield a warning if the sidecar changes the pod's QoS class from Guaranteed to Burstable.
 
     ``usual`` contains the limits to recommend in the warning.
     """

@@ -1,11 +1,11 @@
 """Plans warning Events about sidecar injection. Performs no I/O.
 
-Rule 1: a pod that requests a sidecar but has none is reported, because it can never become the leader. Either the
-        webhook was unavailable when the pod was created, or the pod is excluded from injection.
-Rule 2: a pod that refers to a nonexistent LeaderLease is also reported, because it runs but never becomes the leader.
-Rule 3: each Event is posted once per pod. It is delayed by ``GRACE_S``, because a pod may be created just before its
-        LeaderLease.
-Rule 4: warnings that the webhook stored in the pod's annotation are posted as an Event.
+- A pod that requests a sidecar but has none is reported, because it can never become the leader. Either the webhook was
+  unavailable when the pod was created, or the pod is excluded from injection.
+- A pod that refers to a nonexistent LeaderLease is also reported, because it runs but never becomes the leader.
+- Each Event is posted once per pod. It is delayed by ``GRACE_S``, because a pod may be created just before its
+  LeaderLease.
+- Warnings that the webhook stored in the pod's annotation are posted as an Event.
 """
 
 from collections.abc import Collection

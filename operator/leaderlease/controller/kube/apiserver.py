@@ -1,8 +1,8 @@
 """A Kubernetes API client that uses the transport and credentials from ``kubernetes.aio``.
 
-Rule 1: every non-2xx response raises ``ApiError`` with the HTTP status code. If there is no response, the code is 0.
-Rule 2: this module does not retry requests. Callers retry, and must respect ``retry_after_s``.
-Rule 3: a Retry-After delay from the server applies to the whole process. ``pause_s`` gives the remaining delay.
+- Every non-2xx response raises ``ApiError`` with the HTTP status code. If there is no response, the code is 0.
+- This module does not retry requests. Callers retry, and must respect ``retry_after_s``.
+- A Retry-After delay from the server applies to the whole process. ``pause_s`` gives the remaining delay.
 """
 
 import asyncio
@@ -223,7 +223,7 @@ class Api:
 
     @property
     def pause_s(self) -> float:
-        """The seconds remaining in the API server's Retry-After delay (rule 3), or 0 if no delay is in effect."""
+        """The seconds remaining in the API server's Retry-After delay, or 0 if no delay is in effect."""
         return max(0.0, self._pause_until_s - time.monotonic())
 
     async def close(self) -> None:

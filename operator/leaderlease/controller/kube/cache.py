@@ -1,13 +1,13 @@
 """A local cache of Kubernetes objects, populated from lists, watches and responses to the operator's writes.
 
-Rule 1: an older version of an object never replaces a newer version or restores a deleted object. Otherwise, a write
-        response that arrives after the watch has reported a deletion would restore the object.
-Rule 2: an object that is missing from a list result is removed, unless the object is newer than the list.
-Rule 3: a LeaderLease whose Service name is taken is reconciled whenever the name may have become available.
-Rule 4: changes to a pod or to a LeaderLease's spec are processed first, because they determine which pods may lead.
-        Candidates must not have to wait until all other changes have been reported.
-Rule 5: a pod is an orphan if it has a role label that no LeaderLease manages. Any pod reported as deleted may be an
-        orphan, because a watch also reports a deletion when a pod stops matching its selector.
+- An older version of an object never replaces a newer version or restores a deleted object. Otherwise, a write response
+  that arrives after the watch has reported a deletion would restore the object.
+- An object that is missing from a list result is removed, unless the object is newer than the list.
+- A LeaderLease whose Service name is taken is reconciled whenever the name may have become available.
+- Changes to a pod or to a LeaderLease's spec are processed first, because they determine which pods may lead.
+  Candidates must not have to wait until all other changes have been reported.
+- A pod is an orphan if it has a role label that no LeaderLease manages. Any pod reported as deleted may be an orphan,
+  because a watch also reports a deletion when a pod stops matching its selector.
 """
 
 from collections.abc import Iterable, Iterator, Set
@@ -137,7 +137,7 @@ class Cache:
         return min((name for name, spec in self._specs(pod.namespace) if _selects(spec, pod)), default="")
 
     def is_orphan(self, pod: Pod) -> bool:
-        """Return whether a watched pod has a role label that is no longer managed by any LeaderLease (rule 5)."""
+        """Return whether a watched pod has a role label that is no longer managed by any LeaderLease."""
         return bool(pod.role) and not self.owner_of(pod)
 
     def claimant(self, namespace: str, service: str) -> str:

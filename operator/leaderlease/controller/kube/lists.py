@@ -1,14 +1,14 @@
 """Populates the cache by listing the watched objects at startup, periodically, and after an API server outage.
 
-Rule 1: a namespace is not reconciled until every kind has been listed in it. Otherwise, objects missing from the cache
-        would appear to be deleted, and a missing Role would withdraw the declarations of running leaders.
-Rule 2: each watched namespace is listed independently, with its own backoff, so that it cannot delay other namespaces.
-        A deleted namespace, for example, takes the operator's Role with it.
-Rule 3: a watched namespace is considered unreadable if listing it fails while listing LeaderQuorums succeeds. It is not
-        reconciled until it has been listed successfully. An API server outage does not mark namespaces as unreadable.
-Rule 4: access to each watched namespace is checked between relists, because an open watch continues after its
-        permission is revoked.
-Rule 5: an object that cannot be cached is skipped without affecting other objects.
+- A namespace is not reconciled until every kind has been listed in it. Otherwise, objects missing from the cache would
+  appear to be deleted, and a missing Role would withdraw the declarations of running leaders.
+- Each watched namespace is listed independently, with its own backoff, so that it cannot delay other namespaces. A
+  deleted namespace, for example, takes the operator's Role with it.
+- A watched namespace is considered unreadable if listing it fails while listing LeaderQuorums succeeds. It is not
+  reconciled until it has been listed successfully. An API server outage does not mark namespaces as unreadable.
+- Access to each watched namespace is checked between relists, because an open watch continues after its permission is
+  revoked.
+- An object that cannot be cached is skipped without affecting other objects.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ FIRST_LISTS_S: Final = 5.0
 """How long startup waits for a watched namespace whose list request hangs."""
 CHECK_S: Final = 10.0
 CHECKS_PER_S_MAX: Final = 2
-"""Interval between access checks of a watched namespace (rule 4), and the rate limit across all namespaces."""
+"""Interval between access checks of a watched namespace, and the rate limit across all namespaces."""
 FAILURES_REPORTED: Final = 3
 """The number of consecutive list failures before a namespace is reported as unreadable.
 
@@ -96,7 +96,7 @@ class _Scope:
         self.kinds = kinds
         self.namespace = namespace
         self.is_listed = False
-        """Whether the cache has all objects of this scope (rules 1 and 3)."""
+        """Whether the cache has all objects of this scope."""
         self.failures = 0
         """The number of consecutive list failures, excluding failures during API server outages."""
         self.tried = asyncio.Event()
@@ -184,7 +184,7 @@ class Lists:
             self._namespaces[namespace].wanted.set()
 
     def store(self, kind: Kind, bodies: list[Json], version: int, namespace: str) -> None:
-        """Replace the cached objects of a kind with a list result, skipping objects that cannot be cached (rule 5).
+        """Replace the cached objects of a kind with a list result, skipping objects that cannot be cached.
 
         If ``namespace`` is empty, the result covers all namespaces.
         """
@@ -263,7 +263,7 @@ class Lists:
                 self.queue.add(QueueKey(Subject.ROLE, *key))
 
     async def _wait(self, scope: _Scope) -> None:
-        """Wait until the next relist is due, periodically checking that the namespace is still readable (rule 4)."""
+        """Wait until the next relist is due, periodically checking that the namespace is still readable."""
         due_s = time.monotonic() + self.settings.resync_s
         check_s = max(CHECK_S, len(self._namespaces) / CHECKS_PER_S_MAX)
         while (rest_s := due_s - time.monotonic()) > 0:
@@ -275,7 +275,7 @@ class Lists:
                 await self._check(LEADER_LEASE, scope)
 
     async def _note_failure(self, scope: _Scope, error: ApiError) -> float:
-        """Record a failed list request (rule 3), and return the retry delay in seconds."""
+        """Record a failed list request, and return the retry delay in seconds."""
         if error.status in (NOT_FOUND, TOO_MANY) or scope is self._quorums or not await self._is_api_working():
             # Log one warning per outage instead of one per namespace.
             logger.log(logging.DEBUG if scope.namespace else logging.WARNING, "could not list the objects: %s", error)

@@ -3,11 +3,11 @@
 The queue deduplicates keys, processes urgent keys first, and retries failures with backoff. Each key is processed by
 only one worker at a time.
 
-Rule 1: tenants are served in round-robin order, so that a tenant with many keys does not delay a tenant with few.
-Rule 2: other tenants' urgent keys can delay a tenant's keys only for a limited time.
-Rule 3: a key that gives way to urgent keys keeps its place in the queue.
-Rule 4: a few workers process overdue keys without giving way, because urgent keys may never stop arriving.
-        Strict priority would stop every status, and making old keys urgent would delay traffic in all workers.
+- Tenants are served in round-robin order, so that a tenant with many keys does not delay a tenant with few.
+- Other tenants' urgent keys can delay a tenant's keys only for a limited time.
+- A key that gives way to urgent keys keeps its place in the queue.
+- A few workers process overdue keys without giving way, because urgent keys may never stop arriving. Strict priority
+  would stop every status, and making old keys urgent would delay traffic in all workers.
 """
 
 import asyncio
@@ -23,9 +23,9 @@ BACKOFF_FIRST_S: Final = 0.2
 BACKOFF_MAX_S: Final = 30.0
 """Bounds of a failed key's backoff, which doubles with each consecutive failure and has jitter."""
 GIVE_WAY_MAX_S: Final = 2.0
-"""How long other tenants' urgent keys may take precedence over a tenant's keys (rule 2)."""
+"""How long other tenants' urgent keys may take precedence over a tenant's keys."""
 OVERDUE_S: Final = 10.0
-"""How long a key may wait before it is overdue (rule 4)."""
+"""How long a key may wait before it is overdue."""
 OVERDUE_MAX: Final = 2
 """Maximum number of workers that process overdue keys. The others remain free for urgent keys."""
 
@@ -73,7 +73,7 @@ class _Tenant(Generic[Key]):
     Attributes:
         since_s: When the tenant last went from idle to having work.
         dirty: The pending keys, each with the time since which it has waited, oldest first. A key that is in progress
-            stays here until its worker has finished, so that it can keep its place (rule 3).
+            stays here until its worker has finished, so that it can keep its place.
         again: The keys that were added while they were in progress.
         urgent: The pending keys that are urgent, in the order in which they became urgent.
     """
@@ -87,7 +87,7 @@ class _Tenant(Generic[Key]):
 
     @property
     def has_waited(self) -> bool:
-        """Whether this tenant has waited so long that it no longer yields to other tenants' urgent keys (rule 2)."""
+        """Whether this tenant has waited so long that it no longer yields to other tenants' urgent keys."""
         return time.monotonic() >= self.since_s + GIVE_WAY_MAX_S
 
     def first(self, *, is_urgent: bool) -> Key | None:
@@ -115,9 +115,9 @@ class Queue(Generic[Key]):
         self._routine: set[Key] = set()
         """Keys scheduled for a periodic check rather than a retry. They do not count towards the queue length."""
         self._overdue: set[Key] = set()
-        """The keys in progress that do not give way (rule 4)."""
+        """The keys in progress that do not give way."""
         self._given_way: set[Key] = set()
-        """The keys in progress that keep their place (rule 3)."""
+        """The keys in progress that keep their place."""
         self._wake = asyncio.Event()
 
     def __len__(self) -> int:
@@ -133,7 +133,7 @@ class Queue(Generic[Key]):
         return any(tenant.first(is_urgent=True) is not None for tenant in tenants)
 
     def give_way(self, key: Key) -> None:
-        """Process a key that is in progress again later, from its present place in the queue (rule 3)."""
+        """Process a key that is in progress again later, from its present place in the queue."""
         self._given_way.add(key)
         self.add(key)
 
@@ -194,7 +194,7 @@ class Queue(Generic[Key]):
                 self._wake.clear()
                 await self._wake.wait()
             name = self._tenant_of(key)
-            tenant = self._tenants[name] = self._tenants.pop(name)  # its next turn comes last (rule 1)
+            tenant = self._tenants[name] = self._tenants.pop(name)  # its next turn comes last
             tenant.urgent.pop(key, None)
             tenant.busy.add(key)
             try:

@@ -2,16 +2,16 @@
 
 By default, kopf exits when a watch fails. This would stop all operator replicas at once, including the webhook.
 
-Rule 1: a rejected request is presented to kopf as a broken response, which kopf retries. An error in a watch stream is
-        presented as 410 Gone, which makes kopf relist and restart the watch.
-Rule 2: each watch has its own backoff, and logs only the first failure in a series. Persistent rejections are reported
-        as a status condition.
-Rule 3: each list that kopf fetches replaces the corresponding part of the cache, because kopf does not report objects
-        deleted between watches.
-Rule 4: discovery responses that lack the LeaderLease CRDs are hidden from kopf, because kopf runs discovery only once.
-Rule 5: once discovery has succeeded, the operator stays ready during an API server outage. Otherwise, the webhook would
-        have no endpoints when the API server recovers.
-Rule 6: watch requests for a namespace are suspended while the namespace cannot be listed.
+- A rejected request is presented to kopf as a broken response, which kopf retries. An error in a watch stream is
+  presented as 410 Gone, which makes kopf relist and restart the watch.
+- Each watch has its own backoff, and logs only the first failure in a series. Persistent rejections are reported as a
+  status condition.
+- Each list that kopf fetches replaces the corresponding part of the cache, because kopf does not report objects deleted
+  between watches.
+- Discovery responses that lack the LeaderLease CRDs are hidden from kopf, because kopf runs discovery only once.
+- Once discovery has succeeded, the operator stays ready during an API server outage. Otherwise, the webhook would have
+  no endpoints when the API server recovers.
+- Watch requests for a namespace are suspended while the namespace cannot be listed.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ OUR_PLURALS: Final = frozenset((LEADER_LEASE.plural, LEADER_QUORUM.plural))
 REQUEST_TIMEOUT_S: Final = 30
 """Timeout for kopf's list requests, including any backoff delay added by this module."""
 HOLD_S: Final = 5.0
-"""How long a request waits for an unreadable namespace to become readable (rule 6)."""
+"""How long a request waits for an unreadable namespace to become readable."""
 STEADY_S: Final = 60.0
 """A watch's backoff is reset after this long without a failure."""
 SHORT_S: Final = 1.0
@@ -116,12 +116,12 @@ class Watches:
         self._failures: dict[Watch, _Failures] = {}
 
     def check(self) -> str:
-        """Run the CRD readiness check. Return ``ok``, or a message that lists the unavailable CRDs (rule 5)."""
+        """Run the CRD readiness check. Return ``ok``, or a message that lists the unavailable CRDs."""
         unknown = OUR_PLURALS & {kind.plural for kind, _ in self._unknown} if self._are_kinds_found else OUR_PLURALS
         return f"waiting for {', '.join(sorted(unknown))}" if unknown else "ok"
 
     def problem(self) -> Condition | None:
-        """Return the LeaderQuorum's ``WatchesRefused`` condition, or None if no watch is being rejected (rule 2)."""
+        """Return the LeaderQuorum's ``WatchesRefused`` condition, or None if no watch is being rejected."""
         if not self._refusals:
             return None
         watch = min(self._refusals, key=_name)
@@ -161,7 +161,7 @@ class Watches:
     async def _discover(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
-        """Send an API discovery request, and raise a retryable error if the LeaderLease CRDs are missing (rule 4)."""
+        """Send an API discovery request, and raise a retryable error if the LeaderLease CRDs are missing."""
         answer = await send(request)
         is_groups, is_kinds = (request.url.path.endswith(path) for path in ("/apis", f"/apis/{API_VERSION}"))
         if answer.status == HTTPStatus.TOO_MANY_REQUESTS or not (is_groups or is_kinds):
@@ -200,7 +200,7 @@ class Watches:
         self._listed.add(watch)
 
     async def _events(self, watch: Watch, content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
-        """Yield the lines of a watch stream. On the first error, yield a 410 Gone event and stop (rule 1)."""
+        """Yield the lines of a watch stream. On the first error, yield a 410 Gone event and stop."""
         began_s = time.monotonic()
         with contextlib.suppress(aiohttp.ClientPayloadError, aiohttp.ClientConnectionError):
             while line := await content.readline(max_line_length=EVENT_BYTES_MAX):
@@ -226,7 +226,7 @@ class Watches:
             self.queue.add(QueueKey.quorum(self.settings.lease_quorum))
 
     def _count(self, watch: Watch, why: str) -> int:
-        """Record a watch failure, and return the number of consecutive failures (rule 2).
+        """Record a watch failure, and return the number of consecutive failures.
 
         If ``why`` is empty, the failure is not logged.
         """

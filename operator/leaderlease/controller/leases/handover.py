@@ -2,24 +2,23 @@
 
 The operator makes this decision because the quorum sees only sidecars, not pods or applications.
 
-Rule 1: the successor must be a ready, eligible pod that competes for the lease. If there is no successor, an unready
-        holder keeps the lease, because some applications become ready only as leader.
-Rule 2: a recent leader cannot be the successor, because its Ready status may be left over from its time as leader.
-Rule 3: the holder is asked to step down gracefully, which requires an active operator. The request is sent immediately
-        if the holder's pod is being deleted or its application has exited.
-Rule 4: if the nodes do not track pod readiness, a lease with a preference policy is not transferred because of
-        readiness. The nodes would immediately transfer it back.
-Rule 5: a terminating holder whose sidecar runs with ``--drain``, or that needs no sidecar, is never asked to step down.
-        It leads until its application exits.
-Rule 6: pods that start together may become ready up to one probe period apart. A holder that is still starting
-        therefore gets one probe period after another pod becomes ready, unless another pod was already ready when the
-        lease was granted.
-Rule 7: a holder that is no longer eligible is asked to step down immediately, even without a successor. If the same pod
-        is reelected, it keeps the lease. Nodes exempt administrators from the eligibility rules, so the requests would
-        otherwise repeat forever.
-Rule 8: each request includes the term, so that it cannot affect a later holder. The nodes reject it unless the
-        successor is queued, ready and responsive. That pod is then excluded as a successor for ``SILENT_S``.
-Rule 9: the holder of a lease with ``replaces`` is never asked, because its program cannot be asked (L7).
+- The successor must be a ready, eligible pod that competes for the lease. If there is no successor, an unready holder
+  keeps the lease, because some applications become ready only as leader.
+- A recent leader cannot be the successor, because its Ready status may be left over from its time as leader.
+- The holder is asked to step down gracefully, which requires an active operator. The request is sent immediately if the
+  holder's pod is being deleted or its application has exited.
+- If the nodes do not track pod readiness, a lease with a preference policy is not transferred because of readiness. The
+  nodes would immediately transfer it back.
+- A terminating holder whose sidecar runs with ``--drain``, or that needs no sidecar, is never asked to step down. It
+  leads until its application exits.
+- Pods that start together may become ready up to one probe period apart. A holder that is still starting therefore gets
+  one probe period after another pod becomes ready, unless another pod was already ready when the lease was granted.
+- A holder that is no longer eligible is asked to step down immediately, even without a successor. If the same pod is
+  reelected, it keeps the lease. Nodes exempt administrators from the eligibility rules, so the requests would otherwise
+  repeat forever.
+- Each request includes the term, so that it cannot affect a later holder. The nodes reject it unless the successor is
+  queued, ready and responsive. That pod is then excluded as a successor for ``SILENT_S``.
+- The holder of a lease with ``replaces`` is never asked, because its program cannot be asked (L7).
 """
 
 import datetime
@@ -41,25 +40,25 @@ from leaderlease.log_fields import about
 STARTING_S: Final = 0.5
 """How long a new holder may stay unready if another pod was already ready when the lease was granted."""
 START_SPREAD_S: Final = 3.0
-"""The allowance for differences in container start time between pods that were created together (rule 6)."""
+"""The allowance for differences in container start time between pods that were created together."""
 START_TOGETHER_MAX_S: Final = 30.0
-"""The longest wait for a starting holder to become ready, regardless of its probe period (rule 6)."""
+"""The longest wait for a starting holder to become ready, regardless of its probe period."""
 HUNG_S: Final = 5.0
 """How long a previously ready holder may stay unready before it is asked to step down.
 
 By then, its readiness probe has failed several times.
 """
 FORMER_S: Final = 30.0
-"""How long a pod counts as a recent leader (rule 2)."""
+"""How long a pod counts as a recent leader."""
 ASK_AGAIN_S: Final = 30.0
 SILENT_S: Final = 10.0
-"""How long a pod is excluded as a successor after the nodes have rejected it (rule 8)."""
+"""How long a pod is excluded as a successor after the nodes have rejected it."""
 LABEL_TEMPLATE: Final = "pod-template-hash"
 """The label that identifies the ReplicaSet of a Deployment's pod."""
 HOLDERS_MAX: Final = 4_096
 """Maximum number of leases whose holder is remembered."""
 DISMISSED_MAX: Final = 64
-"""Maximum number of step-down requests to ineligible pods that are remembered per lease (rule 7)."""
+"""Maximum number of step-down requests to ineligible pods that are remembered per lease."""
 
 logger = logging.getLogger("leaderlease.operator.handover")
 reconcile_logger = logging.getLogger("leaderlease.operator.reconcile")
@@ -72,10 +71,10 @@ class Known(msgspec.Struct, frozen=True):
         nonce: The holder's nonce.
         restarts: The application's restart count when the pod was last ready, or else when the lease was granted.
         was_ready: Whether the holder has been ready during this term.
-        was_alone: Whether the holder was starting while no other pod was ready (rule 6).
+        was_alone: Whether the holder was starting while no other pod was ready.
         since_s: When the unready holder's grace period started, or None if no grace period is running.
         asked_s: When the holder was asked to step down, or None if it has not been asked.
-        dismissed: The pod UID and nonce of each holder that was asked to step down for being ineligible (rule 7).
+        dismissed: The pod UID and nonce of each holder that was asked to step down for being ineligible.
         silent: The names of rejected successors, each with the time until which it is excluded.
         has_warned: Whether a rejected successor has been logged as a warning during this term.
     """
@@ -114,7 +113,7 @@ class Decision(msgspec.Struct, frozen=True):
 
 
 def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Json], now_s: float) -> Pod | None:
-    """Return the pod that should take over the lease, or None if no pod is suitable (rules 1 and 2).
+    """Return the pod that should take over the lease, or None if no pod is suitable.
 
     Args:
         holder: The current holder's pod.

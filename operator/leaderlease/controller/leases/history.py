@@ -1,8 +1,8 @@
 """Builds the term-related status fields (holder, term, transitions, history) and their Events.
 
-Rule 1: values already recorded in the history are not overwritten when the same term is reported again.
-Rule 2: the history identifies each grant by a digest of the holder's nonce. A different grant for a known term means
-        that the quorum has been recreated, so the old quorum's history is discarded.
+- Values already recorded in the history are not overwritten when the same term is reported again.
+- The history identifies each grant by a digest of the holder's nonce. A different grant for a known term means that the
+  quorum has been recreated, so the old quorum's history is discarded.
 """
 
 import hashlib
@@ -94,13 +94,13 @@ def grant_of(term: Term) -> str:
 
 
 def is_recreated(history: LeaseHistory, old: list[Json]) -> bool:
-    """Return whether the quorum has been recreated since the lease history ``old`` was stored (rule 2)."""
+    """Return whether the quorum has been recreated since the lease history ``old`` was stored."""
     known = {entry["term"]: entry.get("grant", "") for entry in old}
     return any(known.get(term.term) and known[term.term] != grant_of(term) for term in history.terms if term.holder)
 
 
 def merged(history: LeaseHistory, old: list[Json]) -> list[Json]:
-    """Merge the terms reported by the quorum into ``status.history``, and return the result (rules 1 and 2).
+    """Merge the terms reported by the quorum into ``status.history``, and return the result.
 
     Args:
         history: The terms reported by the quorum.

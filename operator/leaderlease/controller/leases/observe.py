@@ -1,11 +1,11 @@
 """Collects the state needed to reconcile a LeaderLease.
 
-Rule 1: an object belongs to the LeaderLease whose UID is in its owner reference, as long as that LeaderLease exists.
-Rule 2: if several LeaderLeases request the same unused name, the oldest gets it, so that their reconciliations do not
-        conflict.
-Rule 3: an object is adopted if it has the operator's labels for this lease and no other controller. This is needed
-        because restoring a backup can drop or change owner references.
-Rule 4: a failed read is reported like a failed write, and the remaining objects are still read.
+- An object belongs to the LeaderLease whose UID is in its owner reference, as long as that LeaderLease exists.
+- If several LeaderLeases request the same unused name, the oldest gets it, so that their reconciliations do not
+  conflict.
+- An object is adopted if it has the operator's labels for this lease and no other controller. This is needed because
+  restoring a backup can drop or change owner references.
+- A failed read is reported like a failed write, and the remaining objects are still read.
 """
 
 import time
@@ -166,7 +166,7 @@ class Observer:
         return wanted, tuple(strays)
 
     async def _find_owner(self, namespace: str, child: Json) -> str:
-        """Return the name of the existing LeaderLease that owns ``child``, or an empty string (rule 1)."""
+        """Return the name of the existing LeaderLease that owns ``child``, or an empty string."""
         name, uid = _owner_of(child)
         if not uid:
             return ""
@@ -245,7 +245,7 @@ def _owner_of(body: Json) -> tuple[str, str]:
 
 
 def _is_adoptable(body: Json, lease: str) -> bool:
-    """Return whether the LeaderLease named ``lease`` may adopt an object (rule 3).
+    """Return whether the LeaderLease named ``lease`` may adopt an object.
 
     The object must have the operator's labels for that lease, and must not have a different controller.
     """

@@ -1,18 +1,18 @@
 """Plans the writes for a LeaderLease from an ``Observed`` snapshot. Performs no I/O.
 
-Rule 1: an object is not written if the fields that the operator manages are up to date, so an idle cluster causes no
-        writes.
-Rule 2: the EndpointSlice routes traffic, so it is written before objects that only report the change.
-Rule 3: traffic routing is not changed while the quorum is unavailable, because the last known leader may still hold the
-        lease.
-Rule 4: only objects that belong to this LeaderLease are written. Any other object with the desired name is left alone,
-        even if it belongs to another LeaderLease.
-Rule 5: obsolete fields are removed explicitly, with a null value or a patch. Server-side apply does not remove fields
-        that another field manager also owns, which is true of every field after a restore from backup.
-Rule 6: each write of a child is conditional on the version that was observed, or on the child's absence. Otherwise
-        rule 4 would fail whenever the cache is stale, because the operator takes fields from other writers by force.
-Rule 7: a mirror on which a program has begun to elect is the program's. The operator only removes its metadata, so
-        that the Lease is not deleted with the LeaderLease.
+- An object is not written if the fields that the operator manages are up to date, so an idle cluster causes no writes.
+- The EndpointSlice routes traffic, so it is written before objects that only report the change.
+- Traffic routing is not changed while the quorum is unavailable, because the last known leader may still hold the
+  lease.
+- Only objects that belong to this LeaderLease are written. Any other object with the desired name is left alone, even
+  if it belongs to another LeaderLease.
+- Obsolete fields are removed explicitly, with a null value or a patch. Server-side apply does not remove fields that
+  another field manager also owns, which is true of every field after a restore from backup. Recreating the objects
+  instead would give the Service another address.
+- Each write of a child is conditional on the version that was observed, or on the child's absence. Otherwise a stale
+  cache could lead to a write to somebody else's object, because the operator takes fields from other writers by force.
+- A mirror on which a program has begun to elect is the program's. The operator only removes its metadata, so that the
+  Lease is not deleted with the LeaderLease.
 """
 
 from collections.abc import Iterator
@@ -80,7 +80,7 @@ def plan_writes(seen: Observed) -> list[Action]:
 
 
 def _give_up(kind: Kind, child: Json) -> Action:
-    """Return the action that deletes a child, or leaves a Lease to its program (rules 6 and 7)."""
+    """Return the action that deletes a child, or leaves a Lease to its program."""
     metadata = child["metadata"]
     namespace, name, version = metadata["namespace"], metadata["name"], metadata.get("resourceVersion", "")
     if kind is LEASE and is_election(child):
@@ -135,7 +135,7 @@ def _plan_routing(seen: Observed) -> Iterator[Action]:
 
 
 def _plan_write(kind: Kind, found: Json | None, wanted: Json) -> Iterator[Action]:
-    """Yield the write that creates or updates a child object, unless it already matches ``wanted`` (rules 1, 5, 6)."""
+    """Yield the write that creates or updates a child object, unless it already matches ``wanted``."""
     if found is None:
         yield Apply(kind, wanted, is_new=True)
     elif patch := _build_removal_patch(found, wanted):

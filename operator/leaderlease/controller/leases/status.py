@@ -1,12 +1,12 @@
 """Plans a LeaderLease's status update and the related Events. Performs no I/O.
 
-Rule 1: the status shows a holder only while the quorum reports that holder. The last holder remains in the history.
-Rule 2: a change in the number of healthy nodes does not by itself cause a write. Otherwise, each node failure would
-        update every LeaderLease.
-Rule 3: every failed write is reported in the status. A failure makes the LeaderLease unready only if it prevents
-        traffic from reaching the leader.
-Rule 4: while the API server elects for a LeaderLease with ``replaces``, it is ready, and its leader is unknown. Tools
-        that wait for readiness would otherwise never start the rollout that moves the election.
+- The status shows a holder only while the quorum reports that holder. The last holder remains in the history.
+- A change in the number of healthy nodes does not by itself cause a write. Otherwise, each node failure would update
+  every LeaderLease.
+- Every failed write is reported in the status. A failure makes the LeaderLease unready only if it prevents traffic from
+  reaching the leader.
+- While the API server elects for a LeaderLease with ``replaces``, it is ready, and its leader is unknown. Tools that
+  wait for readiness would otherwise never start the rollout that moves the election.
 """
 
 from typing import Final
@@ -44,7 +44,7 @@ from leaderlease.diagnosis.causes import NOT_DECLARED
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
-"""The reasons of ``Sealed`` with which a LeaderLease is ready (rule 4)."""
+"""The reasons of ``Sealed`` with which a LeaderLease is ready."""
 
 
 def plan_status(seen: Observed) -> list[Action]:

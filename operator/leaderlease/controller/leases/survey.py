@@ -1,11 +1,11 @@
 """Asks the sidecars of a lease without a leader what they lack, for the message of its condition.
 
-Rule 1: a sidecar is asked only after the lease has had no leader for ``FIRST_S``, so a failover causes no request.
-Rule 2: requests run in the background. A NetworkPolicy may drop them, and no reconcile waits for that.
-Rule 3: a report that shows the same cause replaces the previous one at most every ``REWORD_S``. Its text can
-        contain counters, and each new text is a write to the API server.
-Rule 4: the request is a GET of a fixed path at the pod's own address. Redirects are not followed.
-        Reading the sidecar's log instead would need that right for every pod.
+- A sidecar is asked only after the lease has had no leader for ``FIRST_S``, so a failover causes no request.
+- Requests run in the background. A NetworkPolicy may drop them, and no reconcile waits for that.
+- A report that shows the same cause replaces the previous one at most every ``REWORD_S``. Its text can contain
+  counters, and each new text is a write to the API server.
+- The request is a GET of a fixed path at the pod's own address. Redirects are not followed. Reading the sidecar's log
+  instead would need that right for every pod.
 """
 
 import asyncio

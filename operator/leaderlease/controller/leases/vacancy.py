@@ -1,9 +1,9 @@
 """Builds the condition ``LeaderElected`` for a lease without a leader. Performs no I/O.
 
-Rule 1: the message comes from ``diagnosis``, like the answer of ``why``. The reason is coarser, because programs have
-        compared its values since the first release.
-Rule 2: the state of a sidecar counts only after ``SidecarSurvey`` has asked. Otherwise each start of a pod and each
-        failover would be reported as a fault, with a write for each step.
+- The message comes from ``diagnosis``, like the answer of ``why``. The reason is coarser, because programs have
+  compared its values since the first release.
+- The state of a sidecar counts only after ``SidecarSurvey`` has asked. Otherwise each start of a pod and each failover
+  would be reported as a fault, with a write for each step.
 """
 
 from msgspec.structs import replace

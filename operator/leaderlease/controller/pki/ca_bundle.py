@@ -1,10 +1,9 @@
 """Distributes renewed CA certificates to running pods, which would otherwise keep their original CA bundle.
 
-Rule 1: an injected pod trusts exactly the CAs that this operator trusts. It therefore trusts both CAs during
-        a rotation, and only the new CA afterwards.
-Rule 2: a pod is skipped if it uses none of this operator's LeaderLeases, or if it was injected without TLS.
-Rule 3: if the CA file cannot be read, pods keep their current bundle. The error is logged once each time the file
-        changes.
+- An injected pod trusts exactly the CAs that this operator trusts. It therefore trusts both CAs during a rotation, and
+  only the new CA afterwards.
+- A pod is skipped if it uses none of this operator's LeaderLeases, or if it was injected without TLS.
+- If the CA file cannot be read, pods keep their current bundle. The error is logged once each time the file changes.
 """
 
 import asyncio
@@ -48,7 +47,7 @@ def read_ca_bundle(path: Path) -> str:
 
 
 def plan_ca_bundle(pod: Pod, pem: str, *, is_ours: bool) -> list[Action]:
-    """Return the actions needed, if any, to update a pod's CA bundle to ``pem`` (rules 1 and 2)."""
+    """Return the actions needed, if any, to update a pod's CA bundle to ``pem``."""
     is_changing = pod.sidecar in (INJECTED, DIRECT) and not pod.is_over and not pod.is_terminating
     if not is_ours or not is_changing or not pod.ca_digest or pod.ca_digest == certificates_digest(pem):
         return []
@@ -91,7 +90,7 @@ class CaBundle:
             await asyncio.sleep(PERIOD_S)
 
     def poll(self) -> bool:
-        """Return whether the certificates in the CA bundle file have changed (rule 3). May block on file I/O."""
+        """Return whether the certificates in the CA bundle file have changed. May block on file I/O."""
         stamp = tls.stamp((self.ca,))
         if stamp == self._seen:
             return False

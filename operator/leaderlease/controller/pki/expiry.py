@@ -1,11 +1,11 @@
 """Sets a warning condition on the LeaderQuorum when a certificate in use is overdue for renewal.
 
-Rule 1: a renewal becomes overdue halfway between the scheduled renewal time and expiry. If the schedule is unknown, it
-        becomes overdue in the last quarter of the certificate's lifetime. No warning appears more than ``SOON_S``
-        before expiry.
-Rule 2: the check uses the certificates that are actually loaded, rather than their Secrets. A node's certificate is
-        obtained from a TLS handshake.
-Rule 3: the message contains dates rather than the time remaining, so that it does not need repeated updates.
+- A renewal becomes overdue halfway between the scheduled renewal time and expiry. If the schedule is unknown, it
+  becomes overdue in the last quarter of the certificate's lifetime. No warning appears more than ``SOON_S`` before
+  expiry.
+- The check uses the certificates that are actually loaded, rather than their Secrets. A node's certificate is obtained
+  from a TLS handshake.
+- The message contains dates rather than the time remaining, so that it does not need repeated updates.
 """
 
 import asyncio
@@ -61,7 +61,7 @@ class Validity(msgspec.Struct, frozen=True):
 def plan_expiry(
     found: Iterable[tuple[str, Validity]], annotations: Mapping[str, str], now_s: float
 ) -> Condition | None:
-    """Return the ``CertificateExpiresSoon`` condition, or None if no renewal is overdue (rules 1 and 3).
+    """Return the ``CertificateExpiresSoon`` condition, or None if no renewal is overdue.
 
     Args:
         found: The display name and validity period of each certificate in use.
@@ -93,7 +93,7 @@ def _describe_expiry(ends_s: float, now_s: float) -> str:
 
 
 async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | None:
-    """Connect to a node and return its certificate's validity period, or None if it cannot be obtained (rule 2)."""
+    """Connect to a node and return its certificate's validity period, or None if it cannot be obtained."""
     try:
         host, port = parse_endpoint(endpoint)
         async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):

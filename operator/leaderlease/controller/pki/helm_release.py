@@ -1,13 +1,15 @@
 """Manages the TLS Secrets for ``tls.mode: selfSigned``, which are written by both Helm and the renewal CronJob.
 
-Rule 1: the CronJob describes each certificate in annotations, because Helm cannot parse certificates.
-Rule 2: the CronJob gives up field ownership after writing. Otherwise, Helm 4 would fail when it tries to change those
-        fields.
-Rule 3: the CronJob's writes are conditional on the resourceVersion that it read, because Helm may be renewing the
-        certificates concurrently.
-Rule 4: every change to a Secret's data increases ``ANNOTATION_CHANGED``. An update that changes the data without
-        increasing this value comes from an older Helm revision. In that case, the webhook preserves the current data
-        and the annotations that describe it.
+- The CronJob describes each certificate in annotations, because Helm cannot parse certificates.
+- The CronJob gives up field ownership after writing. Otherwise, Helm 4 would fail when it tries to change those fields.
+- The CronJob's writes are conditional on the resourceVersion that it read, because Helm may be renewing the
+  certificates concurrently.
+- Every change to a Secret's data increases ``ANNOTATION_CHANGED``. An update that changes the data without increasing
+  this value comes from an older Helm revision. In that case, the webhook preserves the current data and the annotations
+  that describe it.
+
+The Secrets stay in the release, so that an installation needs no Job, and Helm 3 can roll back to an earlier chart. The
+operator cannot renew them, because no replica is active once the certificates have expired.
 """
 
 import base64
@@ -60,7 +62,7 @@ def release_of(secret: Json | None) -> str:
 
 
 def plan_write(release: str, wanted: Json, found: Json | None, now: datetime.datetime) -> Json:
-    """Return the manifest for a new Secret, or a merge patch if the Secret already exists (rules 1, 3 and 4).
+    """Return the manifest for a new Secret, or a merge patch if the Secret already exists.
 
     Args:
         release: The name of the Helm release.
@@ -86,7 +88,7 @@ def plan_write(release: str, wanted: Json, found: Json | None, now: datetime.dat
 
 
 def plan_disown(found: Json) -> Json | None:
-    """Return a merge patch that gives up the operator's field ownership, or None if no patch is needed (rule 2)."""
+    """Return a merge patch that gives up the operator's field ownership, or None if no patch is needed."""
     owners = found["metadata"].get("managedFields") or []
     # With no entry at all, Kubernetes would assign all fields to a default manager. So keep one entry for the Secret's
     # type, which is immutable.
@@ -99,7 +101,7 @@ def plan_disown(found: Json) -> Json | None:
 
 
 def plan_keep(current: Json, asked: Json) -> list[Json]:
-    """Return a JSON patch that prevents an update from replacing a Secret's certificates with older data (rule 4).
+    """Return a JSON patch that prevents an update from replacing a Secret's certificates with older data.
 
     The patch is empty if the update contains newer or identical certificates.
     """

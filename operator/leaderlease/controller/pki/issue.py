@@ -1,16 +1,15 @@
 """Issues two CAs and three certificates, each in its own Secret, for installations without cert-manager.
 
-Rule 1: the webhook has a separate CA, because any client with a certificate signed by the nodes' CA is an
-        administrator.
-Rule 2: a CA is replaced when it would expire before the certificates that it signs, or when a user requests a rotation.
-        A certificate is reissued when it is about to expire, or when its names or CA have changed. No other changes are
-        written.
-Rule 3: a new CA is trusted for a full overlap period before it starts signing, and the old CA stays trusted for a full
-        overlap period after it stops signing. Every certificate in use is therefore always trusted by all components.
-Rule 4: if a CA's Secret is lost, the CA certificate is recovered from the Secrets of the certificates that it signed.
-        It stays trusted during the rotation to a new CA.
-Rule 5: an expired CA is replaced immediately. It is already rejected everywhere, so an overlap period would only
-        prolong the outage.
+- The webhook has a separate CA, because any client with a certificate signed by the nodes' CA is an administrator.
+- A CA is replaced when it would expire before the certificates that it signs, or when a user requests a rotation. A
+  certificate is reissued when it is about to expire, or when its names or CA have changed. No other changes are
+  written.
+- A new CA is trusted for a full overlap period before it starts signing, and the old CA stays trusted for a full
+  overlap period after it stops signing. Every certificate in use is therefore always trusted by all components.
+- If a CA's Secret is lost, the CA certificate is recovered from the Secrets of the certificates that it signed. It
+  stays trusted during the rotation to a new CA.
+- An expired CA is replaced immediately. It is already rejected everywhere, so an overlap period would only prolong the
+  outage.
 """
 
 import base64
@@ -54,7 +53,7 @@ OVERLAP_ENTRIES: Final = ("next.crt", "next.key", "previous.crt")
 LEEWAY: Final = datetime.timedelta(minutes=5)
 """How far new certificates are backdated, to allow for clock skew."""
 CA_OF: Final = {"node": "node", "operator": "node", "webhook": "webhook"}
-"""Maps each certificate to the CA that signs it (rule 1)."""
+"""Maps each certificate to the CA that signs it."""
 USAGES: Final = {
     "node": (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH),
     "operator": (ExtendedKeyUsageOID.CLIENT_AUTH,),
@@ -99,7 +98,7 @@ class CA(msgspec.Struct, frozen=True):
     """The current signing CA and, during a rotation, the next or previous CA.
 
     Attributes:
-        signer: The current signing CA. The key is empty if it has been lost (rule 4).
+        signer: The current signing CA. The key is empty if it has been lost.
         coming: The next CA, which is already trusted and starts signing when the overlap period ends.
         previous: The previous CA's certificate, which stays trusted until the overlap period ends.
         since: When the current overlap period started.
@@ -125,7 +124,7 @@ class CA(msgspec.Struct, frozen=True):
 
 
 def next_ca(kind: str, found: CA, asked: str, lifetimes: Lifetimes, now: datetime.datetime) -> CA:
-    """Return a CA's next rotation state, or ``found`` if no change is due (rules 2, 3 and 5).
+    """Return a CA's next rotation state, or ``found`` if no change is due.
 
     Args:
         kind: ``node`` or ``webhook``.

@@ -1,9 +1,8 @@
 """Loads the webhook's certificate, issued by the chart or cert-manager, and reloads it when its files change.
 
-Rule 1: if the new certificate and key do not match, the previous pair stays in use. The error is logged once each time
-        the files change.
-Rule 2: an expired or expiring certificate is reported, because the API server would report only that the webhook
-        failed.
+- If the new certificate and key do not match, the previous pair stays in use. The error is logged once each time the
+  files change.
+- An expired or expiring certificate is reported, because the API server would report only that the webhook failed.
 """
 
 import logging
@@ -55,7 +54,7 @@ class Certificate:
         await hangup.repeat(self.check_files, PERIOD_S)
 
     async def check_files(self) -> bool:
-        """Reload the certificate and key if their files have changed. Return whether they were reloaded (rule 1)."""
+        """Reload the certificate and key if their files have changed. Return whether they were reloaded."""
         if is_new := await self.files.check():
             self.ends_at_s = self.files.ends_s().get("leaf", self.ends_at_s)
             self._warned_at_s = 0.0
@@ -63,7 +62,7 @@ class Certificate:
         return is_new
 
     def check(self, now_s: float | None = None) -> str:
-        """Return ``ok``, or an error message with the expiry time if the certificate has expired (rule 2)."""
+        """Return ``ok``, or an error message with the expiry time if the certificate has expired."""
         left_s = self.ends_at_s - (time.time() if now_s is None else now_s)
         if left_s > 0:
             return "ok"

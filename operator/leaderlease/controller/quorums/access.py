@@ -1,7 +1,7 @@
 """Describes how to reach the operator's own nodes from outside the cluster, for ``status.access`` of the LeaderQuorum.
 
-Rule 1: the names come from the nodes' StatefulSet, so they are those that the nodes were given.
-Rule 2: everybody who may read the LeaderQuorum sees the result. So it contains no secret.
+- The names come from the nodes' StatefulSet, so they are those that the nodes were given.
+- Everybody who may read the LeaderQuorum sees the result. So it contains no secret.
 """
 
 from typing import Final

@@ -1,7 +1,7 @@
 """Plans the writes to the two ConfigMaps that nodes read at startup. Performs no I/O.
 
-Rule 1: the operator compares and writes only its own keys. Other writers may add keys, labels, annotations and owners.
-Rule 2: a ConfigMap that has lost its owner reference, for example in a restore from backup, is adopted.
+- The operator compares and writes only its own keys. Other writers may add keys, labels, annotations and owners.
+- A ConfigMap that has lost its owner reference, for example in a restore from backup, is adopted.
 """
 
 from collections.abc import Mapping

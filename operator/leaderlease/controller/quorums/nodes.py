@@ -1,16 +1,16 @@
 """Pure functions that analyze the quorum's pods: their placement, their failures and their restart order.
 
-Rule 1: a restart must not cause the quorum to lose its majority. The remaining members must form a majority, and the
-        previously restarted node must be ready. Kubernetes' own rolling update of a parallel StatefulSet would delete
-        the outdated pod with the highest ordinal regardless of the state of the other pods.
-Rule 2: pods that are not running or not voting are restarted first. Restarting them does not affect the majority, and
-        they may need the new version.
-Rule 3: the remaining members must be able to reach each other. A restarted pod has a new address, so two restarted pods
-        can each resolve the other to a stale, cached address while a third node sees both as healthy.
-Rule 4: an update stops at the first pod that fails with the new revision. Rule 2 is also suspended until an updated pod
-        works, because an outdated pod may recover while its replacement may never start.
-Rule 5: only the node's own container shows whether it votes. A failure of another container does not make a restart
-        free, and in an outdated pod it does not stop the update, which may be the repair.
+- A restart must not cause the quorum to lose its majority. The remaining members must form a majority, and the
+  previously restarted node must be ready. Kubernetes' own rolling update of a parallel StatefulSet would delete the
+  outdated pod with the highest ordinal regardless of the state of the other pods.
+- Pods that are not running or not voting are restarted first. Restarting them does not affect the majority, and they
+  may need the new version.
+- The remaining members must be able to reach each other. A restarted pod has a new address, so two restarted pods can
+  each resolve the other to a stale, cached address while a third node sees both as healthy.
+- An update stops at the first pod that fails with the new revision. Even pods that do not vote are then left alone
+  until an updated pod works, because an outdated pod may recover while its replacement may never start.
+- Only the node's own container shows whether it votes. A failure of another container does not make a restart free, and
+  in an outdated pod it does not stop the update, which may be the repair.
 """
 
 import math
@@ -120,7 +120,7 @@ class Restart(msgspec.Struct, frozen=True):
 
     Attributes:
         pod: The pod to restart now, or None if no pod may be restarted.
-        is_free: Whether the pod is not voting, in which case its restart cannot affect the majority (rule 2).
+        is_free: Whether the pod is not voting, in which case its restart cannot affect the majority.
         why: A sentence that describes what the update is waiting for, or empty if it is not waiting.
         is_stuck: Whether the update may need manual intervention.
     """
@@ -269,7 +269,7 @@ def why_not_ready(pod: NodePod) -> str:
 def confirm_restart(
     pod: NodePod, nodes: NodeSet, view: QuorumView, statuses: Iterable[NodeStatus], now_s: float
 ) -> Restart:
-    """Approve restarting a voting pod only if the other nodes can still reach a majority without it (rule 3)."""
+    """Approve restarting a voting pod only if the other nodes can still reach a majority without it."""
     reports = {status.name: status for status in statuses}
     healthy = {member.name for member in view.members if member.health == "Healthy"}
     for other in (one for one in nodes.pods if one.name in healthy - {pod.name}):

@@ -2,12 +2,12 @@
 
 The operator applies this object because a manifest that installs a CRD cannot also contain an object of that kind.
 
-Rule 1: the LeaderQuorum is applied only if it is missing or differs from the desired state.
-Rule 2: the LeaderQuorum is owned by the operator's ClusterRole, so that it is deleted on uninstall.
-Rule 4: ``spec.replicas`` is applied only when the configured value changes, so that ``kubectl scale`` is not undone.
-Rule 5: a LeaderQuorum that lacks its owner reference, for example after a restore from backup, is adopted.
-Rule 6: a missing LeaderQuorum is created even without a majority, so that its status can report why the nodes do not
-        start. The immutable ``clusterUID`` field is set only once the quorum is available.
+- The LeaderQuorum is applied only if it is missing or differs from the desired state.
+- The LeaderQuorum is owned by the operator's ClusterRole, so that it is deleted on uninstall.
+- ``spec.replicas`` is applied only when the configured value changes, so that ``kubectl scale`` is not undone.
+- A LeaderQuorum that lacks its owner reference, for example after a restore from backup, is adopted.
+- A missing LeaderQuorum is created even without a majority, so that its status can report why the nodes do not start.
+  The immutable ``clusterUID`` field is set only once the quorum is available.
 """
 
 import logging
@@ -55,7 +55,7 @@ def read_own_quorum(path: Path) -> Json:
 
 
 def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Action]:
-    """Return the actions that bring the LeaderQuorum to the desired state (rule 1).
+    """Return the actions that bring the LeaderQuorum to the desired state.
 
     Args:
         wanted: The desired LeaderQuorum, as returned by :func:`read_own_quorum`.
@@ -91,7 +91,7 @@ def plan_own_quorum(wanted: Json, found: Json | None, owner_uid: str) -> list[Ac
 async def own_quorum_actions(api: Api, wanted: Json, found: Json | None, *, is_leading: bool) -> list[Action]:
     """Look up the owning ClusterRole, and return the actions that create or update the LeaderQuorum.
 
-    A standby replica creates a missing LeaderQuorum, but never updates an existing one (rule 6).
+    A standby replica creates a missing LeaderQuorum, but never updates an existing one.
 
     Raises:
         LeaderLeaseError: The LeaderQuorum is missing, and its owner cannot be found.
@@ -104,7 +104,7 @@ async def own_quorum_actions(api: Api, wanted: Json, found: Json | None, *, is_l
 
 
 def is_owned(found: Json, owner_uid: str) -> bool:
-    """Return True if ``owner_uid`` is empty or appears in the object's owner references (rule 5)."""
+    """Return True if ``owner_uid`` is empty or appears in the object's owner references."""
     return not owner_uid or any(owner["uid"] == owner_uid for owner in found["metadata"].get("ownerReferences") or ())
 
 

@@ -1,7 +1,7 @@
 """Pure functions that determine from a pod's status why a quorum node is not running.
 
-Rule 1: the explanation does not change while the kubelet retries, which avoids repeated status updates.
-Rule 2: pod states that also occur during a normal startup are not reported.
+- The explanation does not change while the kubelet retries, which avoids repeated status updates.
+- Pod states that also occur during a normal startup are not reported.
 """
 
 import datetime
@@ -71,7 +71,7 @@ class _Record(msgspec.Struct):
 
 
 def _message(line: str) -> str:
-    """Return the message of a JSON log record, without its changing time (rule 1). Return other lines as they are."""
+    """Return the message of a JSON log record, without its changing time. Return other lines as they are."""
     try:
         return msgspec.json.decode(line, type=_Record).msg.rpartition("\n")[2]
     except (ValueError, msgspec.DecodeError, RecursionError):

@@ -1,9 +1,9 @@
 """Pure functions that plan the status update and Events for a LeaderQuorum.
 
-Rule 1: pod-related status is updated only while a majority responds, so that losing the majority causes a single write.
-        Pod failures are always reported, because they may explain why the majority was lost.
-Rule 2: ``access`` does not depend on the nodes' answers, because it is needed most when they fail. A replica that has
-        not read the StatefulSet or the CA yet keeps the previous value.
+- Pod-related status is updated only while a majority responds, so that losing the majority causes a single write. Pod
+  failures are always reported, because they may explain why the majority was lost.
+- ``access`` does not depend on the nodes' answers, because it is needed most when they fail. A replica that has not
+  read the StatefulSet or the CA yet keeps the previous value.
 """
 
 import zlib
@@ -201,7 +201,7 @@ def _locks_waiting(view: QuorumView, old: Json, name: str, recovery: Plan | None
 def _pods(nodes: NodeSet | None, restart: Restart, view: QuorumView, old: Json) -> tuple[Json, list[Condition]]:
     """Return the status fields and conditions that are derived from the quorum's pods.
 
-    Without a majority, the Spread and NodesUpdated conditions keep their previous values (rule 1).
+    Without a majority, the Spread and NodesUpdated conditions keep their previous values.
     """
     before = {kind: find(old, kind) for kind in (ACCEPTOR_AMNESIA, SPREAD, NODES_UPDATED)}
     unknown = _unknown_member(view, nodes)

@@ -2,10 +2,10 @@
 
 The operator evicts the node's pod, and the scheduler chooses the new host.
 
-Rule 1: a node is moved only while all members are healthy and stable, and no other operation is in progress.
-Rule 2: a node is moved only if it can run on a host that has at least two fewer nodes than its current host.
-Rule 3: the scheduler may choose a shared host again, so the operator backs off between attempts and eventually stops.
-        The attempt count is reset when a move improves the spread or another host becomes free.
+- A node is moved only while all members are healthy and stable, and no other operation is in progress.
+- A node is moved only if it can run on a host that has at least two fewer nodes than its current host.
+- The scheduler may choose a shared host again, so the operator backs off between attempts and eventually stops. The
+  attempt count is reset when a move improves the spread or another host becomes free.
 """
 
 import math
@@ -57,7 +57,7 @@ def shared_pairs(nodes: NodeSet) -> int:
 
 
 def is_calm(nodes: NodeSet, view: QuorumView, now_s: float) -> bool:
-    """Return whether the quorum is stable enough to move a node to another host (rule 1).
+    """Return whether the quorum is stable enough to move a node to another host.
 
     All pods must be up to date, because evicting an outdated pod would recreate it from the new template, even during a
     canary rollout.
@@ -72,7 +72,7 @@ def is_calm(nodes: NodeSet, view: QuorumView, now_s: float) -> bool:
 
 
 def still_failed(attempts: MoveAttempts, nodes: NodeSet) -> MoveAttempts:
-    """Return ``attempts``, with its failure count reset if the last move spread the nodes more evenly (rule 3)."""
+    """Return ``attempts``, with its failure count reset if the last move spread the nodes more evenly."""
     return MoveAttempts(at_s=attempts.at_s) if shared_pairs(nodes) < attempts.pairs else attempts
 
 

@@ -2,12 +2,12 @@
 
 The record survives an uninstall. An era is one generation of the cluster, and each recovery starts a new era.
 
-Rule 1: an era counts as founded as soon as any node reports it as founded, or any of the installation's known-cluster
-        lists contains it.
-Rule 2: the recorded longest grant duration never decreases. A holder may keep working for the duration that it was
-        granted, even if its LeaderLease has since changed.
-Rule 3: the nodes read part of the record from a ConfigMap. Older operator releases maintain only that ConfigMap, so its
-        values are merged into the record.
+- An era counts as founded as soon as any node reports it as founded, or any of the installation's known-cluster lists
+  contains it.
+- The recorded longest grant duration never decreases. A holder may keep working for the duration that it was granted,
+  even if its LeaderLease has since changed.
+- The nodes read part of the record from a ConfigMap. Older operator releases maintain only that ConfigMap, so its
+  values are merged into the record.
 """
 
 from collections import Counter
@@ -116,7 +116,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         refused: This replica's latest rejection of a ``give-up`` value, which may not have been stored yet.
         ready_hosts: The hosts that are Ready.
         longest_grant_ms: The longest grant duration among the currently declared leases.
-        data: The contents of the ConfigMap from which the nodes read the record (rule 3).
+        data: The contents of the ConfigMap from which the nodes read the record.
         shown_cluster: The LeaderQuorum's ``status.clusterUID``.
         founders: The node names that a pod receives in ``--peers`` at startup, or empty if unknown.
         may_found: Whether the nodes run with ``--bootstrap``.
@@ -240,7 +240,7 @@ def era_among(origin: str, clusters: Iterable[str]) -> int:
 
 
 def node_settings(record: Record, site: Site, *, is_confirmed: bool) -> dict[str, str]:
-    """Return the ConfigMap data that passes the cluster record to the nodes (rule 3).
+    """Return the ConfigMap data that passes the cluster record to the nodes.
 
     The data lists the clusters that have already been bootstrapped. If an administrator removes an entry from this
     list, the entry is not added back while the quorum is unavailable.

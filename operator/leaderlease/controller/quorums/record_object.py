@@ -1,10 +1,13 @@
 """Pure functions for storing the cluster record in a dedicated LeaderQuorum object (F7).
 
-Rule 1: the object has no namespace, owner or release label, so it survives until the CRD is deleted. The operator needs
-        no additional permissions to manage it.
-Rule 2: the object's operator label names a namespace that cannot exist, so no operator version reconciles it.
-Rule 3: the object is created empty, and the record is then written with compare-and-swap.
-Rule 4: the object is keyed by both cluster UID and StatefulSet, because all static manifests use the same UID.
+- The object has no namespace, owner or release label, so it survives until the CRD is deleted. The operator needs no
+  additional permissions to manage it.
+- The object's operator label names a namespace that cannot exist, so no operator version reconciles it.
+- The object is created empty, and the record is then written with compare-and-swap.
+- The object is keyed by both cluster UID and StatefulSet, because all static manifests use the same UID.
+
+The real LeaderQuorum is not kept instead, because its status and annotations would mislead the next installation. A
+ConfigMap in another namespace could be refused by a policy, and the nodes would then never start.
 """
 
 import zlib
@@ -36,7 +39,7 @@ HINT: Final = "Not a quorum, but the operator's record of one. Without it, a new
 
 
 def record_name(origin: str, nodes: str) -> str:
-    """Return the name of the object that stores the record for a given cluster UID and StatefulSet (rule 4)."""
+    """Return the name of the object that stores the record for a given cluster UID and StatefulSet."""
     return f"record-{origin}-{zlib.crc32(nodes.encode()):08x}"
 
 
@@ -76,7 +79,7 @@ def predecessor_among(bodies: Iterable[Json], quorum: str, nodes: str) -> Record
 def plan_store(found: Json | None, record: Record, *, origin: str, quorum: str, nodes: str) -> Action:
     """Return the action that writes the cluster record.
 
-    If the object that stores the record does not exist yet, the action creates that object instead (rule 3).
+    If the object that stores the record does not exist yet, the action creates that object instead.
     """
     name = record_name(origin, nodes)
     labels = {LABEL_OPERATOR: NO_OPERATOR, LABEL_RECORD_OF: quorum}

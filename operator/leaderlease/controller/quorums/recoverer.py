@@ -1,8 +1,12 @@
 """Collects the inputs for the ``recovery`` planner and executes the resulting plans (F6 to F8).
 
-Rule 1: the annotations are read before the pods are queried, so a ``give-up`` annotation is never evaluated against
-        responses that predate it.
-Rule 2: the nodes' ConfigMap is written before any pod is restarted or permitted to bootstrap a new era.
+- The annotations are read before the pods are queried, so a ``give-up`` annotation is never evaluated against responses
+  that predate it.
+- The nodes' ConfigMap is written before any pod is restarted or permitted to bootstrap a new era.
+
+That permission goes to the client port of the nodes, because a mounted ConfigMap can be a minute old, and nodes never
+ask the API server. The alternatives are a restart of the pods at each first start, and Helm's ``lookup``, which Argo CD
+and static manifests lack.
 """
 
 import contextlib
@@ -68,7 +72,7 @@ class Recoverer:
         """Plan the next recovery step, store the updated cluster record, and execute the plan.
 
         Args:
-            body: The LeaderQuorum, read before the pods were listed (rule 1).
+            body: The LeaderQuorum, read before the pods were listed.
 
         Raises:
             LeaderLeaseError: A read or write failed. The steps that depend on it were skipped.

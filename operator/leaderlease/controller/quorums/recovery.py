@@ -2,16 +2,16 @@
 
 Each recovery starts a new era, which is a new generation of the cluster.
 
-Rule 1: a plan either changes the record or acts on the stored record. Every decision is therefore stored before it
-        takes effect, and any operator replica can take the next step.
-Rule 2: each ``give-up`` annotation value is evaluated once. The value is rejected if a majority of the nodes are voting
-        or Ready, unless it states that the disks were restored.
-Rule 3: a new era is higher than every era that was recorded or is known to a node. All pods restart to enter it.
-Rule 4: permission to bootstrap an era is given once, and only if all founding members are ready and have blank disks.
-Rule 5: a new era starts automatically only after a reinstallation, and only if all members report blank disks and their
-        former hosts are Ready.
-Rule 6: the ``locks-ended`` annotation applies to a single era. The value ``true`` is bound to an era when the operator
-        first sees it.
+- A plan either changes the record or acts on the stored record. Every decision is therefore stored before it takes
+  effect, and any operator replica can take the next step.
+- Each ``give-up`` annotation value is evaluated once. The value is rejected if a majority of the nodes are voting or
+  Ready, unless it states that the disks were restored.
+- A new era is higher than every era that was recorded or is known to a node. All pods restart to enter it.
+- Permission to bootstrap an era is given once, and only if all founding members are ready and have blank disks.
+- A new era starts automatically only after a reinstallation, and only if all members report blank disks and their
+  former hosts are Ready.
+- The ``locks-ended`` annotation applies to a single era. The value ``true`` is bound to an era when the operator first
+  sees it.
 """
 
 from collections.abc import Sequence

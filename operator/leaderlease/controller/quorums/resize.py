@@ -1,10 +1,9 @@
 """Plans the next step in resizing a quorum, and decides when to compact it. Performs no I/O.
 
-Rule 1: every member has a pod. The StatefulSet grows before members are added, and shrinks after they are removed.
-Rule 2: members are added or removed two at a time. A change cannot be undone, so all remaining members must be
-        reachable.
-Rule 3: each step is derived from the state that the nodes report, so any operator replica can continue a resize.
-Rule 4: without a majority, missing pods are restored and nothing else is changed.
+- Every member has a pod. The StatefulSet grows before members are added, and shrinks after they are removed.
+- Members are added or removed two at a time. A change cannot be undone, so all remaining members must be reachable.
+- Each step is derived from the state that the nodes report, so any operator replica can continue a resize.
+- Without a majority, missing pods are restored and nothing else is changed.
 """
 
 from collections.abc import Iterable
@@ -93,7 +92,7 @@ def _uuids(nodes: dict[str, MemberInfo], names: list[str]) -> tuple[str, ...]:
 
 
 def plan_restore(nodes: NodeSet, recorded: int, view: QuorumView) -> ResizeStep:
-    """Return the step that restores the missing pods of a quorum that has no majority (rule 4).
+    """Return the step that restores the missing pods of a quorum that has no majority.
 
     Args:
         nodes: The StatefulSet and its pods.

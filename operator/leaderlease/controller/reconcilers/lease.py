@@ -154,7 +154,7 @@ class LeaseReconciler:
             self.queue.add_later(QueueKey.lease(*key), pause_s, is_routine=True)
 
     async def _report(self, writes: Writes, actions: Sequence[Action]) -> bool:
-        """Execute low-priority writes, such as Events and status updates (rule 1).
+        """Execute low-priority writes, such as Events and status updates.
 
         If another lease has urgent writes pending, put the key back on the work queue and return False.
         """

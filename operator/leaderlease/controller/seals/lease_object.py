@@ -1,4 +1,8 @@
-"""Reads a replaced Lease, and builds the writes that seal and unseal it (L20). Performs no I/O."""
+"""Reads a replaced Lease, and builds the writes that seal and unseal it (L20). Performs no I/O.
+
+An admission policy enforces the seal, so it holds without a running operator, which renewing the Lease would need. A
+long duration would not do either, because Python's elector ignores it.
+"""
 
 from typing import Final
 

@@ -1,9 +1,9 @@
 """Runs the steps for each LeaderLease with ``replaces``, in a task of its own.
 
-Rule 1: a task ends before its next request if this replica is no longer active, or the namespace is no longer listed.
-        It keeps nothing that its successor needs.
-Rule 2: the condition reports a failure only if it repeats. It never reports an outage of the API server, because that
-        report could only be written afterwards.
+- A task ends before its next request if this replica is no longer active, or the namespace is no longer listed. It
+  keeps nothing that its successor needs.
+- The condition reports a failure only if it repeats. It never reports an outage of the API server, because that report
+  could only be written afterwards.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ from leaderlease.wire.spec import closed
 RETRY_FIRST_S: Final = 0.25
 """The pause after a failed round. It doubles up to ``RECHECK_S``."""
 FAILURES_REPORTED: Final = 3
-"""The number of consecutive failed rounds after which the condition reports the failure (rule 2)."""
+"""The number of consecutive failed rounds after which the condition reports the failure."""
 ROUND_PAUSE_S: Final = 0.05
 """The shortest pause between two rounds."""
 EVENT_KEY_BYTES: Final = 4
@@ -161,7 +161,7 @@ class Seals:
                 self.queue.add(QueueKey.lease(*key))
 
     async def _run_round(self, key: Key, migration: Migration, requests: Requests) -> float | None:
-        """Run one round, and return the pause until the next one, or None if the task must end (rule 1)."""
+        """Run one round, and return the pause until the next one, or None if the task must end."""
         is_awaited = migration.changed.is_set()
         migration.changed.clear()
         view = migration.began_with = self._view(key, migration.uid)

@@ -4,15 +4,15 @@ A round begins with ``START`` and ends with a ``Rest``. Each state holds one req
 answer. At most one side can elect, although several operators may run rounds at once, stop at any step, and have stale
 views. ``tests/simulation/test_seal_orders.py`` explores that.
 
-Rule 1: a round reads the Lease first and the declaration second, and each write is conditional on what it has read.
-        So of an opening and an unsealing that overlap, one fails: In has changed the Lease, or Out the declaration.
-        The nodes count an equal write of another operator as success. That is enough, because it came after the read.
-Rule 2: the view chooses the direction, and safety does not depend on it. Still, Out needs a list from the API server,
-        so that a stale cache or an outage closes nothing.
-Rule 3: a round also writes the ordinary changes of the declaration, so they cannot interrupt its own In. They copy
-        ``replaces`` from the generation that they replace.
-Rule 4: the finalizer is added before the Lease is sealed, and removed when the Lease is seen unsealed.
-Rule 5: if the quorum cannot take over, the Lease ends up unsealed, so that the old election works.
+- A round reads the Lease first and the declaration second, and each write is conditional on what it has read. So of an
+  opening and an unsealing that overlap, one fails: In has changed the Lease, or Out the declaration. The nodes count an
+  equal write of another operator as success. That is enough, because it came after the read.
+- The view chooses the direction, and safety does not depend on it. Still, Out needs a list from the API server, so that
+  a stale cache or an outage closes nothing.
+- A round also writes the ordinary changes of the declaration, so they cannot interrupt its own In. They copy
+  ``replaces`` from the generation that they replace.
+- The finalizer is added before the Lease is sealed, and removed when the Lease is seen unsealed.
+- If the quorum cannot take over, the Lease ends up unsealed, so that the old election works.
 """
 
 from collections.abc import Callable
@@ -100,7 +100,7 @@ class State(msgspec.Struct, frozen=True):
         lease: The Lease, as this round has last read or written it. None if it could not be read.
         declared: The same for the declaration.
         failure: Why the Lease could not be read. The round still brings the declaration up to date.
-        refusal: Why the quorum must not take over (rule 5).
+        refusal: Why the quorum must not take over.
         verdict: What the condition should say from now on. None leaves it as it is.
     """
 
@@ -161,7 +161,7 @@ def _read_declaration(state: State, _: LeaseRecord, view: View) -> State:
 
 
 def _redeclare(state: State, declared: Declared, view: View) -> State:
-    """Bring the declaration up to date, without opening or closing it (rule 3)."""
+    """Bring the declaration up to date, without opening or closing it."""
     wanted = _opened(view) if _is_open(declared, view) else view.wanted
     is_in_out = is_unsealing(declared.spec) and state.lease is not None and state.lease.sealed_by == view.name
     if declared.spec != wanted and not is_in_out:
@@ -287,7 +287,7 @@ def _open_declaration(state: State, found: LeaseRecord, view: View) -> State:
 
 
 def _explain_refusal(state: State, found: Declared, view: View) -> State:
-    """Go back (rule 5), unless the opening has only lost against another write."""
+    """Go back, unless the opening has only lost against another write."""
     return _close_for_out(state, view) if found == state.declared else _rest()
 
 
