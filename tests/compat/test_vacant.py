@@ -10,7 +10,7 @@ import pytest
 import leaderlease
 from compat.mixed import mixed_quorum, stop_cleanly
 from leaderlease import blocking
-from leaderlease.controller.link.lease_histories import LeaseHistories
+from leaderlease.controller.connections.lease_histories import LeaseHistories
 from leaderlease.load.members import write_released
 from leaderlease.paxos.unloaded import VACANT_KEPT
 from support.processes import Quorum

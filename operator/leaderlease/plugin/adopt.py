@@ -7,7 +7,8 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from leaderlease.controller.kube.resource import Json, pod_of
+from leaderlease.controller.kube.pods import pod_of
+from leaderlease.controller.kube.resource import Json
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.values import printable_line, refuse

@@ -17,19 +17,10 @@ from leaderlease.controller.actions import without
 from leaderlease.controller.injection.inject import Injection, inject
 from leaderlease.controller.injection.parameters import read_parameters
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
-from leaderlease.controller.kube.resource import (
-    API_VERSION,
-    LABEL_INJECT,
-    LEADER_LEASE,
-    Json,
-    Pod,
-    Selector,
-    declaration,
-    lease_names,
-    lease_spec,
-    sidecar_state,
-)
+from leaderlease.controller.kube.pods import Pod, lease_names, sidecar_state
+from leaderlease.controller.kube.resource import API_VERSION, LABEL_INJECT, LEADER_LEASE, Json
 from leaderlease.controller.kube.settings import OWN_LEASE
+from leaderlease.controller.kube.specs import Selector, declaration, lease_spec
 from leaderlease.controller.leases.facts import milliseconds
 from leaderlease.conventions.endpoint import least_duration_s
 from leaderlease.errors import ConfigError, LeaderLeaseError

@@ -19,18 +19,9 @@ from leaderlease.cli.connection import Connection
 from leaderlease.cli.inquiry import ask_nodes
 from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, SEALED, TRUE, find
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.kube.resource import (
-    DIRECT,
-    POD,
-    SIDECAR,
-    Json,
-    LeaseSpec,
-    Pod,
-    Selector,
-    declaration,
-    lease_spec,
-    pod_of,
-)
+from leaderlease.controller.kube.pods import Pod, pod_of
+from leaderlease.controller.kube.resource import DIRECT, POD, SIDECAR, Json
+from leaderlease.controller.kube.specs import LeaseSpec, Selector, declaration, lease_spec
 from leaderlease.controller.leases.facts import cause_in, pod_facts, replacement_of, terms_of, workload_facts
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import pods_to_ask

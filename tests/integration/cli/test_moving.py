@@ -12,11 +12,12 @@ import trustme
 import leaderlease
 from leaderlease import blocking
 from leaderlease.client.sdk import NodeClient
-from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.paxos.membership import ERA_BITS
 from support.certificates import issue_files
 from support.checkers.history import Kind
 from support.commands import Ran
+from support.controller import Listener
 from support.processes import DURATION, Node, Place, Quorum, type_in, wait_connected
 from support.program import Program, free_ports
 from support.relay import Relay
@@ -74,14 +75,14 @@ def start_wrapper(stack: ExitStack, quorum: Quorum, *options: str) -> Program:
 
 
 @asynccontextmanager
-async def operator_link(quorum: Quorum) -> AsyncIterator[QuorumLink]:
-    link = QuorumLink("default", quorum.endpoints, {"tls": tls_of(quorum)}, lambda _: None, lambda _: None)
-    link.start()
+async def operator_watcher(quorum: Quorum) -> AsyncIterator[QuorumWatcher]:
+    watcher = QuorumWatcher("default", quorum.endpoints, {"tls": tls_of(quorum)}, Listener())
+    watcher.start()
     try:
-        await until_async(lambda: link.view.is_available)
-        yield link
+        await until_async(lambda: watcher.view.is_available)
+        yield watcher
     finally:
-        await link.stop()
+        await watcher.stop()
 
 
 def replace_each(quorum: Quorum) -> None:
@@ -117,12 +118,12 @@ async def test_holders_keep_their_leases_while_all_members_move_to_new_hosts(
 
     with blocking.connect(quorum.endpoints[0], tls=tls_of(quorum)) as client:
         lease = client.acquire("shop/blocking", "carol", duration=DURATION)
-        async with operator_link(quorum) as link:
-            operators = await link._require_client().acquire("shop/operator", "operator", duration=DURATION)
+        async with operator_watcher(quorum) as watcher:
+            operators = await watcher._require_client().acquire("shop/operator", "operator", duration=DURATION)
             await asyncio.to_thread(replace_each, quorum)
-            await until_async(lambda: link.view.is_available and link.view.epoch == 4)
+            await until_async(lambda: watcher.view.is_available and watcher.view.epoch == 4)
             # Wait until the last renewals at the old hosts have expired, so all holders depend on the new hosts.
-            await outlast_one_duration(link._require_client())
+            await outlast_one_duration(watcher._require_client())
             assert not operators.lost.is_set()
         assert not lease.lost.is_set()
     assert (sidecar.document()["token"], wrapper.is_running, wrapper.output.count("works under")) == (1, True, 1)
@@ -232,17 +233,17 @@ async def test_running_clients_switch_to_recovered_quorum_and_reject_the_old_quo
     new.name, new.peers = old.name, [new]
     sidecar = start_sidecar(stack, quorum, "2s")
     sidecar.until_leader()
-    async with operator_link(quorum) as link, leaderlease.connect(quorum.endpoints) as client:
+    async with operator_watcher(quorum) as watcher, leaderlease.connect(quorum.endpoints) as client:
         lease = await client.acquire("shop/x", "alice", duration="2s")
         old.kill()
         await lease.lost.wait()
-        await until_async(lambda: "the client keeps trying" in sidecar.output and not link.view.is_known)
+        await until_async(lambda: "the client keeps trying" in sidecar.output and not watcher.view.is_known)
         quorum.launch(new, "--bootstrap", "--era", "1", "--longest-grant", "2s")
         assert (await client.acquire("shop/x", "alice", timeout=PATIENCE_S)).term > 1 << ERA_BITS
         await until_async(lambda: (sidecar.document()["token"] or 0) > 1 << ERA_BITS)
-        await until_async(lambda: link.view.era == 1 and link.is_history_known)
+        await until_async(lambda: watcher.view.era == 1 and watcher.is_history_known)
         new.lose_disk()
         quorum.launch(old)
-        for session in (client._session, link._require_client()._session):
+        for session in (client._session, watcher._require_client()._session):
             await until_async(lambda session=session: "was given up" in str(session.unreachable()))  # type: ignore[misc]
         await until_async(lambda: "was given up" in sidecar.output and not sidecar.is_leader())

@@ -7,6 +7,7 @@ import socket
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ import trustme
 import uvloop
 
 from leaderlease.controller.injection.webhook import Webhook, WebhookSettings
+from leaderlease.controller.metrics import Metrics
 from leaderlease.controller.pki.webhook_certificate import Certificate
 from leaderlease.controller.web import Web
 from leaderlease.http import probes
@@ -61,14 +63,14 @@ async def _http(stack: contextlib.AsyncExitStack, address: str, pem: Path) -> in
 
 
 async def _webhook(stack: contextlib.AsyncExitStack, address: str, pem: Path) -> int:
-    webhook = Webhook(WebhookSettings(image="agent"), Certificate(pem, pem), UNUSED, UNUSED)
+    webhook = Webhook(WebhookSettings(image="agent"), Certificate(pem, pem), UNUSED, UNUSED, Metrics())
     stack.push_async_callback(webhook.stop)
     await webhook.start(*parse_listen(address, "--webhook-listen"))
     return webhook.port
 
 
 async def _operator(stack: contextlib.AsyncExitStack, address: str, pem: Path) -> int:
-    web = Web(UNUSED)
+    web = Web(SimpleNamespace(metrics=Metrics()))
     stack.push_async_callback(web.stop)
     await web.start(*parse_listen(address, "--listen-http"))
     return web._runner.addresses[0][1]

@@ -17,14 +17,12 @@ from typing import Any
 from prometheus_client import generate_latest
 
 from leaderlease.client.core.clock import system_clock
+from leaderlease.controller.connections.quorum_view import QuorumView
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.controller.demand import pods_without_leader
-from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.endpoint_names import SealReason
-from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, POD
-from leaderlease.controller.link.quorum_link import QuorumLink
-from leaderlease.controller.link.quorum_view import QuorumView
+from leaderlease.controller.kube.resource import LABEL_OPERATOR, LEADER_LEASE, LEADER_QUORUM, POD
 from leaderlease.controller.metrics import Metrics
-from leaderlease.controller.quorums.own_quorum import LABEL_OPERATOR
 from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import causes
 from leaderlease.endpoint.api import metrics as endpoint_metrics
@@ -34,6 +32,7 @@ from leaderlease.sidecar.api import metrics as sidecar_metrics
 from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 from leaderlease.wire.session import Spec, Transition
+from support.controller import Listener, empty_cache
 from support.core import ALICE, BOB
 from support.dashboard import CHART_FILES, metrics_of
 from support.eras import recover
@@ -148,18 +147,18 @@ def operator(
     def body(name: str, **metadata: Any) -> dict[str, Any]:
         return {"metadata": {"namespace": NAMESPACE, "name": name, "uid": name, "resourceVersion": "1", **metadata}}
 
-    cache = Cache(lambda key, is_urgent: None, lambda name: None)
+    cache = empty_cache()
     cache.put(LEADER_QUORUM, body("theirs", namespace="", labels={LABEL_OPERATOR: "elsewhere"}))
     conditions = [{"type": "Sealed", "reason": sealed.value}] if sealed is not None else []
     cache.put(LEADER_LEASE, {**body(LEASE), "spec": {"quorum": quorum}, "status": {"conditions": conditions}})
     if label is not None:
         cache.put(POD, {**body("web-0", labels={"leaderlease.dev/inject": label}), "status": {"phase": phase}})
-    link = QuorumLink("default", (), {}, lambda name: None, lambda name: None)
-    link.settled_view = view
+    watcher = QuorumWatcher("default", (), {}, Listener())
+    watcher.settled_view = view
     if is_held:
-        link._histories.take(link.client, Transition(1, NAME, "acquired", 1, ALICE, 1))
+        watcher._histories.take(watcher.client, Transition(1, NAME, "acquired", 1, ALICE, 1))
     metrics = Metrics()
-    metrics.demand(lambda: pods_without_leader(cache, {"default": link}, "leaderlease-system"))
+    metrics.demand(lambda: pods_without_leader(cache, {"default": watcher}, "leaderlease-system"))
     return {'quorum="default",pod="operator"': generate_latest(metrics.registry).decode()}
 
 

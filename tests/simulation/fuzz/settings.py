@@ -21,7 +21,7 @@ from leaderlease.cli.sidecar import configure, sidecar
 from leaderlease.client.transport.endpoints import parse_endpoints
 from leaderlease.controller.injection.inject import Injection
 from leaderlease.controller.injection.parameters import read_parameters
-from leaderlease.controller.kube.resource import declaration, lease_spec
+from leaderlease.controller.kube.specs import declaration, lease_spec
 from leaderlease.controller.quorums.own_quorum import read_own_quorum
 from leaderlease.errors import ConfigError
 from leaderlease.manifest.documents import split_documents

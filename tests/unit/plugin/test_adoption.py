@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
-from leaderlease.controller.kube.resource import Pod, pod_of
+from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.plugin.adopt import comments, manifest
 from leaderlease.plugin.adoption import NotAdoptable, WorkloadFacts, plan_adoption
 from leaderlease.plugin.settings import Settings

@@ -12,7 +12,7 @@ import leaderlease
 from leaderlease import blocking
 from leaderlease.bounds import DURATION_MAX_MS, DURATION_MIN_MS
 from leaderlease.client.queries import normalize_spec
-from leaderlease.controller.kube.resource import declaration, lease_spec
+from leaderlease.controller.kube.specs import declaration, lease_spec
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.fields import ChoiceField, Field, TimeField
 from leaderlease.parsing.times import format_duration

@@ -5,9 +5,10 @@ import shutil
 
 import pytest
 
-from leaderlease.controller.link.leadership import LEASE_DURATION_MS, SOURCE, Leadership
-from leaderlease.controller.link.quorum_link import QuorumLink
+from leaderlease.controller.connections.leadership import LEASE_DURATION_MS, SOURCE, Leadership
+from leaderlease.controller.connections.watcher import QuorumWatcher
 from leaderlease.wire.session import Spec
+from support.controller import SETTINGS, Listener
 from support.three import Three, running
 from support.waiting import until_async
 
@@ -27,9 +28,9 @@ class NoReporter:
 @running
 async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three: Three) -> None:
     """Other candidates wait for the operator to declare their leases, but the operator must declare its own lease."""
-    link = QuorumLink("default", three.endpoints, {}, lambda name: None, lambda name: None)
-    leadership = Leadership(lambda: link, LEASE, "operator-0", lambda: None, NoReporter())
-    link.start()
+    watcher = QuorumWatcher("default", three.endpoints, {}, Listener())
+    leadership = Leadership(SETTINGS, {"default": watcher}, NoReporter(), Listener())
+    watcher.start()
     leading = asyncio.create_task(leadership.run())
     try:
         await until_async(lambda: leadership.is_held)
@@ -43,7 +44,7 @@ async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three:
     finally:
         leading.cancel()
         await asyncio.gather(leading, return_exceptions=True)
-        await link.stop()
+        await watcher.stop()
 
 
 @pytest.mark.slow
@@ -52,16 +53,16 @@ async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three:
 async def test_operator_lengthens_the_lease_of_an_earlier_release_but_not_that_of_an_administrator(
     three: Three, source: str, duration_ms: int
 ) -> None:
-    link = QuorumLink("default", three.endpoints, {}, lambda name: None, lambda name: None)
-    leadership = Leadership(lambda: link, LEASE, "operator-0", lambda: None, NoReporter())
-    link.start()
-    await link.connected.wait()
-    await link.declare(LEASE, Spec(2_000, source=source))
+    watcher = QuorumWatcher("default", three.endpoints, {}, Listener())
+    leadership = Leadership(SETTINGS, {"default": watcher}, NoReporter(), Listener())
+    watcher.start()
+    await watcher.connected.wait()
+    await watcher.declare(LEASE, Spec(2_000, source=source))
     leading = asyncio.create_task(leadership.run())
     try:
         await until_async(lambda: leadership.is_held)
-        assert (await link.client.get(LEASE)).duration_ms == duration_ms
+        assert (await watcher.client.get(LEASE)).duration_ms == duration_ms
     finally:
         leading.cancel()
         await asyncio.gather(leading, return_exceptions=True)
-        await link.stop()
+        await watcher.stop()
