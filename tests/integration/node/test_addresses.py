@@ -15,12 +15,12 @@ from leaderlease.net import dns
 from leaderlease.net.dns import Addresses, Answer, Place
 from leaderlease.node.addresses import addresses_to_dial, endpoint_for_remote, own_endpoint
 from leaderlease.node.peer_directory import LEARNER, Directory
-from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
 from leaderlease.paxos.messages import FollowRequest
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, Hello
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
 from leaderlease.wire.standing import Inquiry
+from support.bare import bare_peers
 from support.memory import MemoryDisk, MemoryStorage
 from support.pings import answer_ping
 from support.program import free_ports
@@ -38,14 +38,13 @@ class End:
         configuration = Configuration("cluster", 1, tuple(Member(one, one, stored[one]) for one in stored))
         role = "peer" if name in stored else LEARNER
         hello = Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, "boot", 1, name, address, level=level)
-        self.peers = Peers(
+        self.peers = bare_peers(
             Directory(configuration, MemoryStorage(MemoryDisk(name)), lambda: hello),
             name,
             on_message=lambda member, message: answer_ping(self.peers, member, message),
             on_change=lambda member, is_up: self.changes.append((member, is_up)),
             on_refused=lambda member, refused: None,
             now_us=lambda: 0,
-            client_tls=None,
             configured=configured,
             on_endpoints=lambda endpoints: setattr(self, "told", endpoints),
         )
@@ -137,7 +136,7 @@ async def test_dialing_an_absent_member_does_not_disconnect_another_member_at_th
         await until_async(lambda: a.reaches("b"))
         a.peers.start()
         await until_async(lambda: a.peers.links["c"]._failures >= 3)
-        assert (a.changes, a.peers.links["c"].last_error) == ([("b", True)], "")
+        assert (a.changes, a.peers.links["c"]._noted) == ([("b", True)], {})
 
 
 async def test_connection_meant_for_another_member_does_not_replace_existing_one() -> None:
@@ -150,12 +149,13 @@ async def test_connection_meant_for_another_member_does_not_replace_existing_one
     assert b.peers._inbound == {"a": calls["b"]}
 
 
-async def test_node_that_dials_itself_does_not_report_cloned_disk() -> None:
+async def test_node_that_dials_itself_does_not_report_cloned_disk(caplog: pytest.LogCaptureFixture) -> None:
     (at_a,) = addresses(1)
     a = End("a", at_a, {"a": at_a, "b": at_a.replace("127.0.0.1", "localhost")})
     async with listening(a):
         a.peers.start()
-        assert await until_async(lambda: a.peers.links["b"].last_error) == "this address leads to this node itself"
+        await until_async(lambda: a.peers.links["b"]._noted)
+        assert caplog.messages[-1].endswith("this address leads to this node itself")
 
 
 @pytest.mark.slow

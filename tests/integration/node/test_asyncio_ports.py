@@ -3,12 +3,24 @@
 import asyncio
 import socket
 import time
+from collections.abc import Callable
 
 import pytest
 import uvloop
 
 from leaderlease.node import asyncio_ports as world
 from leaderlease.node.asyncio_ports import LATE_S, AsyncioPorts, LateTimer, raw_ms, raw_us, read_first
+from leaderlease.node.peer_directory import Directory
+from leaderlease.paxos.membership import first_configuration
+from leaderlease.wire.session import own_hello
+from support.bare import bare_peers
+from support.memory import MemoryDisk, MemoryStorage
+
+
+def _ports(on_halt: Callable[[str], None]) -> AsyncioPorts:
+    alone = first_configuration("cluster", {"a": ("a", "a:1")})
+    directory = Directory(alone, MemoryStorage(MemoryDisk("a")), lambda: own_hello("peer"))
+    return AsyncioPorts(bare_peers(directory, "a", now_us=raw_us), on_halt)
 
 
 def test_acceptor_uses_raw_monotonic_clock() -> None:
@@ -23,14 +35,14 @@ def test_acceptor_uses_raw_monotonic_clock() -> None:
 async def test_halt_passes_reason_to_shutdown_callback() -> None:
     """A node that detects a protocol violation must exit and report the reason (R9)."""
     reasons: list[str] = []
-    AsyncioPorts(reasons.append).halt("two values under one ballot")
+    _ports(reasons.append).halt("two values under one ballot")
     assert reasons == ["two values under one ballot"]
 
 
 async def test_timer_is_scheduled_for_full_delay() -> None:
     """A timer that fired early would find that the lease has not expired yet (R1)."""
     loop = asyncio.get_running_loop()
-    timer = AsyncioPorts(lambda reason: None).call_later(60_000, lambda: None)
+    timer = _ports(lambda reason: None).call_later(60_000, lambda: None)
     assert isinstance(timer, LateTimer)
     assert timer.handle.when() - loop.time() > 59.0
     timer.cancel()
@@ -57,9 +69,7 @@ def test_pending_replies_are_read_before_overdue_timeout_fires(is_task: bool) ->
             def set_timer_and_block() -> None:
                 """Do both in one callback, so that no pause of this process lets the timer precede the answer."""
                 loop.remove_writer(theirs)
-                AsyncioPorts(lambda reason: None).call_later(
-                    10, lambda: (heard.append("time is up"), ended.set_result(None))
-                )
+                _ports(lambda reason: None).call_later(10, lambda: (heard.append("time is up"), ended.set_result(None)))
                 block()
 
             if is_task:

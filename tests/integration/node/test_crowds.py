@@ -13,9 +13,9 @@ from leaderlease.node import server as node_server
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.descriptors import CONNECTIONS_MAX, RESERVED, raise_descriptor_limit
 from leaderlease.node.node import Node
-from leaderlease.node.server import Server
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
+from support.bare import bare_server
 from support.caller import Caller, call
 from support.nodes import CLUSTER, Cluster
 from support.program import free_ports
@@ -63,7 +63,7 @@ async def test_connections_over_the_limit_are_rejected_or_dropped(
     monkeypatch.setattr(node_server, "TOLD_MAX", 2)
     caplog.set_level(logging.WARNING, "leaderlease.server")
     node = Cluster()[1]
-    server = Server(node.sessions, lambda: SELF, node.authenticator, connections_max=3)
+    server = bare_server(node.sessions, lambda: SELF, node.authenticator, connections_max=3)
     listening = await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0)
     callers: list[Caller] = []
     try:

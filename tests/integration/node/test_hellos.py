@@ -11,11 +11,11 @@ from leaderlease.node import connection as node_connection
 from leaderlease.node import peers as node_peers
 from leaderlease.node.connection import Connection
 from leaderlease.node.peer_directory import QUARANTINED, Directory
-from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
 from leaderlease.paxos.messages import Ping, Pong, Renew, Renewed
 from leaderlease.wire.codec import PEER
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
+from support.bare import bare_peers
 from support.memory import MemoryDisk, MemoryStorage
 from support.refusals import names
 
@@ -35,14 +35,13 @@ class End:
         self.storage = MemoryStorage(MemoryDisk("a"))
         self.heard: list[tuple[str, Any]] = []
         self.changes: list[tuple[str, bool]] = []
-        self.peers = Peers(
+        self.peers = bare_peers(
             Directory(CONFIGURATION, self.storage, lambda: hello_of("a")),
             "a",
             on_message=lambda member, message: self.heard.append((member, message)),
             on_change=lambda member, is_up: self.changes.append((member, is_up)),
             on_refused=lambda member, refused: None,
             now_us=lambda: 0,
-            client_tls=None,
         )
 
     def remembered(self) -> dict[str, int]:

@@ -10,12 +10,13 @@ from leaderlease.node import inbox as node_inbox
 from leaderlease.node.connection import Connection
 from leaderlease.node.engine.requests.sessions import OPEN_MAX
 from leaderlease.node.inbox import CLIENT_MESSAGES_PER_TURN, FLOOD_MIN, KEEPALIVES_MAX, TURN_US
-from leaderlease.node.server import RENEWALS_PER_MESSAGE, Server
+from leaderlease.node.server import RENEWALS_PER_MESSAGE
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Peek, Renew
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT, PEER, Codec
+from support.bare import bare_server
 from support.caller import Caller, call
 from support.core import ALICE
 from support.nodes import KEY, NAME, Cluster
@@ -66,7 +67,7 @@ class Served:
     def __init__(self) -> None:
         self.cluster = Cluster()
         node = self.cluster[1]
-        self.server = Server(node.sessions, lambda: wire.own_hello("node"), node.authenticator)
+        self.server = bare_server(node.sessions, lambda: wire.own_hello("node"), node.authenticator)
         self.handled: list[Any] = []
         self.after_each: Callable[[Any], None] = lambda message: None
         receive = node.sessions.receive

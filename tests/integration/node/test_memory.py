@@ -14,10 +14,10 @@ from leaderlease.node import server as node_server
 from leaderlease.node.cgroup import Memory
 from leaderlease.node.engine.requests.auth import ADMIN, Principal
 from leaderlease.node.memory import READ_SESSIONS, SESSION_BYTES, SESSIONS_MIN, Capacity, MemoryWatch
-from leaderlease.node.server import Server
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import Hello, Refused, own_hello
 from leaderlease.wire.standing import Inquiry
+from support.bare import bare_server
 from support.caller import Caller, call
 from support.nodes import Cluster
 from support.waiting import until_async
@@ -134,7 +134,7 @@ class Short:
         self.node = self.cluster[1]
         watch = MemoryWatch()
         watch.sessions_max, watch.memory = 1, _free(12)
-        self.server = Server(self.node.sessions, lambda: own_hello("node"), self.node.authenticator, memory=watch)
+        self.server = bare_server(self.node.sessions, lambda: own_hello("node"), self.node.authenticator, memory=watch)
         self.callers: list[Caller] = []
 
     async def call(self) -> Caller:
@@ -174,7 +174,7 @@ async def test_refusal_says_why_is_counted_and_is_logged_once_a_minute(
 
 async def test_refused_client_tries_another_node_and_reports_the_reason_if_there_is_none(short: Short) -> None:
     node = short.cluster[2]
-    roomy = Server(node.sessions, lambda: own_hello("node"), node.authenticator)
+    roomy = bare_server(node.sessions, lambda: own_hello("node"), node.authenticator)
     async with await asyncio.get_running_loop().create_server(roomy.accept, "127.0.0.1", 0) as listening:
         full, other = (f"127.0.0.1:{one.sockets[0].getsockname()[1]}" for one in (short.listening, listening))
         async with leaderlease.connect([full, other], wait=30) as client:

@@ -9,9 +9,9 @@ from leaderlease.errors import InvariantViolated, WrongDirectory
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.node import Node
-from leaderlease.node.server import Server
 from leaderlease.paxos.messages import Ping
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from support.bare import bare_server
 from support.nodes import CLUSTER, Cluster
 from support.waiting import until, until_async
 
@@ -95,7 +95,7 @@ def _hello(role: str = "client", low: int = PROTOCOL_MIN, high: int = PROTOCOL_M
 async def test_h28_h36_client_port_rejects_wrong_role_cluster_or_protocol(hello: Hello, is_served: bool) -> None:
     """Peers are rejected on the client port because they must use the peer port (R8)."""
     node = Cluster()[1]
-    server = Server(node.sessions, lambda: _hello("node"), node.authenticator)
+    server = bare_server(node.sessions, lambda: _hello("node"), node.authenticator)
     connection = server.accept()
     server.on_hello(connection, hello)
     assert (connection.context is not None) == is_served
@@ -107,7 +107,7 @@ async def test_h28_h36_client_port_rejects_wrong_role_cluster_or_protocol(hello:
 async def test_node_rejects_new_clients_when_full_or_shutting_down() -> None:
     """During shutdown, connected clients are redirected to other nodes."""
     node = Cluster()[1]
-    server = Server(node.sessions, lambda: _hello("node"), node.authenticator, connections_max=2)
+    server = bare_server(node.sessions, lambda: _hello("node"), node.authenticator, connections_max=2)
     connections = [server.accept() for _ in range(3)]
     for connection in connections:
         server.on_made(connection)

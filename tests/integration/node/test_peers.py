@@ -12,6 +12,7 @@ from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import Peers
 from leaderlease.paxos.membership import Configuration, Member
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from support.bare import bare_peers
 from support.memory import MemoryDisk, MemoryStorage
 from support.pings import answer_ping
 from support.waiting import until_async
@@ -60,14 +61,13 @@ def make_peers(
     """Create the peer layer of one member."""
     storage = MemoryStorage(MemoryDisk(name), boot_nonce=boot_nonce)
     hello = Hello(role, PROTOCOL_MIN, PROTOCOL_MAX, "cluster", name, 1, boot_nonce, 1, name, address=address)
-    peers = Peers(
+    peers = bare_peers(
         Directory(configuration, storage, lambda: hello),
         name,
         on_message=lambda member, message: answer_ping(peers, member, message),
         on_change=lambda member, is_up: None,
         on_refused=lambda member, refused: None,
         now_us=lambda: 0,
-        client_tls=None,
     )
     return peers
 

@@ -9,6 +9,7 @@ import pytest
 from leaderlease.node.server import DRAIN_MAX_S, DRAIN_PAUSE_S, SILENCE_CHECK_S, SILENCE_MAX_S, Server
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, GoAway, Hello
+from support.bare import bare_server
 from support.caller import Caller, call
 from support.nodes import Cluster
 from support.waiting import until_async
@@ -31,7 +32,7 @@ async def test_silent_client_is_disconnected_and_its_session_closed() -> None:
     cluster = Cluster()
     node = cluster[1]
     hello = Hello("node", PROTOCOL_MIN, PROTOCOL_MAX)
-    server = Server(node.sessions, lambda: hello, node.authenticator)
+    server = bare_server(node.sessions, lambda: hello, node.authenticator)
     listening = await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0)
     try:
         for name in ("first", "second"):
@@ -57,7 +58,7 @@ async def test_silent_client_is_disconnected_and_its_session_closed() -> None:
 async def test_closed_connection_is_freed_without_the_garbage_collector() -> None:
     """Full collections are rare in a node, so its memory would grow with each client that comes and goes."""
     node = Cluster()[1]
-    server = Server(node.sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), node.authenticator)
+    server = bare_server(node.sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), node.authenticator)
     gc.disable()
     try:
         async with await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0) as listening:
@@ -72,7 +73,9 @@ async def test_closed_connection_is_freed_without_the_garbage_collector() -> Non
 
 def _crowded(cluster: Cluster, clients: int) -> Server:
     """Return a server whose connections have no sockets, so outgoing messages stay queued."""
-    server = Server(cluster[1].sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), cluster[1].authenticator)
+    server = bare_server(
+        cluster[1].sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), cluster[1].authenticator
+    )
     for _ in range(clients):
         server.on_made(server.accept())
     return server

@@ -7,10 +7,10 @@ import pytest
 
 from leaderlease.node.cgroup import Memory
 from leaderlease.node.memory import MemoryWatch
-from leaderlease.node.server import Server
 from leaderlease.node.shares import Shares
 from leaderlease.wire.session import Hello, Refused, own_hello
 from leaderlease.wire.standing import Inquiry
+from support.bare import bare_server
 from support.caller import Caller
 from support.waiting import until_async
 from unit.node.engine.requests.test_accounts import ACCOUNTS, Site, token_of
@@ -30,7 +30,7 @@ async def site(request: pytest.FixtureRequest) -> AsyncIterator[Site]:
     watch = MemoryWatch()
     watch.sessions_max, watch.memory = PLACES, Memory(512 << 20, 400 << 20)
     limit = {"memory": watch} if request.param == "memory" else {"connections_max": PLACES}
-    made.server = Server(made.cluster[1].sessions, lambda: own_hello("node"), made.auth, **limit)
+    made.server = bare_server(made.cluster[1].sessions, lambda: own_hello("node"), made.auth, **limit)
     async with made:
         yield made
 

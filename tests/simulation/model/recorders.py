@@ -47,7 +47,7 @@ class RecordingReferee(Referee):
         driver, watcher = node.driver, self.watcher
         watcher.began(node.member, driver.acceptor, node.ports.now_ms, node.process.clock.rates[0])
         start, send, broadcast = driver.start, driver.send, driver.broadcast
-        on_renew = driver.handlers[Renew]
+        on_renew = driver.upcalls.handlers[Renew]
 
         def watched_start(key: str, nonce: str, *args: Any, **options: Any) -> Any:
             attempt = start(key, nonce, *args, **options)
@@ -73,7 +73,7 @@ class RecordingReferee(Referee):
                 self._watch_release(message)
             broadcast(message)
 
-        driver.handlers[Renew] = watched_renew
+        driver.upcalls.handlers[Renew] = watched_renew
         driver.start = watched_start  # type: ignore[method-assign]
         driver.send = watched_send  # type: ignore[method-assign]
         driver.broadcast = watched_broadcast  # type: ignore[method-assign]

@@ -4,6 +4,7 @@ The wiring mirrors ``node/node.py``, with the simulation engine in place of asyn
 randomness and the disk are simulated.
 """
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -13,15 +14,13 @@ from leaderlease.node.addresses import BACKOFF_FIRST_S, BACKOFF_MAX_S
 from leaderlease.node.connection import Connection
 from leaderlease.node.dialer import CONNECT_TIMEOUT_S
 from leaderlease.node.engine.core.client_session import Session
-from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.state import CandidateAttempt, Lease
-from leaderlease.node.engine.wiring import connect_parts
+from leaderlease.node.engine.wiring import Engine
 from leaderlease.node.memory import MemoryWatch
 from leaderlease.node.node import LEAVE_TIMEOUT_S, LINGER_S, MOVED_LINGER_S
 from leaderlease.node.peer_directory import LEARNER, Directory
 from leaderlease.node.peers import PING_PERIOD_S, PeerLink, Peers
-from leaderlease.node.server import Server
 from leaderlease.paxos.acceptor import Acceptor, AcceptorRequest, Effect, Record
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
@@ -34,6 +33,7 @@ from simulation.sim.disk import Disk, Rows
 from simulation.sim.engine import Loop, Process, Timer
 from simulation.sim.network import End
 from simulation.sim.roster import CLUSTER
+from support.bare import bare_peers, bare_server
 
 if TYPE_CHECKING:
     from simulation.sim.ambushes import Ambushes
@@ -184,6 +184,14 @@ class Ports:
         ambushes = self._node.world.ambushes
         return not (ambushes and ambushes.loses(self._node, member, message))
 
+    def level_of(self, member: str) -> int | None:
+        """Return the protocol level that a member last reported."""
+        return self._node.peers.level_of(member)
+
+    def address_of(self, member: Member) -> str:
+        """Return the address in the configuration."""
+        return member.address
+
     def halt(self, reason: str) -> None:
         """Fail the run, because a node halts only when it detects a bug."""
         self._node.referee.violated(f"halt: {self._node.name}: {reason}")
@@ -224,37 +232,42 @@ class Node:
     def _build(self) -> None:
         """Wire the node's components together, as ``node.Node._build`` does."""
         identity, member = self.storage.identity, self.member
-        self.driver = Driver(self.configuration, member, identity.boot.incarnation, self.storage, self.ports)
+        plan = self.world.plan
+        self.engine_parts = engine = Engine(
+            self.configuration,
+            member,
+            identity.boot.incarnation,
+            self.storage,
+            self.ports,
+            listener=self,
+            name=self.name,
+            auto_declare=plan.auto_declare,
+            replace_after_ms=plan.replace_after_ms,
+        )
+        self.driver = engine.driver
         self.referee.began(self)
         self.world.epochs.started(self)
         self.storage.on_step = lambda step: self.world.interruptions.reached(self, step)
         self._judge_promises(self.driver.acceptor)
         self._judge_when_alone()
-        self.driver.hooks.on_accepted.append(self._on_accepted)
         self.referee.restarted(self)
-        engine = connect_parts(self.driver, name=self.name, auto_declare=self.world.plan.auto_declare)
-        self.engine_parts = engine
-        engine.sessions.openings.level_of = lambda member: self.peers.directory.reported_level(member)
         self._judge_copies()
-        engine.changes.replace_after_ms = self.world.plan.replace_after_ms
-        engine.changes.on_dismissed.append(lambda: self.process.later(MOVED_LINGER_S * 1000, self._exit))
-        engine.membership.on_known.append(self._on_known)
-        engine.membership.on_opened.append(self._on_opened)
         self.sessions, authenticator, self.catchup = engine.sessions, engine.authenticator, engine.catchup
         self._count_cancels()
         if self.world.ambushes:
             self._ambush_copies(self.world.ambushes)
-        self.server = Server(self.sessions, self._hello_to_clients, authenticator, memory=UnlimitedMemory())
-        self.peers = Connections(
-            self,
+        self.server = bare_server(
+            self.sessions, self._hello_to_clients, authenticator, on_empty=self._on_empty, memory=UnlimitedMemory()
+        )
+        self.peers = bare_peers(
             Directory(self.configuration, self.storage, self.hello),
             member,
+            make=partial(Connections, self),
             on_message=self._on_peer_message,
             on_change=self.driver.peer_changed,
             on_refused=self._on_refused,
             on_learner=engine.changes.introduce,
             now_us=self.ports.now_us,
-            client_tls=None,
         )
 
     def _ambush_copies(self, ambushes: "Ambushes") -> None:
@@ -266,29 +279,31 @@ class Node:
 
         self.storage.configure = ambushed  # type: ignore[method-assign, assignment]
 
-    def _on_accepted(self, record: Record) -> None:
-        self.referee.installed(self, record, is_whole=record.promised == record.accepted)
-
     def _judge_copies(self) -> None:
-        """Add hooks that check the node's lease timers at epoch changes, and the values that it learns from reads."""
-        driver = self.driver
-        on_sealed, on_open, learn = driver.hooks.on_sealed, driver.hooks.on_open, driver.learn
+        """Check the values that the node accepts or repairs, and its lease timers at epoch changes."""
+        driver, engine = self.driver, self.engine_parts
+        on_accepted, on_closed, on_open = engine.on_accepted, engine.on_epoch_closed, engine.on_epoch_opened
+        learn = driver.learn
+
+        def judged_accepted(record: Record) -> None:
+            self.referee.installed(self, record, is_whole=record.promised == record.accepted)
+            on_accepted(record)
 
         def judged_open(changed: list[Record], removed: list[str]) -> None:
             # Check the timers before pending renewals are retried.
             self.world.timers.opened(self, driver.configuration)
             on_open(changed, removed)
 
-        def judged_sealed() -> None:
+        def judged_closed() -> None:
             self.world.timers.note(self)
-            on_sealed()
+            on_closed()
 
         def judged_learn(learned: Learned) -> None:
             if learned.ballot.epoch == driver.epoch:
                 self.referee.learns(self, learned)
             learn(learned)
 
-        driver.hooks.on_sealed, driver.hooks.on_open = judged_sealed, judged_open
+        vars(engine).update(on_accepted=judged_accepted, on_epoch_closed=judged_closed, on_epoch_opened=judged_open)
         driver.learn = judged_learn  # type: ignore[method-assign]
         if driver.acceptor.is_sealed:
             self.world.timers.note(self)
@@ -305,7 +320,7 @@ class Node:
             self.peers.begin(link)
         membership = self.engine_parts.membership
         if membership.known.epoch > self.configuration.epoch:
-            self._on_known(membership.known)
+            self.on_known(membership.known)
 
     @property
     def is_learner(self) -> bool:
@@ -332,8 +347,8 @@ class Node:
             self.world.timers.sent(self, message)
             self.world.interruptions.sent(self, message)
 
-    def _on_known(self, configuration: Configuration) -> None:
-        """Handle a newly chosen configuration, as ``node.Node._on_known`` does."""
+    def on_known(self, configuration: Configuration) -> None:
+        """Handle a newly chosen configuration, as ``node.Node.on_known`` does."""
         self.world.roster.chosen(configuration)
         self.world.interruptions.reached(self, "learned")
         self.peers.follow(configuration)
@@ -341,14 +356,18 @@ class Node:
             self.counts["a node heard that it is no member any more"] += 1
             self.server.leave(is_member=False)
 
+    def on_dismissed(self) -> None:
+        """Exit after a while, as ``node.Node.on_dismissed`` does."""
+        self.process.later(MOVED_LINGER_S * 1000, self._exit)
+
     def _exit(self) -> None:
         """Exit permanently, as a removed node does."""
         self.counts["a removed node ended"] += 1
         self.world.refuses_to_start.add(self.name)
         self.die("is not a member any more")
 
-    def _on_opened(self, configuration: Configuration) -> None:
-        """Handle a newly opened epoch, as ``node.Node._on_opened`` does."""
+    def on_opened(self, configuration: Configuration) -> None:
+        """Handle a newly opened epoch, as ``node.Node.on_opened`` does."""
         self.counts["a member began another epoch"] += 1
         self.world.epochs.opened(self, configuration)
         self.world.chronicle.opened()
@@ -438,9 +457,12 @@ class Node:
         self.is_leaving = True
         self.world.chronicle.went(self.name)
         self.engine.say(self.name, "leaves: clients are told")
-        self.server.on_empty = lambda: self.process.later(LINGER_S * 1000, self._left)
         if not self.server.leave(lambda: self.process.later(LEAVE_TIMEOUT_S * 1000, self._left)):
             self._left()
+
+    def _on_empty(self) -> None:
+        if self.is_leaving:
+            self.process.later(LINGER_S * 1000, self._left)
 
     def _left(self) -> None:
         if not self.process.is_dead:

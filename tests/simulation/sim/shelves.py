@@ -65,7 +65,8 @@ class ShelfChecker:
     def started(self, node: "Node") -> None:
         """Add the hooks to a new node process."""
         life = self._lives[node.name] = _Life()
-        acceptor, hooks, counts = node.driver.acceptor, node.driver.hooks, self._counts
+        acceptor, counts = node.driver.acceptor, self._counts
+        on_discarded, on_opened = node.engine_parts.on_discarded, node.on_opened
         unload, load, adopt, drop = acceptor.unload, acceptor.load, acceptor.adopt, acceptor.drop_unloaded
         counts["a node started with leases only on its disk"] += acceptor.unloaded > 0
 
@@ -92,14 +93,19 @@ class ShelfChecker:
             counts["a compaction dropped a lease that was only on disk"] += len(dropped)
             return dropped
 
+        def opened(configuration: Configuration) -> None:
+            on_opened(configuration)
+            self._opened(node, configuration)
+
         def discarded(key: str) -> None:
+            on_discarded(key)
             is_voting = _is_voting(node)
             counts["a left-over lease was dropped" if is_voting else "a lease that the guide lacks was dropped"] += 1
             life.has_taken_over |= not is_voting
 
         vars(acceptor).update(unload=judged_unload, load=counted_load, adopt=counted_adopt, drop_unloaded=counted_drop)
-        hooks.on_discarded.append(discarded)
-        node.engine_parts.membership.on_opened.append(lambda configuration: self._opened(node, configuration))
+        vars(node.engine_parts).update(on_discarded=discarded)
+        vars(node).update(on_opened=opened)
         self._check(node)
 
     def look(self) -> None:

@@ -239,7 +239,7 @@ def test_new_epoch_opens_before_all_expiry_times_are_checked(monkeypatch: pytest
     checked_at_opening = []
     leases = set(cluster[1].driver.acceptor.guarded)
     monkeypatch.setattr(cluster[1].expiries, "watch", checked.add)
-    cluster[1].membership.on_opened.append(lambda _: checked_at_opening.append(len(checked & leases)))
+    cluster[1].on_opened = lambda _: checked_at_opening.append(len(checked & leases))
     _compact(cluster)
     assert (checked_at_opening, len(checked & leases)) == ([STEP_ITEMS], 2 * STEP_ITEMS)
 

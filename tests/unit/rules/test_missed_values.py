@@ -6,7 +6,7 @@ This includes values with ballots that the member rejects after a restart becaus
 import pytest
 
 from leaderlease.node.engine.grants import views
-from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS, READING_MAX
+from leaderlease.node.engine.members.read_repair import READ_AFTER_MS, READING_MAX
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Holder, Value

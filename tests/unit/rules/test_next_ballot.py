@@ -83,7 +83,7 @@ def _released(cluster: Cluster) -> Client:
 
 def _as_level_6(cluster: Cluster, member: int) -> None:
     """Make a member drop the field ``next``, as the decoder of an earlier version does."""
-    handlers = cluster[member].driver.handlers
+    handlers = cluster[member].driver.upcalls.handlers
     handle = handlers[Accept]
     handlers[Accept] = lambda origin, message: handle(origin, replace(message, next=0))
 
@@ -517,7 +517,7 @@ def test_s16_phase_1_waits_for_the_declaration(reason: str, monkeypatch: pytest.
     cluster = Cluster()
     sessions = cluster[1].sessions
     sessions.declarations.is_automatic = reason != "declarations are required"
-    sessions.openings.level_of = lambda member: UNDECLARED_LEVEL - (reason == "earlier version" and member == "3")
+    sessions.driver.ports.level_of = lambda member: UNDECLARED_LEVEL - (reason == "earlier version" and member == "3")
     monkeypatch.setattr(prepared, "REQUESTED_MAX", int(reason != "no room"))
     cluster.holds = of_kind(Peeked)
     cluster[1].client().acquire(ALICE, is_unready=reason == "not ready")

@@ -11,7 +11,7 @@ import pytest
 
 from leaderlease.errors import ConfigError
 from leaderlease.node.config import NodeConfig
-from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.wiring import Engine
 from leaderlease.node.lifecycle.decision import Exit, Found, Join, Wait
 from leaderlease.node.peer_directory import Directory
 from leaderlease.paxos.acceptor import Respond
@@ -188,7 +188,8 @@ def test_h24_node_with_a_replaced_disk_must_rejoin_before_it_can_vote() -> None:
     for is_bootstrap in (True, False):
         found = decision_after(_config(is_bootstrap=is_bootstrap), "u1-new", {"n2": _running("u2")})
         assert found == Join(CONFIGURATION)
-    driver = Driver(CONFIGURATION, "u1-new", 1, MemoryStorage(MemoryDisk("u1-new")), Cluster()[1].ports)
+    node, storage = Cluster()[1], MemoryStorage(MemoryDisk("u1-new"))
+    driver = Engine(CONFIGURATION, "u1-new", 1, storage, node.ports, listener=node, name="n1").driver
     assert driver.epoch == 0
     refused = driver.acceptor.handle("u2", Prepare(1, KEY, ballot_of(13), ""), 0)
     assert refused == [Respond("u2", WrongEpoch(KEY, ballot_of(13), -1))]

@@ -8,7 +8,6 @@ from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.node.peer_directory import Directory
-from leaderlease.node.peers import Peers
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Chosen, Prepare, Release, SyncPage
@@ -24,6 +23,7 @@ from leaderlease.wire.session import (
     Refused,
     Transition,
 )
+from support.bare import bare_peers
 from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import KEY, NAME, Cluster, holding
 
@@ -186,14 +186,13 @@ def test_refusal_message_from_a_peer_is_not_treated_as_a_protocol_error() -> Non
     async def refuse() -> list[object]:
         directory, _ = _directory(MemoryDisk("1"))
         taken: list[object] = []
-        peers = Peers(
+        peers = bare_peers(
             directory,
             "1",
             on_message=lambda member, message: taken.append(message),
             on_change=lambda member, is_up: None,
             on_refused=lambda member, refused: None,
             now_us=lambda: 0,
-            client_tls=None,
         )
         connection = peers.accept()
         connection.member = "2"

@@ -12,7 +12,7 @@ import pytest
 
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.node.engine.core.vacant import SWEEP_MS
-from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS
+from leaderlease.node.engine.members.read_repair import READ_AFTER_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import MEMBER_KEY
 from leaderlease.paxos.messages import Accept, CopyPage, Peek, Prepare

@@ -169,7 +169,7 @@ MUTANTS = (
            "if not message.next:", "if False:",
            ("test_s15_lease_takes_both_phases_beside_a_member_of_an_earlier_version",)),
     Mutant("an early ballot ignores the declaration", "S16", "Driver._on_acceptor_request",
-           "self.hooks.is_declared(message.key)", "False",
+           "self.upcalls.is_declared(message.key)", "False",
            ("test_s16_excluded_client_leaves_nothing_at_members_that_have_the_declaration",
             "test_s16_excluded_client_does_not_preempt_a_grant")),
     Mutant("an early ballot starts although declarations are required", "S16", "Declarations.is_presumed_automatic",

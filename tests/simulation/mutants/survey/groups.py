@@ -30,7 +30,7 @@ GROUPS = {
     "node": [
         "node/engine/members/",
         *_each("node/engine/core/", "chosen driver"),
-        *_each("node/engine/grants/", "declarations preferences read_repair readiness views"),
+        *_each("node/engine/grants/", "declarations preferences readiness views"),
         "wire/spec",
     ],
     # The code that tells an application that it leads, and when its work must end.

@@ -17,7 +17,7 @@ from leaderlease.node.engine.core.watches import Watch as Watch
 from leaderlease.node.engine.core.watches import Watches
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
-from leaderlease.paxos.register import RELEASED, Register, expiry
+from leaderlease.paxos.register import LEASE, RELEASED, Register, expiry
 from leaderlease.paxos.sorted_names import SortedNames
 from leaderlease.wire.session import Transition
 
@@ -56,7 +56,9 @@ class View(msgspec.Struct, eq=False, gc=False):
 class ChosenValues:
     """Tracks the last known state, recent transitions and watches of every lease."""
 
-    def __init__(self, stats: Stats, wall_ms: Callable[[], int], now_ms: Callable[[], int]) -> None:
+    def __init__(
+        self, stats: Stats, wall_ms: Callable[[], int], now_ms: Callable[[], int], on_recorded: Callable[[str], None]
+    ) -> None:
         self.views: dict[str, View] = {}
         self.floor = 0
         """The lower bound for new terms. A jump to ``floor + 1`` does not mean that this node missed a holder."""
@@ -65,13 +67,16 @@ class ChosenValues:
 
         An entry stands in for the local register up to its ``accepted`` ballot, until a later ballot is announced.
         """
-        self.on_recorded: Callable[[str], None] = lambda name: None
-        """Called with each lease for which a later ballot is known to be chosen."""
+        self._on_recorded = on_recorded
         self._watches = Watches()
         self.names = SortedNames(self.views)
         self._stats = stats
         self._wall_ms = wall_ms
         self._now_ms = now_ms
+
+    def view_of(self, key: str) -> View | None:
+        """Return the last known state of the lease with this register key."""
+        return self.views.get(key[len(LEASE) :])
 
     def restore(self, name: str, ballot: Ballot, value: Value, is_released: bool = False) -> None:
         """Restore a lease's stored value at startup, without notifying watchers."""
@@ -99,7 +104,7 @@ class ChosenValues:
         if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
             # The next term has begun before a majority could confirm the expiry.
             self.ended(name, view.term, "expired", last_renewal_ms(correction))
-        self.on_recorded(name)
+        self._on_recorded(name)
         before = view.term
         was_held = view.holder is not None and not view.ended
         view.ballot = ballot
@@ -194,7 +199,7 @@ class ChosenValues:
 
     def is_known_vacant(self, name: str, stored: Register | None) -> bool:
         """Return whether a majority has reported the lease as vacant, whatever the timer of ``stored`` says."""
-        if self._correction(name, stored) is None:
+        if not self.corrections or self._correction(name, stored) is None:
             return False
         view = self.views.get(name)
         return view is None or bool(view.ended)

@@ -22,10 +22,10 @@ from leaderlease.backoff import doubled
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.background import STEP_ITEMS, Background
 from leaderlease.node.engine.core.chosen import ChosenValues
-from leaderlease.node.engine.core.hooks import Hooks
 from leaderlease.node.engine.core.ports import Ports, Timer
 from leaderlease.node.engine.core.release_writer import ReleaseWriter
 from leaderlease.node.engine.core.stats import Stats
+from leaderlease.node.engine.core.upcalls import Handlers, Upcalls
 from leaderlease.node.engine.core.vacant import VacantLeases
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Effect, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO, ceiling_ballot
@@ -114,12 +114,19 @@ class Driver:
         incarnation: This node's restart counter, which must already be durable (R3).
         storage: The durable store for acceptor records.
         ports: The interface to clocks, timers, sockets and randomness.
+        upcalls: The other parts of the engine.
     """
 
     def __init__(
-        self, configuration: Configuration, member: str, incarnation: int, storage: Storage, ports: Ports
+        self,
+        configuration: Configuration,
+        member: str,
+        incarnation: int,
+        storage: Storage,
+        ports: Ports,
+        upcalls: Upcalls,
     ) -> None:
-        self.hooks = Hooks()
+        self.upcalls = upcalls
         loaded = storage.load()
         self.configuration = configuration
         self.quorum = configuration.quorum()
@@ -142,13 +149,13 @@ class Driver:
             unloaded=loaded.unloaded,
             is_stored=storage.has,
         )
-        self.vacant = VacantLeases(self.acceptor, storage, ports, self.background, self.hooks, lambda: self.is_stopped)
+        self.vacant = VacantLeases(self.acceptor, storage, ports, self.background, upcalls, lambda: self.is_stopped)
         self.sealed_ms = ports.now_ms() - MOVE_MAX_MS
         """When this node learned of the next epoch."""
         self.released = ReleaseWriter(self.acceptor, storage, ports)
         self.proposer = Proposer(member, incarnation)
         self.proposer.counter = self.acceptor.counter_max
-        self.chosen = ChosenValues(self.stats, ports.wall_ms, ports.now_ms)
+        self.chosen = ChosenValues(self.stats, ports.wall_ms, ports.now_ms, upcalls.on_recorded)
         self.connected: set[str] = {member}
         """Reachable members, including this one."""
         self.reachable: set[str] = set()
@@ -163,7 +170,14 @@ class Driver:
         """The number of consecutive timed-out ballots, by register. 0 after one that was cut short as divided."""
         self._sweep: Timer | None = None
         self.is_stopped = False
-        self.handlers: dict[type, Callable[[str, Any], None]] = {
+        self._local: deque[Any] = deque()
+        self._is_draining = self._is_drain_planned = False
+
+    # --- messages --------------------------------------------------------------------------------------------
+
+    def own_handlers(self) -> Handlers:
+        """Return the handlers of the acceptor and the proposer, for ``Engine.handlers``."""
+        return {
             Prepare: self._on_acceptor_request,
             Accept: self._on_acceptor_request,
             Peek: self._on_acceptor_request,
@@ -177,10 +191,6 @@ class Driver:
             WrongEpoch: self._on_wrong_epoch,
             Pong: self._on_pong,
         }
-        self._local: deque[Any] = deque()
-        self._is_draining = self._is_drain_planned = False
-
-    # --- messages --------------------------------------------------------------------------------------------
 
     def on_message(self, origin: str, message: Any) -> None:
         """Dispatch a message from a peer or from this node to its handler.
@@ -188,13 +198,13 @@ class Driver:
         Raises:
             RemoteProtocolError: The message type is unexpected. The caller must close the connection.
         """
-        handler = self.handlers.get(type(message))
+        handler = self.upcalls.handlers.get(type(message))
         if handler is None:
             raise RemoteProtocolError(f"unexpected message {type(message).__name__}")
-        if self.is_stopped or (self.acceptor.next is not None and self.hooks.postpone(origin, message)):
+        if self.is_stopped or (self.acceptor.next is not None and self.upcalls.postpone(origin, message)):
             return
         if origin and origin not in self.quorum.members and type(message) not in FROM_ANYBODY:
-            self.hooks.on_behind(origin)
+            self.upcalls.on_behind(origin)
             return
         if self.acceptor.has_unloaded and self._waits_for_disk(origin, message):
             return
@@ -257,8 +267,7 @@ class Driver:
             # delay the holder's next ballot.
             for running in list(self.attempts.values()):
                 self._send_all([send for send in running.attempt.repeat() if send[0] == member])
-        for call in self.hooks.on_peer_change:
-            call(member, is_up)
+        self.upcalls.on_peer_change(member, is_up)
 
     def is_quorum_connected(self) -> bool:
         """Return whether this node can reach a majority, itself included."""
@@ -297,7 +306,7 @@ class Driver:
             while self._local and not self.is_stopped:
                 message = self._local.popleft()
                 if not (self.acceptor.has_unloaded and self._waits_for_disk(self.member, message)):
-                    self.handlers[type(message)](self.member, message)
+                    self.upcalls.handlers[type(message)](self.member, message)
         finally:
             self._is_draining = False
 
@@ -307,7 +316,7 @@ class Driver:
         for effect in effects:
             if type(effect) is Respond:
                 reply = effect.reply
-                if type(reply) is Accepted and effect.origin != self.member and self.hooks.is_awaited(reply.key):
+                if type(reply) is Accepted and effect.origin != self.member and self.upcalls.is_awaited(reply.key):
                     # S15: a head start for the proposer's next candidate would starve the one that waits here.
                     reply = Accepted(reply.key, reply.ballot, is_awaited=True)
                 self.reply(effect.origin, reply)
@@ -334,11 +343,10 @@ class Driver:
         effects = self.acceptor.persisted(record, self.ports.now_ms())
         self.released.note_soon()
         if isinstance(record, Record) and (is_learned or record.promised == record.accepted != ZERO):
-            for call in self.hooks.on_accepted:
-                call(record)
+            self.upcalls.on_accepted(record)
         self._carry_out(effects)
         if isinstance(record, Record) and record.key == SEAL_KEY:
-            self.hooks.on_sealed()
+            self.upcalls.on_epoch_closed()
         if self._local and not self._is_draining:
             self._drain()
 
@@ -367,7 +375,7 @@ class Driver:
         self.connected = {self.member, *self.reachable & self.quorum.members}
         self.proposer.begin(self.epoch)
         self._failures.clear()
-        self.hooks.on_open(changed, [key for key, copied in planned.copies.items() if copied.value is None])
+        self.upcalls.on_epoch_opened(changed, [key for key, copied in planned.copies.items() if copied.value is None])
         for running in list(self.attempts.values()):
             # The end of one attempt can start another, which replaces a standby.
             if self.attempts.get(running.attempt.key) is running:
@@ -378,13 +386,13 @@ class Driver:
 
     def _on_acceptor_request(self, origin: str, message: Prepare | Accept | Peek) -> None:
         if message.epoch < self.acceptor.latest_epoch and origin != self.member:
-            self.hooks.on_behind(origin)
-        if type(message) is Prepare and message.if_undeclared and self.hooks.is_declared(message.key):
+            self.upcalls.on_behind(origin)
+        if type(message) is Prepare and message.if_undeclared and self.upcalls.is_declared(message.key):
             # S16: the declaration may exclude the candidate. A Nack must name a higher ballot to end the attempt.
             self.reply(origin, Nack(message.key, message.ballot, ceiling_ballot(message.ballot.counter)))
             return
         if type(message) is Prepare and origin != self.member:
-            self.hooks.on_awaited_elsewhere(message.key)
+            self.upcalls.on_awaited_elsewhere(message.key)
         last_change = self.acceptor.changes.last
         effects = self.acceptor.handle(origin, message, self.ports.now_ms())
         if type(message) is Accept:
@@ -398,8 +406,7 @@ class Driver:
             if type(message) is Accept and message.next > self.proposer.counter:
                 self.proposer.observe(message.ballot.with_counter(message.next))
             if type(message) is Accept and effects and type(effects[0]) is Respond and type(effects[0].reply) is Nack:
-                for call in self.hooks.on_accept_rejected:
-                    call(message)
+                self.upcalls.on_accept_rejected(message)
         self._carry_out(effects)
 
     def _with_waiting(self, peek: Peek, effects: list[Effect]) -> list[Effect]:
@@ -407,8 +414,8 @@ class Driver:
 
         The reply lists the candidates waiting at this node, and indicates whether this node serves the lease holder.
         """
-        waiting = self.hooks.waiting(peek)
-        serves = self.hooks.serves(peek.key)
+        waiting = self.upcalls.waiting(peek)
+        serves = self.upcalls.serves(peek.key)
         return [
             Respond(effect.origin, msgspec.structs.replace(effect.reply, waiting=waiting, serves=serves))
             if type(effect) is Respond and type(effect.reply) is Peeked
@@ -418,7 +425,7 @@ class Driver:
 
     def _on_renew(self, origin: str, message: Renew) -> None:
         if message.epoch < self.acceptor.latest_epoch:
-            self.hooks.on_behind(origin)
+            self.upcalls.on_behind(origin)
         self.reply(origin, self.renew(message))
 
     def renew(self, message: Renew) -> Renewed:
@@ -431,8 +438,7 @@ class Driver:
     def _report_restarted(self, last_change: int) -> None:
         if self.acceptor.changes.last != last_change:
             for key, _ in list(self.acceptor.changes.after(last_change)):
-                for call in self.hooks.on_restarted:
-                    call(key)
+                self.upcalls.on_timer_restarted(key)
 
     def _on_sync_request(self, origin: str, message: SyncRequest) -> None:
         self._carry_out(self.acceptor.sync(origin, message))
@@ -444,9 +450,7 @@ class Driver:
             request=message.request, sent_us=message.sent_us, clock_us=self.ports.now_us(), epoch=epoch, reaches=reaches
         )
         self.reply(origin, pong)
-        self.hooks.on_pinged(origin)
-        if message.unready is not None:
-            self.hooks.on_unready(message.unready)
+        self.upcalls.on_pinged(origin, message)
 
     def _on_pong(self, origin: str, message: Pong) -> None:
         now_us = self.ports.now_us()
@@ -454,7 +458,7 @@ class Driver:
         self.reaches[origin] = message.reaches
         self.round_trip_ms[origin] = max(0, now_us - message.sent_us) / 1000
         self.stats.peer(origin).answered(message.sent_us, now_us, message.clock_us)
-        self.hooks.on_ping_answered(origin)
+        self.upcalls.on_ping_answered(origin)
 
     # --- proposer --------------------------------------------------------------------------------------------
 
@@ -611,7 +615,7 @@ class Driver:
 
     def _on_nack(self, origin: str, message: Nack) -> None:
         self.proposer.observe(message.promised)
-        self.hooks.on_next_declined(message.key)
+        self.upcalls.on_next_declined(message.key)
         attempt = self._current(message.key, message.ballot)
         if attempt is not None:
             self.stats.ballots_rejected["promised"] += 1
@@ -624,9 +628,9 @@ class Driver:
             attempt.on_accepted(origin, message)
             self._after_step(attempt)
         if not message.next:
-            self.hooks.on_next_declined(message.key)
+            self.upcalls.on_next_declined(message.key)
         if message.is_awaited:
-            self.hooks.on_awaited_elsewhere(message.key)
+            self.upcalls.on_awaited_elsewhere(message.key)
 
     def _on_wrong_epoch(self, origin: str, message: WrongEpoch) -> None:
         self.stats.ballots_rejected["epoch"] += 1

@@ -6,6 +6,8 @@ The driver has no other side effects, so the implementation of this interface co
 from collections.abc import Callable
 from typing import Any, Protocol
 
+from leaderlease.paxos.membership import Configuration, Member
+
 
 class Timer(Protocol):
     """A handle for cancelling a scheduled callback."""
@@ -38,8 +40,27 @@ class Ports(Protocol):
     def reply(self, member: str, message: Any) -> None:
         """Queue a reply to a peer, on the connection that carried its request."""
 
+    def level_of(self, member: str) -> int | None:
+        """Return the protocol level that another member last reported, or None if it has reported none."""
+
+    def address_of(self, member: Member) -> str:
+        """Return the address to display for a node."""
+
     def random(self) -> float:
         """Return a random number in [0, 1)."""
 
     def halt(self, reason: str) -> None:
         """Stop this process after a fatal error. No further responses may be sent (R3, R9)."""
+
+
+class EpochListener(Protocol):
+    """What the process around the engine does when the members change."""
+
+    def on_known(self, configuration: Configuration) -> None:
+        """Connect to the members of a newly chosen configuration."""
+
+    def on_opened(self, configuration: Configuration) -> None:
+        """Note that this node has started voting in a configuration."""
+
+    def on_dismissed(self) -> None:
+        """Exit, because this node was removed and no member needs to copy its registers. Called once."""

@@ -12,8 +12,8 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from leaderlease.node.engine.core.background import Background, Wait, in_steps, result_of
-from leaderlease.node.engine.core.hooks import Hooks
 from leaderlease.node.engine.core.ports import Ports
+from leaderlease.node.engine.core.upcalls import Upcalls
 from leaderlease.paxos import unloaded
 from leaderlease.paxos.messages import Copied
 from leaderlease.paxos.partial import PartialTable
@@ -58,14 +58,14 @@ class VacantLeases:
         storage: Storage,
         ports: Ports,
         background: Background,
-        hooks: Hooks,
+        upcalls: Upcalls,
         is_stopped: Callable[[], bool],
     ) -> None:
         self._table = table
         self._storage = storage
         self._ports = ports
         self._background = background
-        self._hooks = hooks
+        self._upcalls = upcalls
         self._is_stopped = is_stopped
         self._reading: dict[str, list[Callable[[], None]]] = {}
         """The leases that are being read, each with the calls that wait for it."""
@@ -116,7 +116,7 @@ class VacantLeases:
             # A lease is in memory already if it was used again after its deletion, or a new epoch has replaced it.
             if record.key not in self._table.registers:
                 self._table.load(record)
-                self._hooks.on_loaded(record.key)
+                self._upcalls.on_loaded(record.key)
         calls = [call for key in keys for call in self._reading.pop(key)]
         self._waiting -= len(calls)
         for call in calls:
@@ -163,8 +163,7 @@ class VacantLeases:
         gone = [key for key in keys if key not in self._reading]
         for key in gone:
             self._table.discard(key)
-            for call in self._hooks.on_discarded:
-                call(key)
+            self._upcalls.on_discarded(key)
         if gone:
             self.delete(gone)
 
@@ -184,7 +183,7 @@ class VacantLeases:
 
         def visit(key: str) -> int:
             nonlocal room
-            if key not in self._table.registers or not self._table.may_unload(key) or self._hooks.needs(key):
+            if key not in self._table.registers or not self._table.may_unload(key) or self._upcalls.is_in_use(key):
                 return 0
             room -= 1
             return self._unload(key) if room < 0 else 0
@@ -210,8 +209,7 @@ class VacantLeases:
             self._storage.append(record, lambda: None)
         if self._changed is not None:
             self._changed[key] = record
-        for call in self._hooks.on_unloaded:
-            call(key)
+        self._upcalls.on_unloaded(key)
         return UNLOAD_COST
 
 

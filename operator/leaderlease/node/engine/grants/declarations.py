@@ -22,11 +22,12 @@ from typing import Final, NamedTuple
 import msgspec
 
 from leaderlease.log_fields import about
-from leaderlease.node.engine.core.client_session import LEASE, SPEC
+from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
 from leaderlease.node.engine.grants.exact_reads import read_chosen
+from leaderlease.node.engine.members.catchup import CatchUp
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Value
@@ -56,6 +57,7 @@ AUTOMATIC: Final = Spec(DURATION_DEFAULT_MS)
 OnSpec = Callable[[Spec | None, str], None]
 """Called with (spec, ""), with (None, "") if the lease is undeclared, or with (None, text) if the read failed."""
 OnEnd = Callable[[int, str, str], None]
+"""Completion callback, called with (term, "", "") on success or (0, error code, message) on failure."""
 IsWanted = Callable[[], bool]
 """Returns whether the caller still waits. One that has left may have written something newer through another node."""
 
@@ -98,27 +100,24 @@ class Declarations:
         is_automatic: Whether ``auto_declare`` is enabled (rule 1).
         carried: The leases whose declaration comes from an earlier era and has not been rewritten since (F9).
         longest_grant_ms: The longest duration plus lock delay of any declaration, including replaced declarations.
-        on_change: Called with the name of a lease whose declaration has changed.
-        may_have_missed: Returns whether this node has a reason to think that it lacks changes which a majority has.
     """
 
-    def __init__(self, driver: Driver, reads: Reads, auto_declare: bool) -> None:
+    def __init__(self, driver: Driver, reads: Reads, catchup: CatchUp, auto_declare: bool) -> None:
         self._driver = driver
         self._reads = reads
+        self._catchup = catchup
         self.is_automatic = auto_declare
         self.declared: dict[str, Spec] = {}
         self._names = SortedNames(self.declared)
         self.carried: set[str] = set()
         self.longest_grant_ms = 0
-        self.on_change: Callable[[str], None] = lambda name: None
-        self.may_have_missed: Callable[[], bool] = lambda: False
         self._known: dict[str, tuple[Ballot, int]] = {}
         """Ballot and generation of the latest declaration of each lease, even if it was withdrawn."""
         self._undeclared_until_ms: dict[str, int] = {}
         self._writing: dict[str, _PendingWrite] = {}
         for key, register in driver.acceptor.registers.items():
             if key.startswith(SPEC) and register.value is not None:
-                self._store_declaration(key, register.accepted, register.value)
+                self._cache(key[len(SPEC) :], register.accepted, register.value)
 
     def look_up(self, name: str, on_spec: OnSpec, *, is_sure: bool = False) -> None:
         """Look up a lease's declaration and pass it to ``on_spec``.
@@ -140,11 +139,12 @@ class Declarations:
         """Return whether the local copy of a declaration may be outdated, while a majority can be asked."""
         register = self._driver.acceptor.registers.get(SPEC + name)
         is_being_written = register is not None and register.pending is not None
-        return (is_being_written or self.may_have_missed()) and self._driver.is_quorum_connected()
+        return (is_being_written or self._catchup.may_have_missed()) and self._driver.is_quorum_connected()
 
-    def is_declared(self, key: str) -> bool:
-        """Return whether this node has a declaration of the lease with this register key."""
-        return key[len(LEASE) :] in self.declared
+    def preference_of(self, name: str) -> str:
+        """Return a lease's preference policy, or an empty string if it has none."""
+        spec = self.declared.get(name)
+        return "" if spec is None or spec.preference == "None" else spec.preference
 
     def is_presumed_automatic(self, name: str) -> bool:
         """Return whether ``look_up`` has to read from a majority, and admits everybody if it finds no declaration."""
@@ -294,7 +294,7 @@ class Declarations:
                 del self._known[name]
                 if self.declared.pop(name, None) is not None:
                     self._names.removed(name)
-                    self.on_change(name)
+                    self._driver.upcalls.on_declared(name)
             elif register.accepted < ballot:
                 del self._known[name]
                 self._store_declaration(SPEC + name, register.accepted, register.value)
@@ -304,7 +304,7 @@ class Declarations:
         if record.key.startswith(SPEC) and record.value is not None:
             self._store_declaration(record.key, record.accepted, record.value)
 
-    def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
+    def on_missed_value(self, key: str, ballot: Ballot, value: Value) -> None:
         """Cache a lease declaration obtained by read repair.
 
         Read repair fetches values that the local acceptor rejected because it had promised a higher ballot.
@@ -317,13 +317,19 @@ class Declarations:
         if ballot < self._known.get(name, (ZERO, 0))[0]:
             # A newer declaration arrived while this read was in progress.
             return
+        before = self.declared.get(name)
+        self._cache(name, ballot, value)
+        if self.declared.get(name) != before:
+            self._driver.upcalls.on_declared(name)
+
+    def _cache(self, name: str, ballot: Ballot, value: Value) -> None:
         self._known[name] = (ballot, value.term)
         self._undeclared_until_ms.pop(name, None)
-        before = self.declared.get(name)
+        is_new = name not in self.declared
         if value.body:
             spec = self.declared[name] = _decode_spec(name, value)
             self.longest_grant_ms = max(self.longest_grant_ms, (spec.duration_ms or 0) + spec.lock_delay_ms)
-            if before is None:
+            if is_new:
                 self._names.added(name)
         elif self.declared.pop(name, None) is not None:
             self._names.removed(name)
@@ -331,8 +337,6 @@ class Declarations:
             self.carried.add(name)
         else:
             self.carried.discard(name)
-        if self.declared.get(name) != before:
-            self.on_change(name)
 
 
 def _encode_spec(spec: Spec) -> bytes:

@@ -8,7 +8,6 @@ Rule 2: without a majority, this node cannot distinguish an expiry from its own 
 """
 
 import heapq
-from collections.abc import Callable
 from typing import Final
 
 from leaderlease.node.engine.core.background import in_steps
@@ -16,6 +15,7 @@ from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.node.engine.grants.views import Views
 from leaderlease.paxos.acceptor import NEVER, Record
 
 EXPIRIES_PER_TURN: Final = 128
@@ -29,11 +29,10 @@ ISOLATED_RECHECK_MS: Final = 500
 class ExpiryTimers:
     """Tracks the timers of all leases with a single event loop timer."""
 
-    def __init__(self, driver: Driver, leases: Leases) -> None:
+    def __init__(self, driver: Driver, leases: Leases, views: Views) -> None:
         self._driver = driver
         self._leases = leases
-        self.on_expired: Callable[[str], None] = lambda key: None
-        """Called with each lease whose timer has expired, before its candidates are woken."""
+        self._views = views
         self._heap: list[int] = []
         self._keys_at: dict[int, list[str]] = {}
         self._entries = 0
@@ -126,5 +125,5 @@ class ExpiryTimers:
             self._push(key, now_ms + ISOLATED_RECHECK_MS)
         else:
             self._driver.acceptor.expire(key, now_ms)
-            self.on_expired(key)
+            self._views.on_expired(key)
             self._leases.expired(key)

@@ -18,6 +18,7 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.grants.declarations import Declarations, OnEnd
 from leaderlease.node.engine.grants.next_ballots import NextBallots
 from leaderlease.node.engine.grants.prepared import PreparedLeases
 from leaderlease.node.engine.lease import effects, events, state
@@ -26,8 +27,9 @@ from leaderlease.node.engine.lease.events import Event, Rejections
 from leaderlease.node.engine.lease.machine import handle
 from leaderlease.node.engine.lease.state import HandoverOrder, Lease, Silence, StepContext, places
 from leaderlease.node.engine.lease.vacancy import RANK_MS
-from leaderlease.paxos.ballot import ZERO, Ballot
-from leaderlease.paxos.lease import Value, digest
+from leaderlease.node.engine.members.read_repair import ReadRepair
+from leaderlease.paxos.ballot import ZERO
+from leaderlease.paxos.lease import digest
 from leaderlease.paxos.messages import Chosen, Release
 from leaderlease.paxos.proposer import Attempt, Outcome, Phase
 from leaderlease.paxos.register import NEVER, Record, Register
@@ -48,15 +50,6 @@ ROUND_TRIP_MAX_MS: Final = 100
 With a slower connection, the other nodes would have to wait too long for this node.
 """
 
-OnEnd = Callable[[int, str, str], None]
-"""Completion callback, called with (term, "", "") on success or (0, error code, message) on failure."""
-OnCount = Callable[[bool, Rejections, str], None]
-"""Callback for the result of a single renewal that confirms a grant.
-
-The arguments are whether a majority renewed the lease, the extent of any rejections, and a message that states how many
-members responded.
-"""
-Confirm = Callable[[str, Ballot, Value, OnCount], None]
 Describe = Callable[[list[state.Candidate]], tuple[state.Candidate, ...]]
 """Returns up-to-date versions of the given candidates."""
 
@@ -66,21 +59,15 @@ class Leases:
 
     Attributes:
         states: The state of each active lease, by register key. Idle leases have no entry.
-        confirm: Sends a single renewal for a value and reports the result.
-        preference_of: Returns a lease's preference policy, or an empty string if it has none.
-        on_granted: Called with the register key whenever this node grants a lease.
-        on_lock_outdated: Called with an announcement that supersedes the permanent lock that this member stores.
     """
 
-    def __init__(self, driver: Driver, reads: Reads) -> None:
+    def __init__(self, driver: Driver, reads: Reads, declarations: Declarations, repair: ReadRepair) -> None:
         self._driver = driver
         self._reads = reads
+        self._declarations = declarations
+        self._repair = repair
         self.states: dict[str, Lease] = {}
         self.sessions: dict[int, Session] = {}
-        self.confirm: Confirm = lambda key, ballot, value, on_count: on_count(False, Rejections.NONE, "")
-        self.preference_of: Callable[[str], str] = lambda name: ""
-        self.on_granted: Callable[[str], None] = lambda key: None
-        self.on_lock_outdated: Callable[[Chosen], None] = lambda message: None
         self.prepared = PreparedLeases(lambda key: self.take(key, events.PrepareAllowed()))
         self.next_ballots = NextBallots()
         self._rank_of: dict[str, int] = {}
@@ -118,7 +105,7 @@ class Leases:
         self._driver.background.run(in_steps(keys, lambda key: self.take(key, events.EpochOpened(self._driver.epoch))))
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Discard the next ballots when a member connects. If it has restarted, its ceiling rejects them (R5)."""
+        """Discard all next ballots when a member connects: it may have restarted, and would then reject them (R5)."""
         if is_up and member in self._driver.quorum.members:
             self.next_ballots.clear()
 
@@ -173,6 +160,7 @@ class Leases:
     def _context(self, lease: Lease, event: Event) -> StepContext:
         driver = self._driver
         key = lease.key
+        name = key[len(LEASE) :]
         now_ms = driver.ports.now_ms()
         register = driver.acceptor.registers.get(key)
         accepted = ZERO
@@ -189,7 +177,7 @@ class Leases:
             remaining_ms = register.remaining_ms(now_ms)
             is_awaited = lease.queue.size and lease.queue.has_other_than(value.nonce)
             if is_awaited or lease.is_awaited_elsewhere or (remaining_ms and type(event) is events.AcquireRequested):
-                view = driver.chosen.views.get(key[len(LEASE) :])
+                view = driver.chosen.view_of(key)
                 promised = register.promised
                 chosen = view.ballot if view else ZERO
                 order = self._order(register)
@@ -205,13 +193,13 @@ class Leases:
             jitter=driver.ports.random(),
             yield_ms=(self._rank_of.get(driver.member, 0) + term) % nodes * RANK_MS,
             nodes=nodes,
-            preference=self.preference_of(key[len(LEASE) :]),
+            preference=self._declarations.preference_of(name),
             silence=self._silence(lease, now_ms) if lease.queue.size else None,
             promised=promised,
             chosen=chosen,
             order=order,
             epoch=driver.epoch,
-            is_known_vacant=driver.chosen.is_known_vacant(key[len(LEASE) :], register),
+            is_known_vacant=driver.chosen.is_known_vacant(name, register),
             next_ballot=self.next_ballots.usable(key, register.promised if register is not None else ZERO),
         )
 
@@ -304,7 +292,7 @@ class Leases:
         elif record.accepted.member != driver.member and _names_candidate(record, lease):
             driver.ports.call_later(ANNOUNCEMENT_WAIT_MS, lambda: self.take(record.key, events.WakeTimerFired(0)))
         if lease.attempt is None:
-            view = driver.chosen.views.get(record.key[len(LEASE) :])
+            view = driver.chosen.view_of(record.key)
             if view is not None and view.ballot == record.accepted:
                 self.take(record.key, events.WakeTimerFired(0))
 
@@ -449,7 +437,7 @@ class Leases:
             event = events.ConfirmationFinished(is_renewed=is_renewed, rejections=rejections, seq=seq, missing=missing)
             self.take(key, event)
 
-        self.confirm(key, effect.ballot, effect.value, on_count)
+        self._driver.upcalls.confirm(key, effect.ballot, effect.value, on_count)
 
     def _start_read(self, key: str, effect: effects.StartRead) -> None:
         def on_read(reading: Reading) -> None:
@@ -495,7 +483,7 @@ class Leases:
             lock_delay_ms=value.lock_delay_ms,
         )
         session.push(granted)
-        self.on_granted(key)
+        self._driver.upcalls.on_granted(key)
 
     def _update_tenure(self, key: str, effect: effects.UpdateTenure) -> None:
         session = self.sessions.get(effect.tenure.session)
@@ -608,7 +596,7 @@ class Leases:
             ballot = register.accepted
             value = register.value
         elif register is not None and register.expires_ms == NEVER and register.accepted < ballot:
-            self.on_lock_outdated(message)
+            self._repair.on_missed(message)
         name = message.key[len(LEASE) :]
         view = driver.chosen.views.get(name)
         before = view.holder.nonce if view is not None and view.holder is not None else ""

@@ -24,8 +24,8 @@ from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
-from leaderlease.node.engine.grants.declarations import Declarations
-from leaderlease.node.engine.grants.leases import Leases, OnEnd
+from leaderlease.node.engine.grants.declarations import Declarations, OnEnd
+from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.events import CandidatesChanged, ReleaseQueued
 from leaderlease.node.engine.lease.state import Candidate, PendingRelease, ReleaseKind
 from leaderlease.paxos.lease import Value

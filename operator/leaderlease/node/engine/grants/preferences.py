@@ -9,7 +9,6 @@ Rule 3: a holder that has led for long enough is asked to step down for a better
         probe (S13). The holder decides when to step down (H23). Equal candidates never replace each other.
 """
 
-from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
@@ -18,12 +17,13 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads
 from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.preference import better_than
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.messages import CandidateInfo
-from leaderlease.wire.session import Spec, StepDownRequested
+from leaderlease.wire.session import StepDownRequested
 
 FAILBACK_CHECK_MS: Final = 1_000
 FAILBACK_LEASES_MAX: Final = 200
@@ -33,21 +33,12 @@ ASK_AGAIN_MS: Final = 30_000
 
 
 class Preferences:
-    """Asks holders connected to this node to step down when a preferred candidate is available.
-
-    Attributes:
-        spec_of: Returns the locally known declaration for a lease.
-    """
+    """Asks holders connected to this node to step down when a preferred candidate is available."""
 
     def __init__(
-        self,
-        driver: Driver,
-        reads: Reads,
-        leases: Leases,
-        presence: Presence,
-        spec_of: Callable[[str], Spec | None],
+        self, driver: Driver, reads: Reads, leases: Leases, presence: Presence, declarations: Declarations
     ) -> None:
-        self.spec_of = spec_of
+        self._declarations = declarations
         self._driver = driver
         self._reads = reads
         self._leases = leases
@@ -58,14 +49,9 @@ class Preferences:
         """The earliest time at which each holder may be asked to step down again, by nonce."""
         self._timer: Timer | None = None
 
-    def of(self, name: str) -> str:
-        """Return a lease's preference policy, or an empty string if it has none."""
-        spec = self.spec_of(name)
-        return "" if spec is None or spec.preference == "None" else spec.preference
-
     def look_for_better(self, key: str) -> None:
         """Start checking periodically whether any candidate outranks the lease's locally connected holder (rule 3)."""
-        if self.of(key[len(LEASE) :]):
+        if self._declarations.preference_of(key[len(LEASE) :]):
             self._led.setdefault(key)
             self._arm()
 
@@ -80,7 +66,7 @@ class Preferences:
         for key in list(islice(self._led, FAILBACK_LEASES_MAX)):
             del self._led[key]
             lease = self._leases.states.get(key)
-            if lease is not None and lease.tenure is not None and self.of(key[len(LEASE) :]):
+            if lease is not None and lease.tenure is not None and self._declarations.preference_of(key[len(LEASE) :]):
                 self._led[key] = None
                 self._look_at(key, lease.tenure)
         if self._led:
@@ -89,7 +75,7 @@ class Preferences:
     def _look_at(self, key: str, tenure: Tenure) -> None:
         name = key[len(LEASE) :]
         now_ms = self._driver.ports.now_ms()
-        spec = self.spec_of(name)
+        spec = self._declarations.declared.get(name)
         # A candidate can still be queued at a node that has missed the pause.
         if spec is None or spec.mode != "Active":
             return
@@ -102,7 +88,7 @@ class Preferences:
             is_served = lease is not None and lease.tenure is not None and lease.tenure.nonce == tenure.nonce
             if not is_served or value is None or value.nonce != tenure.nonce or reading.is_vacant:
                 return None
-            return better_than(self.of(name), tenure.info, reading.waiting)
+            return better_than(self._declarations.preference_of(name), tenure.info, reading.waiting)
 
         def on_read(reading: Reading) -> None:
             if (best := better(reading)) is not None:

@@ -13,7 +13,8 @@ from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
-from leaderlease.node.engine.grants.leases import Leases, OnEnd, is_known_here
+from leaderlease.node.engine.grants.declarations import OnEnd
+from leaderlease.node.engine.grants.leases import Leases, is_known_here
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.effects import StopTimers
 from leaderlease.node.engine.lease.events import ReleaseQueued, ReleaseRequested

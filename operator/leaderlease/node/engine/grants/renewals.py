@@ -32,7 +32,8 @@ from leaderlease.net.reasons import DISK_STALLED, NO_MAJORITY
 from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, LEASE, Session, answer_ms
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
-from leaderlease.node.engine.grants.leases import Leases, OnCount
+from leaderlease.node.engine.core.upcalls import OnCount
+from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.events import Rejections, RenewalRejected
 from leaderlease.node.engine.lease.state import Tenure, renew_item
 from leaderlease.paxos.ballot import Ballot

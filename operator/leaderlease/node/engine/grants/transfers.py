@@ -22,10 +22,11 @@ from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
-from leaderlease.node.engine.grants.leases import Leases, OnEnd
+from leaderlease.node.engine.grants.declarations import Declarations, OnEnd
+from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.paxos.messages import CandidateInfo, StepDown
-from leaderlease.wire.session import Spec, StepDownRequested
+from leaderlease.wire.session import StepDownRequested
 
 LOOK_AGAIN_MS: Final = 250
 """Delay between attempts to find the node that serves a holder."""
@@ -49,13 +50,13 @@ class Transfers:
     """Routes step-down requests to lease holders."""
 
     def __init__(
-        self, driver: Driver, reads: Reads, leases: Leases, presence: Presence, spec_of: Callable[[str], Spec | None]
+        self, driver: Driver, reads: Reads, leases: Leases, presence: Presence, declarations: Declarations
     ) -> None:
         self._driver = driver
         self._reads = reads
         self._leases = leases
         self._presence = presence
-        self._spec_of = spec_of
+        self._declarations = declarations
 
     def ask(
         self,
@@ -72,7 +73,7 @@ class Transfers:
         If ``term`` is 0, the current holder is asked. Otherwise the request applies only to the holder of that term.
         Once ``is_wanted`` returns False, the request is dropped: its caller may have repeated it at another node.
         """
-        spec = self._spec_of(name)
+        spec = self._declarations.declared.get(name)
         if spec is not None and spec.mode != "Active":
             on_end(0, "refused", f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
             return

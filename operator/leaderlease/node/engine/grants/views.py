@@ -123,13 +123,13 @@ class Views:
 
     def on_seen_elsewhere(self, key: str, ballot: Ballot) -> None:
         """Doubt a lease if another member has accepted a ballot that this node does not know to be chosen."""
-        view = self._driver.chosen.views.get(key[len(LEASE) :])
+        view = self._driver.chosen.view_of(key)
         if key.startswith(LEASE) and (view is None or view.ballot < ballot):
             self._doubt(key)
 
     def on_restarted(self, key: str) -> None:
         """Doubt a lease that appears vacant although its local timer has started again."""
-        view = self._driver.chosen.views.get(key[len(LEASE) :])
+        view = self._driver.chosen.view_of(key)
         if key.startswith(LEASE) and view is not None and view.ended == "expired":
             self._doubt(key)
 

@@ -15,15 +15,16 @@ Rule 6: a member's pings use the same connection as its Accepts and announcement
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.members.comparisons import Comparisons
 from leaderlease.node.engine.members.differences import Differences
+from leaderlease.node.engine.members.read_repair import ReadRepair
 from leaderlease.paxos.acceptor import SYNC_PAGE_MAX
-from leaderlease.paxos.ballot import ZERO, Ballot
+from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import digest
 from leaderlease.paxos.messages import Accept, DigestReply, DigestRequest, Release, SyncEntry, SyncPage, SyncRequest
 from leaderlease.paxos.register import LEASE
@@ -43,16 +44,11 @@ PINGS_MISSED_MAX: Final = 2
 
 
 class CatchUp:
-    """Copies accepted values from each peer when the peer connects, and again if their registers differ.
+    """Copies accepted values from each peer when the peer connects, and again if their registers differ."""
 
-    Attributes:
-        on_seen: Called with the key and the ballot of each value that a peer has accepted.
-        on_progress: Called after each page.
-    """
-
-    def __init__(self, driver: Driver, comparisons: Comparisons) -> None:
+    def __init__(self, driver: Driver, comparisons: Comparisons, repair: ReadRepair) -> None:
         self._driver = driver
-        self.differences = Differences(driver, comparisons, self._take, self._on_compared)
+        self.differences = Differences(driver, comparisons, repair, self._take, self._on_compared)
         self._request = 0
         self._waiting: dict[int, tuple[str, str]] = {}
         self._behind: set[str] = set(driver.quorum.members - {driver.member})
@@ -70,8 +66,6 @@ class CatchUp:
         self._asked_ms: dict[str, int] = {}
         self._unheard: Counter[tuple[str, str]] = Counter()
         """By member and peer, how many pings that peer has answered since the member's latest ping (rule 6)."""
-        self.on_seen: Callable[[str, Ballot], None] = lambda key, ballot: None
-        self.on_progress: Callable[[], None] = lambda: None
         self.copied = 0
         driver.ports.call_later(DIGEST_PERIOD_MS, self._compare)
 
@@ -189,11 +183,10 @@ class CatchUp:
                 self.copied += 1
                 if not entry.key.startswith(LEASE):
                     # The acceptor may reject the value, or its disk may be stalled.
-                    for call in driver.hooks.on_learned:
-                        call(entry.key, entry.ballot, entry.value)
+                    driver.upcalls.on_missed_value(entry.key, entry.ballot, entry.value)
                 driver.on_message("", Accept(epoch=driver.epoch, key=entry.key, ballot=entry.ballot, value=entry.value))
             if entry.ballot.epoch == driver.epoch:
-                self.on_seen(entry.key, entry.ballot)
+                driver.upcalls.on_seen_elsewhere(entry.key, entry.ballot)
             is_known = register is not None and register.is_released and entry.ballot == accepted
             if entry.released and entry.ballot >= accepted and not is_known:
                 # This member missed the release too, or has just restarted the timer (S7).
@@ -215,7 +208,7 @@ class CatchUp:
         is_wanted = not is_last or self._complete[origin] < self._wanted
         if is_wanted and (message.after or not self._is_asked(origin, message.request)):
             self._ask(origin, message.after)
-        self.on_progress()
+        self._driver.upcalls.on_page_fetched()
 
     def _compare(self) -> None:
         driver = self._driver

@@ -14,7 +14,7 @@ Rule 7: members keep the leases in which they differ in memory while they copy. 
 """
 
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from itertools import combinations
 from typing import Final, Literal
 
@@ -207,16 +207,13 @@ class MemberChanges:
 
     Attributes:
         learners: Nodes that are waiting to become members, by UUID.
-        on_dismissed: Called once, when this node has been removed and no member needs to copy its registers.
-        address_of: Returns the address to display for a node.
     """
 
-    def __init__(self, driver: Driver, membership: Membership) -> None:
+    def __init__(self, driver: Driver, membership: Membership, replace_after_ms: int) -> None:
         self._driver = driver
         self._membership = membership
         self.learners: dict[str, Learner] = {}
-        self.on_dismissed: list[Callable[[], None]] = []
-        self.address_of: Callable[[Member], str] = lambda member: member.address
+        self._is_dismissed = False
         self._old: set[str] = set()
         """Members whose last response indicated that they do not support membership changes."""
         self._opened: dict[str, int] = {}
@@ -226,7 +223,7 @@ class MemberChanges:
         self._ended: tuple[Wanted, LeaderLeaseError | None, int] | None = None
         self._unfinished: tuple[str, ...] = ()
         """The names of the members that did not finish the last compaction at this node's request."""
-        self.replace_after_ms = 0
+        self.replace_after_ms = replace_after_ms
         """How long a member must be unreachable before a learner of the same name replaces it. 0 means never."""
         driver.ports.call_later(WATCH_MS, self._watch)
 
@@ -280,8 +277,9 @@ class MemberChanges:
             for member in known.members:
                 self._ask(member.uuid, is_report_only=True)
             return
-        while self.on_dismissed:
-            self.on_dismissed.pop()()
+        if not self._is_dismissed:
+            self._is_dismissed = True
+            self._membership.listener.on_dismissed()
 
     def _replace_lost(self, now_ms: int) -> None:
         """Replace a member that has been unreachable for too long with a joining node that has the same name.
@@ -638,7 +636,7 @@ class MemberChanges:
             MemberInfo(
                 name=one.name,
                 uuid=one.uuid,
-                address=self.address_of(one),
+                address=self._driver.ports.address_of(one),
                 role="Member",
                 is_reachable=one.uuid in alive,
             )

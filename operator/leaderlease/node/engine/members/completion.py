@@ -84,5 +84,5 @@ def take_over(driver: Driver, entries: Sequence[Copied]) -> None:
         elif entry.is_vacant:
             record = own.adopt(entry)
             driver.storage.append(record, lambda: None)
-            driver.hooks.on_adopted(record)
+            driver.upcalls.on_adopted(record)
     driver.vacant.discard(missing)

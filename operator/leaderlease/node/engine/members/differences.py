@@ -17,6 +17,7 @@ from typing import Final
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.members.comparisons import Compared, Comparisons
+from leaderlease.node.engine.members.read_repair import ReadRepair
 from leaderlease.paxos.buckets import encode_buckets
 from leaderlease.paxos.messages import Copied, DigestReply, DigestRequest, SyncEntry
 from leaderlease.paxos.register import LEASE
@@ -45,15 +46,13 @@ class Differences:
     Args:
         take: Stores a member's values, unless this member has them.
         on_compared: Gets the member, and whether all its sums are equal to the local ones.
-
-    Attributes:
-        is_busy: Returns whether many of those values are still being stored.
     """
 
     def __init__(
         self,
         driver: Driver,
         comparisons: Comparisons,
+        repair: ReadRepair,
         take: Callable[[Sequence[SyncEntry]], None],
         on_compared: Callable[[str, bool], None],
     ) -> None:
@@ -61,7 +60,7 @@ class Differences:
         self._comparisons = comparisons
         self._take = take
         self._on_compared = on_compared
-        self.is_busy: Callable[[], bool] = lambda: False
+        self._repair = repair
         self._peers: dict[str, _Peer] = {}
         self._reading: _Peer | None = None
         self._is_restarted = driver.acceptor.epoch > 0 and driver.configuration.is_compaction
@@ -157,7 +156,7 @@ class Differences:
 
         if self._reading is not peer or driver.is_stopped:
             return
-        if self.is_busy():
+        if self._repair.is_busy():
             driver.ports.call_later(BUSY_MS, partial(self._step, member, peer, buckets, first))
         else:
             self._comparisons.step(member, buckets, first, self._matters, on_step)

@@ -15,10 +15,12 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.ports import EpochListener
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.members.compaction import Compaction
 from leaderlease.node.engine.members.comparisons import Comparisons
 from leaderlease.node.engine.members.copying import Copying
+from leaderlease.node.engine.members.differences import Differences
 from leaderlease.node.engine.members.source import CopySource
 from leaderlease.paxos.membership import MEMBER_KEY, Configuration, read_configuration
 from leaderlease.paxos.messages import (
@@ -48,20 +50,18 @@ class Membership:
     Attributes:
         known: The latest chosen configuration.
         opening: The configuration whose registers are being written to disk, or None.
-        on_known: Called with each new configuration, so that the node can connect to its members.
-        on_opened: Called with a configuration when this node starts voting in it.
-        is_comparing: Returns whether this node is still looking for leases that a compaction has left over (V5).
     """
 
-    def __init__(self, driver: Driver, reads: Reads, comparisons: Comparisons) -> None:
+    def __init__(
+        self, driver: Driver, reads: Reads, comparisons: Comparisons, differences: Differences, listener: EpochListener
+    ) -> None:
         self._driver = driver
         self._reads = reads
         self._source = CopySource(driver)
         self.compaction = Compaction(driver, self._source.is_awaited)
         self.known = driver.acceptor.next or driver.configuration
-        self.on_known: list[Callable[[Configuration], None]] = []
-        self.on_opened: list[Callable[[Configuration], None]] = []
-        self.is_comparing: Callable[[], bool] = lambda: False
+        self.listener = listener
+        self._differences = differences
         self._first_epoch = driver.acceptor.epoch
         self.copying = Copying(driver, comparisons, self, free=self.compaction.free, on_copied=self._try_to_open)
         self._postponed: list[tuple[str, Any]] = []
@@ -98,8 +98,7 @@ class Membership:
         if configuration.cluster != self.known.cluster or configuration.epoch <= self.known.epoch:
             return
         self.known = configuration
-        for call in self.on_known:
-            call(configuration)
+        self.listener.on_known(configuration)
         if driver.acceptor.spared is not None:
             # V3: a copy has not noticed what the compaction dropped, so the sums might never confirm it.
             self.copying.unfollow_all()
@@ -116,7 +115,7 @@ class Membership:
         if self.is_behind and message.configuration.epoch == self.known.epoch:
             self.copying.on_moved(origin)
 
-    def on_sealed(self) -> None:
+    def on_epoch_closed(self) -> None:
         """Notify the peers that this member has stopped voting in the old epoch, so its registers can be copied."""
         self._tell_all()
         self._try_to_open()
@@ -217,7 +216,7 @@ class Membership:
             to_check=to_check,
             reaches=reaches,
             is_restarted=epoch == self._first_epoch,
-            is_comparing=self.is_comparing(),
+            is_comparing=self._differences.is_comparing(),
         )
         driver.reply(origin, following)
 
@@ -297,8 +296,7 @@ class Membership:
             return
         driver.open(target, planned)
         self.compaction.begin()
-        for call in self.on_opened:
-            call(target)
+        self.listener.on_opened(target)
         self.copying.end()
         # A later configuration may have been chosen meanwhile.
         driver.seal(self.known)

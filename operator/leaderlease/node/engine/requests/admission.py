@@ -1,6 +1,5 @@
 """Checks acquire requests against the lease declaration, and queues the eligible clients as candidates."""
 
-from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -51,7 +50,6 @@ class Admission:
         readiness: Readiness,
         preferences: Preferences,
         views: Views,
-        level_of: Callable[[str], int | None],
     ) -> None:
         self._driver = driver
         self._reads = reads
@@ -61,7 +59,6 @@ class Admission:
         self._readiness = readiness
         self._preferences = preferences
         self._views = views
-        self._level_of = level_of
         self.refusals = Refusals(driver.ports.now_ms)
 
     def on_acquire(self, session: Session, message: AcquireRequest) -> None:
@@ -114,7 +111,7 @@ class Admission:
     def _do_all_check_declarations(self) -> bool:
         """Return whether every member that is reachable checks ``Prepare.if_undeclared``."""
         peers = self._driver.connected - {self._driver.member}
-        return all((self._level_of(peer) or 0) >= UNDECLARED_LEVEL for peer in peers)
+        return all((self._driver.ports.level_of(peer) or 0) >= UNDECLARED_LEVEL for peer in peers)
 
     def _admit(self, session: Session, message: AcquireRequest, spec: Spec | None, text: str) -> None:
         why_not = _refusal_reason(session.principal, message.name, message.holder, spec)

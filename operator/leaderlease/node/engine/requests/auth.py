@@ -231,7 +231,7 @@ class Authenticator:
         if record.key == KEYS_KEY and record.value is not None:
             self._store_keys(record.accepted, record.value)
 
-    def on_learned(self, key: str, ballot: Ballot, value: Value) -> None:
+    def on_missed_value(self, key: str, ballot: Ballot, value: Value) -> None:
         """Cache token verification keys obtained by read repair.
 
         Read repair fetches values that the local acceptor rejected because it had promised a higher ballot.

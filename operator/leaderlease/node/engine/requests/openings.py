@@ -25,16 +25,11 @@ A node that has just started serves clients as soon as it has reached a majority
 
 
 class Openings:
-    """Checks and writes declarations that set ``replaces``.
-
-    Attributes:
-        level_of: Returns the protocol level that another member last reported, or None if it has reported none.
-    """
+    """Checks and writes declarations that set ``replaces``."""
 
     def __init__(self, driver: Driver, declarations: Declarations) -> None:
         self._driver = driver
         self._declarations = declarations
-        self.level_of: Callable[[str], int | None] = lambda member: None
 
     def declare(self, name: str, spec: Spec, on_end: OnEnd, after: int | None) -> None:
         """Write an open declaration as ``Declarations.declare`` does, unless a rule forbids it."""
@@ -59,7 +54,8 @@ class Openings:
 
     def _await_levels(self, name: str, write: Callable[[], None], on_end: OnEnd, until_ms: int) -> None:
         driver = self._driver
-        levels = {one: self.level_of(one.uuid) for one in driver.configuration.members if one.uuid != driver.member}
+        others = [one for one in driver.configuration.members if one.uuid != driver.member]
+        levels = {one: driver.ports.level_of(one.uuid) for one in others}
         lacking = {one: level for one, level in levels.items() if level is None or level < REPLACES_LEVEL}
         if not lacking:
             write()

@@ -18,7 +18,6 @@ from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.core.vacant import keys_of
 from leaderlease.node.engine.grants.declarations import Declarations, Exact
 from leaderlease.node.engine.grants.leases import Leases
-from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.refusals import Refusals
@@ -76,7 +75,6 @@ class Queries:
         reads: Reads,
         leases: Leases,
         declarations: Declarations,
-        preferences: Preferences,
         refusals: Refusals,
         freshness: Freshness,
         open_sessions: Mapping[Session, Callable[[], bool]],
@@ -85,7 +83,6 @@ class Queries:
         self._reads = reads
         self._leases = leases
         self._declarations = declarations
-        self._preferences = preferences
         self._refusals = refusals
         self._freshness = freshness
         self._open_sessions = open_sessions
@@ -137,7 +134,7 @@ class Queries:
             remaining_ms=remaining_ms,
             acquired_at_ms=value.acquired_at_ms,
             candidates=candidates,
-            preference=self._preferences.of(name) or PREFERENCE.default,
+            preference=self._declarations.preference_of(name) or PREFERENCE.default,
             unready=unready,
             lock_delay_ms=value.lock_delay_ms,
         )

@@ -28,13 +28,13 @@ from leaderlease.node.engine.grants.releases import Releases
 from leaderlease.node.engine.grants.renewals import Renewals
 from leaderlease.node.engine.grants.transfers import Transfers
 from leaderlease.node.engine.lease.events import AcquireCancelled, LeaseAbandoned
+from leaderlease.node.engine.members.changes import MemberChanges
 from leaderlease.node.engine.requests import permissions, viewers
 from leaderlease.node.engine.requests.admission import Admission
 from leaderlease.node.engine.requests.auth import ADMIN, KEYS_KEY, Principal, encode_keys, with_previous_issuers
 from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.openings import Openings
 from leaderlease.node.engine.requests.queries import Queries
-from leaderlease.node.engine.requests.status import node_status
 from leaderlease.parsing.names import parse_name
 from leaderlease.wire.session import (
     AcquireRequest,
@@ -91,7 +91,7 @@ class Sessions:
         releases: Releases,
         transfers: Transfers,
         freshness: Freshness,
-        on_members: Callable[[Session, MembersRequest], None],
+        changes: MemberChanges,
         name: str,
         version: str,
     ) -> None:
@@ -102,14 +102,13 @@ class Sessions:
         self.declarations = declarations
         self.locks = locks
         self.readiness = readiness
-        self.preferences = preferences
+        self.changes = changes
         self.releases = releases
         self.transfers = transfers
         self.name = name
         self.version = version
         self.open_sessions: dict[Session, Callable[[], bool]] = {}
         """The ``is_congested`` callback of each open session."""
-        self.count_learners: Callable[[], int] = lambda: 0
         self._last_session = 0
         self.admission = Admission(
             driver=driver,
@@ -120,7 +119,6 @@ class Sessions:
             readiness=readiness,
             preferences=preferences,
             views=freshness.views,
-            level_of=lambda member: self.openings.level_of(member),  # The node sets it later.
         )
         self.openings = Openings(driver, declarations)
         self.queries = Queries(
@@ -128,7 +126,6 @@ class Sessions:
             reads=reads,
             leases=leases,
             declarations=declarations,
-            preferences=preferences,
             refusals=self.admission.refusals,
             freshness=freshness,
             open_sessions=self.open_sessions,
@@ -155,7 +152,7 @@ class Sessions:
             KeysRequest: Route(self._on_keys, permissions.administrators, viewers.denied("distribute keys")),
             SpecsRequest: Route(self.queries.on_specs, permissions.own_declaration, viewers.allowed),
             StatusRequest: Route(self._on_status, permissions.status_without_report, viewers.status_only),
-            MembersRequest: Route(on_members, permissions.administrators, viewers.list_only),
+            MembersRequest: Route(changes.on_request, permissions.administrators, viewers.list_only),
         }
         """Every kind of request that a node answers (rule 4)."""
 
@@ -189,15 +186,37 @@ class Sessions:
 
     def status(self) -> NodeStatus:
         """Return this node's status, including its view of its peers' health."""
-        return node_status(
-            self.driver,
-            self.declarations,
+        driver = self.driver
+        driver.stats.committed(driver.storage.fsync_seconds())
+        identity = driver.storage.identity
+        quorum = driver.quorum
+        healthy = driver.connected & quorum.members
+        others = [m for m in driver.configuration.members if m.uuid != driver.member]
+        peers = tuple((m.name, m.uuid, m.uuid in healthy, driver.round_trip_ms.get(m.uuid, -1.0)) for m in others)
+        return NodeStatus(
+            request=0,
             name=self.name,
+            member=driver.member,
+            cluster=identity.cluster,
+            incarnation=identity.boot.incarnation,
+            epoch=driver.epoch,
             version=self.version,
+            ballot_highest=max(driver.proposer.counter, driver.acceptor.counter_max),
+            fsync_p99_ms=driver.stats.fsync_p99_ms(),
+            leases_held=driver.acceptor.count_held(driver.ports.now_ms()),
             sessions=len(self.open_sessions),
+            members_total=len(quorum.members),
+            members_healthy=len(healthy),
+            can_lose=quorum.can_lose(healthy),
+            is_quorum_available=quorum.is_met(healthy),
+            peers=peers,
             unready=len(self.readiness.unready),
-            learners=self.count_learners(),
+            learners=len(self.changes.learners),
+            era=driver.configuration.era,
             locks_wait=self.locks.are_waiting,
+            carried=len(self.declarations.carried),
+            longest_grant_ms=self.declarations.longest_grant_ms,
+            is_disk_stalled=driver.is_disk_stalled(),
         )
 
     def close(self, session: Session) -> None:

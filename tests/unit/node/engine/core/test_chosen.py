@@ -18,7 +18,7 @@ class Watched:
     def __init__(self) -> None:
         self.stats = Stats()
         self.now_ms = 0
-        self.values = ChosenValues(self.stats, lambda: 0, lambda: self.now_ms)
+        self.values = ChosenValues(self.stats, lambda: 0, lambda: self.now_ms, lambda name: None)
         self.seen: list[Transition] = []
         self.values.subscribe(Watch(1, NAME, True, self.seen.append), 0)
 

@@ -1,6 +1,6 @@
 """The driver around the Paxos core: how it initializes the core, and the order in which it executes effects."""
 
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 import pytest
@@ -27,6 +27,7 @@ from leaderlease.paxos.messages import (
     Promise,
     Renew,
     Renewed,
+    Vacant,
 )
 from leaderlease.paxos.register import Learned
 from leaderlease.wire.session import Denied, Granted, KeepAlive
@@ -122,11 +123,15 @@ def test_stored_promise_is_not_reported_as_accepted_value() -> None:
     cluster = Cluster()
     ballot, driver = Ballot(5, "1", 1), cluster[2].driver
     accepted: list[Record] = []
-    driver.hooks.on_accepted.append(accepted.append)
+    cluster[2].engine.on_accepted = accepted.append
     driver.on_message("1", Prepare(1, KEY, ballot, ALICE.nonce))
     driver.on_message("1", Accept(1, KEY, ballot, VALUE))
     cluster.run()
     assert [record.value for record in accepted] == [VALUE]
+
+
+def test_every_peer_message_in_use_has_a_handler() -> None:
+    assert Cluster()[1].engine.handlers.keys() == set(get_args(Message)) - {Vacant}
 
 
 def test_client_message_from_peer_raises_protocol_error() -> None:
@@ -176,7 +181,7 @@ def test_message_to_self_is_handled_after_current_handler_returns() -> None:
             driver.on_message("1", Ping(2, 0))
         handled.append(message.request)
 
-    driver.handlers[Pong] = on_pong
+    driver.upcalls.handlers[Pong] = on_pong
     driver.on_message("1", Ping(1, 0))
     assert handled == [1, 2]
 

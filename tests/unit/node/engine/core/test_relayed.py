@@ -40,7 +40,7 @@ def test_candidate_name_is_sanitized_when_it_comes_from_an_older_node_version() 
     cluster = Cluster()
     declare(cluster, wire.Spec(60_000, preference="Priority"))
     alice = holding(cluster)
-    cluster[2].driver.hooks.waiting = lambda peek: (CandidateInfo("bob\nFORGED", 9),)
+    cluster[2].engine.waiting = lambda peek: (CandidateInfo("bob\nFORGED", 9),)
     cluster.run(2_000)
     assert [asked.successor for asked in alice.got(wire.StepDownRequested)] == ["bob\\nFORGED"]
 

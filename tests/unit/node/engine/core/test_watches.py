@@ -18,7 +18,7 @@ class Known:
 
     def __init__(self) -> None:
         self.stats, self.now_ms, self._counter = Stats(), 100, 0
-        self.values = ChosenValues(self.stats, lambda: WALL_MS, lambda: self.now_ms)
+        self.values = ChosenValues(self.stats, lambda: WALL_MS, lambda: self.now_ms, lambda name: None)
 
     def choose(self, term: int, holder: Holder | None, reason: str = "", name: str = NAME) -> None:
         self._counter += 1

@@ -196,7 +196,7 @@ def test_change_callback_fires_only_when_lease_declaration_has_changed() -> None
     cluster = Cluster()
     known = cluster[2].sessions.declarations
     announced: list[Spec | None] = []
-    known.on_change = lambda name: announced.append(known.declared.get(name))
+    cluster[2].engine.on_declared = lambda name: announced.append(known.declared.get(name))
     for spec in (None, OLD, OLD, NEW, None):
         _declare(cluster, spec)
     assert announced == [OLD, NEW, None]
@@ -244,7 +244,7 @@ def test_new_epoch_discards_only_declarations_that_were_never_chosen() -> None:
     _declare(cluster, OLD)
     known = cluster[1].sessions.declarations
     register = cluster[1].register(SPEC + NAME)
-    known.on_learned(SPEC + "shop/unchosen", register.accepted, register.value)
+    known.on_missed_value(SPEC + "shop/unchosen", register.accepted, register.value)
     assert len(known.page("", "")[0]) == 2
     cluster.compact()
     assert known.page("", "") == (((NAME, OLD),), "")

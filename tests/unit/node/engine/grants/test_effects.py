@@ -87,7 +87,7 @@ def test_release_takes_effect_even_if_a_ballot_for_the_holder_is_in_flight(
 def test_node_finishes_handling_one_event_before_it_handles_a_nested_event() -> None:
     cluster = _declared()
     client = cluster[1].client()
-    cluster[1].leases.on_granted = lambda key: client.release(ALICE)
+    cluster[1].engine.on_granted = lambda key: client.release(ALICE)
     client.acquire(ALICE)
     client.acquire(BOB, is_waiting=False)
     cluster.run()
@@ -190,7 +190,7 @@ def test_closing_session_is_not_granted_any_lease(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr("leaderlease.node.engine.core.background.STEP_ITEMS", 1)
     cluster, granted = Cluster(), []
     client = cluster[1].client()
-    cluster[1].leases.on_granted = granted.append
+    cluster[1].engine.on_granted = granted.append
     cluster.holds = of_kind(Promise)
     for number in range(12):
         client.acquire(ALICE, name=f"shop/{number}", held_term=number % 2)

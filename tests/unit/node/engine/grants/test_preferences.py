@@ -223,7 +223,7 @@ def test_new_preference_applies_to_existing_holder_and_queue(cluster: Cluster) -
     ask(cluster[1].client(), "pod-2", 2)
     cluster.run(10)
     declare(cluster, wire.Spec(DURATION_MS, preference="Priority"))
-    assert [info.name for info in cluster[1].driver.hooks.waiting(Peek(1, KEY, 0))] == ["pod-2", "pod-1"]
+    assert [info.name for info in cluster[1].engine.waiting(Peek(1, KEY, 0))] == ["pod-2", "pod-1"]
     renew_for(cluster, holding, 2 * FAILBACK_CHECK_MS, period_ms=100)
     assert [asked.successor for asked in holding.got(wire.StepDownRequested)] == ["pod-2"]
 
@@ -258,7 +258,7 @@ def test_node_reports_only_its_best_candidates(cluster: Cluster, monkeypatch: py
     for name in ("pod-0", "pod-3", "pod-2", "pod-1"):
         ask(cluster[1].client(), name)
         cluster.run(10)
-    assert [info.name for info in cluster[1].driver.hooks.waiting(Peek(1, KEY, 0))] == ["pod-1", "pod-2"]
+    assert [info.name for info in cluster[1].engine.waiting(Peek(1, KEY, 0))] == ["pod-1", "pod-2"]
 
 
 def test_node_checks_each_held_lease_in_turn_for_a_better_candidate(

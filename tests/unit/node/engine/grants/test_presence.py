@@ -79,8 +79,8 @@ def test_best_responsive_candidate_is_named_as_successor(delay_ms: int | None, n
 def test_candidate_stays_eligible_if_its_node_does_not_support_liveness_checks() -> None:
     cluster, alice = preferring()
     driver = cluster[2].driver
-    waiting = driver.hooks.waiting
-    driver.hooks.waiting = lambda peek: waiting(Peek(peek.epoch, peek.key, peek.request))
+    waiting = driver.upcalls.waiting
+    driver.upcalls.waiting = lambda peek: waiting(Peek(peek.epoch, peek.key, peek.request))
     Waiter(cluster[2], BOB, 9, delay_ms=None)
     cluster.run(2_000)
     assert successors(alice) == [BOB.name]

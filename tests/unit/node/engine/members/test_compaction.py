@@ -113,9 +113,9 @@ def test_v5_restarted_member_waits_for_the_others_to_finish(monkeypatch: pytest.
     cluster = _dropping()
     cluster.restart(3)
     cluster.run(4_000)
-    assert cluster[3].membership.is_comparing()
+    assert cluster[3].catchup.differences.is_comparing()
     cluster.run(4_000)
-    assert (_kept(cluster), cluster[3].membership.is_comparing()) == ([0, 0, 0], False)
+    assert (_kept(cluster), cluster[3].catchup.differences.is_comparing()) == ([0, 0, 0], False)
 
 
 def test_v5_restarted_member_drops_an_expired_lease_when_its_new_timer_ends() -> None:
@@ -135,7 +135,7 @@ def test_restarted_member_does_not_wait_for_members_that_cannot_send_sums() -> N
     _rewrite(cluster, DigestRequest, "3", is_partial=None)
     cluster.restart(3)
     cluster.run(2_000)
-    assert not cluster[3].membership.is_comparing()
+    assert not cluster[3].catchup.differences.is_comparing()
 
 
 def test_second_compaction_drops_what_all_members_kept() -> None:

@@ -13,6 +13,7 @@ from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Following, FollowRequest, Pong
 from leaderlease.wire.session import LEVEL, AcquireRequest, GoAway, own_hello
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint, Members, MembersRequest
+from support.bare import bare_server
 from support.core import ALICE
 from support.holder_fixtures import virtual_time
 from support.nodes import CLUSTER, NAME, Cluster, between, nowhere, of_kind
@@ -128,7 +129,7 @@ def connect(server: Server, level: int = LEVEL) -> Connection:
 
 
 def server_of(cluster: Cluster) -> Server:
-    return Server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
+    return bare_server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
 
 
 @pytest.mark.usefixtures("virtual_time")

@@ -77,8 +77,8 @@ def test_members_complete_membership_change_after_proposer_crashes(accepted_by: 
     """A majority accepted the change, but no member has learned that it was chosen (K2)."""
     cluster = Cluster()
     told: list[Configuration] = []
-    cluster[3].membership.on_known.append(told.append)
-    cluster[3].membership.on_opened.append(told.append)
+    cluster[3].on_known = told.append
+    cluster[3].on_opened = told.append
     cluster.run(CHECK_MS)
     cluster.loses = lambda _, to, message: isinstance(message, Accepted if to in "1" + accepted_by else Accept)
     _propose(cluster)

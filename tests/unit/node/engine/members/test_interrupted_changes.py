@@ -39,7 +39,7 @@ def test_removed_node_keeps_running_until_new_epoch_starts() -> None:
     cluster.loses = _final_pages
     assert cluster.change(1, remove="23").step == "opening"
     dismissed: list[int] = []
-    cluster[2].changes.on_dismissed.append(lambda: dismissed.append(cluster[1].driver.epoch))
+    cluster[2].on_dismissed = lambda: dismissed.append(cluster[1].driver.epoch)
     cluster.run(20_000)
     assert not dismissed
     cluster.loses = nowhere
@@ -104,7 +104,7 @@ def test_single_node_cluster_completes_an_epoch_change_after_a_crash() -> None:
     """The node copies the registers from its own disk, so it must resume without a message from another node."""
     cluster = Cluster(1)
     cluster[1].disk.configuration = cluster.configuration
-    cluster[1].driver.hooks.on_sealed = lambda: cluster.crash(1)
+    cluster[1].engine.on_epoch_closed = lambda: cluster.crash(1)
     cluster[1].changes.answer(MembersRequest(1, compact=1))
     cluster.run(1_000)
     cluster.restart(1)

@@ -18,12 +18,13 @@ from leaderlease.node.engine.requests.auth import (
     Principal,
     encode_keys,
 )
-from leaderlease.node.server import SILENCE_CHECK_S, Server
+from leaderlease.node.server import SILENCE_CHECK_S
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.wire import session as wire
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session.members import MembersRequest
 from support import messages as said
+from support.bare import bare_server
 from support.caller import Caller, call
 from support.nodes import NAME, Cluster
 from support.refusals import raises
@@ -94,7 +95,7 @@ class Site:
         self.auth = Authenticator(self.cluster[1].driver, "tokens", lambda: self.wall_s, accounts)
         keys = leaderlease_value(encode_keys(ISSUER, "leaderlease", jwks(k1=KEY)))
         self.auth._store_keys(Ballot(1, "1", 1), keys)
-        self.server = Server(self.cluster[1].sessions, lambda: wire.own_hello("node"), self.auth)
+        self.server = bare_server(self.cluster[1].sessions, lambda: wire.own_hello("node"), self.auth)
 
     def identify(self, text: str) -> Principal | str:
         """Return the principal of a token, or the reason for its refusal."""

@@ -69,8 +69,6 @@ class NoRegisters:
     def __init__(self) -> None:
         self.acceptor = self
         self.registers: dict[str, Any] = {}
-        self.on_accepted: list[Any] = []
-        self.on_learned: list[Any] = []
 
 
 def authenticator(mode: str = "tokens", wall_s: float = NOW_S, **keys: Any) -> Authenticator:

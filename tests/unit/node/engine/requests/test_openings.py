@@ -33,7 +33,7 @@ def read(cluster: Cluster, member: int = 1) -> wire.Spec | None:
 
 
 def report(cluster: Cluster, levels: dict[str, int]) -> None:
-    cluster[1].sessions.openings.level_of = levels.get
+    cluster[1].ports.level_of = levels.get
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ class _Missed:
 class ReadRepair:
     """Repairs the local registers after rejected Accept messages, by reading the chosen values from a majority.
 
-    The values are also reported to ``on_learned``.
+    The values are also reported to ``on_missed_value``.
     """
 
     def __init__(self, driver: Driver, reads: Reads) -> None:
@@ -105,8 +105,7 @@ class ReadRepair:
         key = missed.key
         value = reading.value
         if reading.state is not ReadState.UNAVAILABLE and value is not None:
-            for call in driver.hooks.on_learned:
-                call(key, reading.ballot, value)
+            driver.upcalls.on_missed_value(key, reading.ballot, value)
             if reading.state is ReadState.CHOSEN:
                 learned = Learned(
                     key=key,

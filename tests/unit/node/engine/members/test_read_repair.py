@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from jwt.algorithms import ECAlgorithm
 
 from leaderlease.node.engine.core.reads import READ_MAX_MS
-from leaderlease.node.engine.grants.read_repair import READ_AFTER_MS, READS_MAX, ReadRepair
+from leaderlease.node.engine.members.read_repair import READ_AFTER_MS, READS_MAX, ReadRepair
 from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
@@ -93,8 +93,7 @@ def test_stale_read_does_not_restore_replaced_token_verification_keys() -> None:
     ballot, value = register.accepted, register.value
     authenticator = cluster[3].authenticator
     _bring(cluster, "the new issuer")
-    for call in cluster[3].driver.hooks.on_learned:
-        call(KEYS_KEY, ballot, value)
+    cluster[3].engine.on_missed_value(KEYS_KEY, ballot, value)
     assert authenticator._keys is not None
     assert authenticator._keys.issuer == "the new issuer"
 
@@ -179,7 +178,7 @@ def test_read_repair_retries_until_it_finds_the_newest_value() -> None:
 def test_read_repair_gives_priority_to_permanent_locks_when_reads_are_queued(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.grants.read_repair.READING_MAX", 1)
+    monkeypatch.setattr("leaderlease.node.engine.members.read_repair.READING_MAX", 1)
     cluster = Cluster()
     repair = ReadRepair(cluster[3].driver, cluster[3].sessions.reads)
 
