@@ -9,10 +9,10 @@ from leaderlease.node.engine.lease.candidates import EMPTY_QUEUE, Candidates
 from leaderlease.node.engine.lease.effects import Effect, StartBallot
 from leaderlease.node.engine.lease.events import Event, WakeTimerFired
 from leaderlease.node.engine.lease.state import Acquiring, Candidate, Lease, Pause, StepContext, Tenure
-from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import CandidateInfo, RenewItem
-from leaderlease.paxos.proposer import Acquire
+from leaderlease.paxos.proposer import Acquire, Prepared
 from support.phases import handle_checked
 
 KEY = "l/shop/lock"
@@ -86,6 +86,11 @@ def gives(*effects: Effect, **changed: Any) -> Result:
 def waits(why: Pause, delay_ms: float, *effects: Effect, **changed: Any) -> Result:
     """Return the expected result of a state machine step that pauses the candidate queue."""
     return gives(*effects, pause=why, check_ms=NOW + delay_ms, **changed)
+
+
+def promises_for(ballot: Ballot) -> Prepared:
+    """Return the result of a phase 1 that has found no value."""
+    return Prepared(ballot, frozenset("12"), ZERO, None)
 
 
 def start(who: Candidate, **fields: Any) -> StartBallot:

@@ -94,9 +94,6 @@ class Turn:
         while self.events:
             event, before = self.events.popleft(), self.lease
             self.lease, wanted = handle_checked(before, event, self.context())
-            uses_prepared = any(isinstance(effect, effects.StartBallot) and effect.is_prepared for effect in wanted)
-            if before.prepared is not None and self.lease.prepared is None and not uses_prepared:
-                self.change(prepared=None)
             for effect in wanted:
                 getattr(self, METHOD_OF[type(effect)])(effect)
 
@@ -270,14 +267,9 @@ class Turn:
 
     def do_start_ballot(self, effect: effects.StartBallot) -> None:
         """Start a ballot, or continue the prepared one."""
-        prepared = self.node.prepared if effect.is_prepared else None
-        if effect.is_prepared:
-            self.change(prepared=None)
-        if effect.standby is not None:
-            prepared = freeze(Attempt.go_on(KEY, EPOCH, QUORUM, effect.standby, 0))
-        if prepared is not None and effect.intent is not None:
-            self.running = thaw(prepared)
-            self.change(running=Running(prepared, effect.session, self.running.ballot))
+        if effect.promises is not None and effect.intent is not None:
+            self.running = Attempt.go_on(KEY, EPOCH, QUORUM, effect.promises, 0)
+            self.change(running=Running((), effect.session, self.running.ballot))
             sends = self.running.propose(effect.intent)
         else:
             counter = 1 + max(self.node.counter, self.copy.promised.counter, self.copy.accepted.counter)
@@ -318,7 +310,7 @@ class Turn:
             if is_prepared:
                 self.events.append(events.StandbyPrepared(running.awaited, attempt.keep()))
             return
-        self.change(running=None, counter=counter, prepared=freeze(attempt) if is_prepared else self.node.prepared)
+        self.change(running=None, counter=counter)
         value = attempt.decision.value if attempt.decision is not None else None
         seen, free_in_ms = attempt.seen()[1], _free_in_ms(attempt)
         self.events.append(
@@ -330,7 +322,7 @@ class Turn:
                 free_in_ms=free_in_ms,
                 seq=running.age,
                 took_ms=running.took * STEP_MS,
-                is_prepared=is_prepared,
+                prepared=attempt.keep() if is_prepared else None,
             )
         )
 

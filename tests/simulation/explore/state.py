@@ -64,7 +64,6 @@ class Node(Struct, frozen=True):
 
     Attributes:
         lease: The fields of the real ``Lease``.
-        prepared: A ballot whose phase 1 is complete.
         heard: For each session, one plus the number of time steps since its last message was sent.
         arrived: For each session, the number of time steps since its last message arrived.
         asked: The sessions whose next message the node is waiting for.
@@ -77,7 +76,6 @@ class Node(Struct, frozen=True):
 
     lease: tuple[Any, ...] = astuple(Lease(KEY))
     running: Running | None = None
-    prepared: tuple[Any, ...] | None = None
     polls: tuple[Poll, ...] = ()
     heard: tuple[int, ...] = (0, 0, 0)
     arrived: tuple[int, ...] = (0, 0, 0)

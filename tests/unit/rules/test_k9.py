@@ -69,7 +69,7 @@ def test_k9_term_is_not_reused_after_compaction_even_if_phase_1_runs_in_advance(
     cluster.compact()
     cluster[2].leases.take(KEY, PrepareAllowed())
     cluster.run(10)
-    assert KEY in cluster[2].leases.prepared.prepared
+    assert KEY in cluster[2].leases.prepare_queue.prepared
     assert _terms_for_bob(cluster) == [2]
 
 

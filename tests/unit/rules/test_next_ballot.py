@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
-from leaderlease.node.engine.grants import next_ballots, prepared
 from leaderlease.node.engine.grants.declarations import UNDECLARED_TTL_MS
+from leaderlease.node.engine.lease import advance
 from leaderlease.paxos.acceptor import CEILING_BLOCK, Acceptor, Ceiling, Persist, Respond
 from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
@@ -131,7 +131,7 @@ def test_s15_lease_is_acquired_again_in_one_round_trip_after_its_holder_needed_a
 
 
 def test_s15_node_keeps_the_next_ballots_of_its_latest_grants(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(next_ballots, "NEXT_BALLOTS_MAX", 2)
+    monkeypatch.setattr(advance, "NEXT_BALLOTS_MAX", 2)
     cluster = Cluster()
     client = cluster[1].client()
     for name in ("job/a", "job/b", "job/c"):
@@ -518,7 +518,7 @@ def test_s16_phase_1_waits_for_the_declaration(reason: str, monkeypatch: pytest.
     sessions = cluster[1].sessions
     sessions.declarations.is_automatic = reason != "declarations are required"
     sessions.driver.ports.level_of = lambda member: UNDECLARED_LEVEL - (reason == "earlier version" and member == "3")
-    monkeypatch.setattr(prepared, "REQUESTED_MAX", int(reason != "no room"))
+    monkeypatch.setattr(advance, "REQUESTED_MAX", int(reason != "no room"))
     cluster.holds = of_kind(Peeked)
     cluster[1].client().acquire(ALICE, is_unready=reason == "not ready")
     cluster.run()

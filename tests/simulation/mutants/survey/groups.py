@@ -16,7 +16,7 @@ GROUPS = {
     "sessions": [
         "node/engine/lease/",
         *_each("node/engine/core/", "client_session reads release_writer"),
-        *_each("node/engine/grants/", "expiry leases next_ballots prepared releases renewals transfers"),
+        *_each("node/engine/grants/", "expiry leases releases renewals transfers"),
         *_each("node/engine/requests/sessions.", "_on_keepalive _record_activity _on_cancel _on_release _on_revoke"),
         *_each("node/engine/requests/admission.", "_admit _add_candidate admit_again _is_held_by _refusal_reason"),
         "node/engine/requests/queries._verify",

@@ -19,9 +19,8 @@ from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
 from leaderlease.node.engine.grants.declarations import Declarations, OnEnd
-from leaderlease.node.engine.grants.next_ballots import NextBallots
-from leaderlease.node.engine.grants.prepared import PreparedLeases
 from leaderlease.node.engine.lease import effects, events, state
+from leaderlease.node.engine.lease.advance import NextBallots, PrepareQueue
 from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import Event, Rejections
 from leaderlease.node.engine.lease.machine import handle
@@ -68,7 +67,7 @@ class Leases:
         self._repair = repair
         self.states: dict[str, Lease] = {}
         self.sessions: dict[int, Session] = {}
-        self.prepared = PreparedLeases(lambda key: self.take(key, events.PrepareAllowed()))
+        self.prepare_queue = PrepareQueue(lambda key: self.take(key, events.PrepareAllowed()))
         self.next_ballots = NextBallots()
         self._rank_of: dict[str, int] = {}
         self._timers: dict[str, Timer] = {}
@@ -92,14 +91,14 @@ class Leases:
             effects.AnnounceChosen: self._announce_chosen,
             effects.StopTimers: self.stop_timers,
             effects.AnswerRelease: self._answer_release,
-            effects.SchedulePrepare: lambda key, effect: self.prepared.want(key),
+            effects.SchedulePrepare: lambda key, effect: self.prepare_queue.want(key),
         }
         self.begin()
 
     def begin(self) -> None:
         """Recompute the member order for a new epoch, and discard ballots prepared in the previous epoch (K7)."""
         self._rank_of = {member: rank for rank, member in enumerate(self._driver.quorum.ordered)}
-        self.prepared.clear()
+        self.prepare_queue.clear()
         self.next_ballots.clear()
         keys = [key for key, lease in self.states.items() if lease.prepared or lease.standby]
         self._driver.background.run(in_steps(keys, lambda key: self.take(key, events.EpochOpened(self._driver.epoch))))
@@ -122,8 +121,8 @@ class Leases:
             self.take(key, events.AwaitedElsewhere())
 
     def prepare_undeclared(self, key: str) -> None:
-        """Run phase 1 for a lease while its declaration is being read (S16)."""
-        if self.prepared.has_room_for_request():
+        """Run phase 1 for a lease while its declaration is being read. Phase 2 waits for the admission (S16)."""
+        if self.prepare_queue.has_room_for_request():
             self.take(key, events.PrepareAllowed(if_undeclared=True))
 
     # --- events ----------------------------------------------------------------------------------------------
@@ -148,12 +147,12 @@ class Leases:
             self.states.pop(key, None)
         else:
             self.states[key] = after
-        if before.prepared is not None and after.prepared is None and not _uses_prepared(to_do):
-            self.prepared.take(key)
+        if before.prepared is not None and after.prepared is None:
+            self.prepare_queue.discard(key)
         if after.wake_ms != before.wake_ms or (after.wake_ms and key not in self._timers):
             self._wake_at(key, after.wake_ms)
         if type(event) is events.PrepareAllowed and not to_do:
-            self.prepared.ended(key, None)
+            self.prepare_queue.ended(key, is_prepared=False)
         for effect in to_do:
             self._effects[type(effect)](key, effect)
 
@@ -374,9 +373,9 @@ class Leases:
             since_ms = driver.ports.now_ms()
 
         def on_end(attempt: Attempt) -> None:
-            is_prepared = effect.intent is None and attempt.phase is Phase.PREPARED
+            prepared = attempt.keep() if effect.intent is None and attempt.phase is Phase.PREPARED else None
             if effect.intent is None:
-                self.prepared.ended(key, attempt.keep() if is_prepared else None)
+                self.prepare_queue.ended(key, is_prepared=prepared is not None)
             elif (following := attempt.keep_next()) is not None:
                 self.next_ballots.keep(key, following)
             value = attempt.decision.value if attempt.decision is not None else None
@@ -390,20 +389,20 @@ class Leases:
                 seq=seq,
                 took_ms=driver.ports.now_ms() - since_ms,
                 missing=attempt.quorum.missing(answered) if attempt.outcome is None else "",
-                is_prepared=is_prepared,
+                prepared=prepared,
             )
             self.take(key, ended)
 
         # R3: a ballot proposes once.
+        self.prepare_queue.discard(key)
         next_ballot = self.next_ballots.discard(key)
-        if next_ballot is not None and next_ballot is effect.standby:
+        if next_ballot is not None and next_ballot is effect.promises:
             driver.stats.ballots_started += 1
-        prepared = self.prepared.take(key) if effect.is_prepared else None
-        prepared = (effect.standby or prepared) if is_wanted() else None
+        promises = effect.promises if is_wanted() else None
         # K7: promises of an earlier epoch are void.
-        if prepared is not None and effect.intent is not None and prepared.ballot.epoch == driver.epoch:
+        if promises is not None and effect.intent is not None and promises.ballot.epoch == driver.epoch:
             attempt = Attempt.go_on(
-                key, epoch=driver.epoch, quorum=driver.quorum, prepared=prepared, floor=driver.configuration.floor
+                key, epoch=driver.epoch, quorum=driver.quorum, prepared=promises, floor=driver.configuration.floor
             )
             driver.resume(attempt, effect.intent, on_end=on_end, on_accept=on_accept)
         else:
@@ -621,10 +620,6 @@ def is_known_here(lease: Lease | None, nonce: str) -> bool:
 
 def _names_candidate(record: Record, lease: Lease) -> bool:
     return record.value is not None and any(lease.queue.with_nonce(record.value.nonce))
-
-
-def _uses_prepared(to_do: list[effects.Effect]) -> bool:
-    return any(isinstance(effect, effects.StartBallot) and effect.is_prepared for effect in to_do)
 
 
 def _free_in_ms(attempt: Attempt) -> int | None:

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.backoff import doubled
-from leaderlease.node.engine.lease import events, holding, releases, standby
+from leaderlease.node.engine.lease import advance, events, holding, releases
 from leaderlease.node.engine.lease.candidates import Candidate, request_key
 from leaderlease.node.engine.lease.effects import (
     AnnounceChosen,
@@ -115,8 +115,7 @@ def _start_acquiring(step: Step, candidate: Candidate) -> None:
         intent=_acquire_intent(step, candidate, candidate.held_term),
         session=candidate.session,
         # The value that a prepared ballot found may be older than the term that the holder presents.
-        is_prepared=step.lease.prepared is not None and not candidate.held_term,
-        standby=None if candidate.held_term else standby.usable_promises(step),
+        promises=None if candidate.held_term else advance.usable_promises(step),
     )
     start_ballot(step, Acquiring(candidate), effect)
 
@@ -136,7 +135,7 @@ def _acquire_intent(step: Step, candidate: Candidate, held_term: int) -> Acquire
 
 def _start_probing(step: Step, candidate: Candidate) -> None:
     step.effects.append(AwaitResponse(candidate.session, sends_probe=True))
-    if step.lease.prepared is not None or standby.usable_promises(step) is not None:
+    if advance.usable_promises(step) is not None:
         step.lease.attempt = Probing(candidate, is_prepared=True)
         schedule_check(step, PROBE_TIMEOUT_MS)
     else:
@@ -148,10 +147,10 @@ def finish_probe_ballot(step: Step, attempt: Probing, event: events.BallotFinish
 
     Phase 2 starts once the candidate has responded to the probe.
     """
-    if not event.is_prepared:
+    if event.prepared is None:
         finish_acquiring(step, attempt, event)
         return
-    step.lease.prepared = event.ballot
+    step.lease.prepared = event.prepared
     if attempt.cancel or attempt.is_disconnected:
         return
     if attempt.has_responded:

@@ -2,9 +2,8 @@
 
 from typing import Final
 
-from leaderlease.node.engine.lease import events, standby
-from leaderlease.node.engine.lease.effects import StartBallot
-from leaderlease.node.engine.lease.state import Pause, Preparing
+from leaderlease.node.engine.lease import advance, events
+from leaderlease.node.engine.lease.state import Pause
 from leaderlease.node.engine.lease.step import (
     Step,
     end_tenure,
@@ -12,7 +11,6 @@ from leaderlease.node.engine.lease.step import (
     pin_first,
     reject_released_nonce,
     schedule_check,
-    start_ballot,
 )
 
 RANK_MS: Final = 2
@@ -38,7 +36,7 @@ def on_timers_stopped(step: Step, event: events.TimersStopped) -> None:
     if lease.tenure is not None and lease.tenure.value == event.value:
         end_tenure(step, "it was released")
     reject_released_nonce(step, event.value.nonce)
-    standby.record_release(step, event.ballot)
+    advance.record_release(step, event.ballot)
     if not event.successor:
         _schedule_handover(step, is_local=event.is_local)
     elif pin_first(step, lease.queue.named(event.successor)):
@@ -107,13 +105,3 @@ def on_lease_expired(step: Step, event: events.LeaseExpired) -> None:
         pause_queue(step, Pause.YIELDING, SETTLE_MS + step.context.yield_ms)
     elif event.is_local:
         schedule_check(step, PREPARE_AHEAD_MS)
-
-
-def on_prepare_allowed(step: Step, event: events.PrepareAllowed) -> None:
-    """Run Paxos phase 1 in advance if the lease is still vacant and has no candidates or pending work."""
-    lease = step.lease
-    context = step.context
-    is_unused = not (lease.attempt or lease.tenure or lease.queue.size or lease.pending_releases or lease.prepared)
-    is_needed = context.next_ballot is None and not (event.if_undeclared and (lease.pause or context.is_stalled))
-    if is_unused and is_needed and context.remaining_ms == 0 and context.is_connected:
-        start_ballot(step, Preparing(), StartBallot(nonce="", intent=None, if_undeclared=event.if_undeclared))

@@ -5,14 +5,14 @@ from typing import Any
 import pytest
 
 from leaderlease.node.engine.grants.leases import GONE_MS, SILENT_MS
-from leaderlease.node.engine.grants.prepared import PreparedLeases
+from leaderlease.node.engine.lease.advance import PrepareQueue
 from leaderlease.node.engine.lease.step import HAS_RELEASED
 from leaderlease.node.engine.lease.vacancy import CONSECUTIVE_GRANTS_MAX, RANK_MS, SETTLE_MS
 from leaderlease.node.engine.requests.auth import Principal
-from leaderlease.paxos.ballot import ZERO, Ballot
+from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accepted, Chosen, Peeked, Prepare, Promise, Release, Renew, Renewed
-from leaderlease.paxos.proposer import Phase, Prepared
+from leaderlease.paxos.proposer import Phase
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, of_kind, prepared_in_advance, reacquire, wake
@@ -96,12 +96,12 @@ def test_node_finishes_handling_one_event_before_it_handles_a_nested_event() -> 
 
 def test_prepared_ballot_is_kept_until_another_ballot_supersedes_it() -> None:
     cluster = Cluster()
-    prepared = cluster[1].leases.prepared
+    prepared = cluster[1].leases.prepare_queue
     prepared_in_advance(cluster)
     wake(cluster)
     assert list(prepared.prepared) == [KEY]
     holding(cluster, 2, who=BOB)
-    assert prepared.prepared == {}
+    assert prepared.prepared == set()
     prepared.want(KEY)
     assert prepared.preparing == set(), "a held lease must not be prepared"
 
@@ -110,9 +110,9 @@ def test_prepared_ballot_is_discarded_when_previous_holder_tries_to_resume() -> 
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     cluster.run(1_100)
-    assert list(cluster[1].leases.prepared.prepared) == [KEY]
+    assert list(cluster[1].leases.prepare_queue.prepared) == [KEY]
     cluster[1].client().acquire(ALICE, held_term=1)
-    assert cluster[1].leases.prepared.prepared == {}
+    assert cluster[1].leases.prepare_queue.prepared == set()
 
 
 @pytest.mark.parametrize(("member", "place"), [(1, 1), (2, 2), (3, 0)])
@@ -233,14 +233,14 @@ def test_watchers_on_local_and_remote_nodes_are_notified_of_revocation(member: i
 
 
 def test_in_flight_prepares_count_toward_the_limit_on_prepared_ballots(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 2)
+    monkeypatch.setattr("leaderlease.node.engine.lease.advance.PREPARED_MAX", 2)
     begun: list[str] = []
-    leases, promises = PreparedLeases(begun.append), Prepared(Ballot(1, "1", 1), frozenset("12"), ZERO, None)
+    leases = PrepareQueue(begun.append)
     leases.want("a")
-    leases.ended("a", promises)
+    leases.ended("a", is_prepared=True)
     leases.want("b")
     leases.want("c")
-    assert (begun, leases.take("a")) == (["a", "b"], promises)
+    assert (begun, leases.prepared) == (["a", "b"], {"a"})
 
 
 def test_single_node_grants_released_lease_to_waiting_candidate() -> None:
@@ -277,12 +277,12 @@ def test_client_cannot_resume_a_nonexistent_term_through_a_learner() -> None:
 
 
 def test_node_keeps_no_prepared_ballots_when_their_limit_is_zero(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.node.engine.grants.prepared.PREPARED_MAX", 0)
+    monkeypatch.setattr("leaderlease.node.engine.lease.advance.PREPARED_MAX", 0)
     cluster = Cluster()
     for who in (ALICE, BOB):
         holding(cluster, who=who).release(who)
         cluster.run()
-    assert cluster[1].leases.prepared.prepared == {}
+    assert cluster[1].leases.prepare_queue.prepared == set()
 
 
 def test_waiting_candidate_gets_the_lease_even_if_commit_notifications_are_lost() -> None:

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.grants import prepared as prepared_leases
 from leaderlease.node.engine.grants.leases import _free_in_ms
+from leaderlease.node.engine.lease import advance
 from leaderlease.node.engine.lease.events import PrepareAllowed, ReleaseQueued
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.node.engine.lease.step import RECHECK_MS
@@ -227,17 +227,17 @@ def test_node_limits_the_number_of_ballots_that_it_prepares_in_advance(
 ) -> None:
     """Thousands of leases can become free at once. Client requests take priority, and prepared ballots use memory."""
     for bound, value in (("PREPARING_MAX", 2), ("PREPARED_MAX", 3)):
-        monkeypatch.setattr(prepared_leases, bound, value)
+        monkeypatch.setattr(advance, bound, value)
     cluster = Cluster()
     node = cluster[1]
     cluster.holds = of_kind(Prepare, target="2")
     keys = [f"l/shop/lease-{number}" for number in range(9)]
     cluster.loses = of_kind(Prepare, source="1")
     for key in keys:
-        node.leases.prepared.want(key)
+        node.leases.prepare_queue.want(key)
     cluster.run()
     assert node.driver.stats.ballots_started == 2
-    assert len(node.leases.prepared.queue) == 3
+    assert len(node.leases.prepare_queue.queue) == 3
     cluster.loses = nowhere
     cluster.let_through()
     cluster.run(3_000)
@@ -245,7 +245,7 @@ def test_node_limits_the_number_of_ballots_that_it_prepares_in_advance(
     assert len(prepared) == 3
     node.client("bob").acquire(BOB, name=prepared[0][2:])
     cluster.run(10)
-    node.leases.prepared.want(keys[8])
+    node.leases.prepare_queue.want(keys[8])
     cluster.run(10)
     assert sum(lease.prepared is not None for lease in node.leases.states.values()) == 3
 
@@ -275,7 +275,7 @@ def test_ballot_prepared_in_advance_is_discarded_if_rejected() -> None:
     for member in (2, 3):
         cluster[member].driver.on_message("3", Prepare(1, KEY, Ballot(50, "3", 1), ""))
     cluster.run()
-    cluster[1].leases.prepared.want(KEY)
+    cluster[1].leases.prepare_queue.want(KEY)
     cluster.run(10)
     assert lease_at(cluster).prepared is None
 

@@ -23,7 +23,7 @@ from leaderlease.node.engine.lease.state import (
 )
 from leaderlease.paxos.proposer import Outcome
 from support.phases import TABLE, Transition, transitions
-from support.steps import ALICE, BALLOT, BOB, CALLER, DURATION_MS, HELD, NEWER, NOW, TERM, VACANT, lease
+from support.steps import ALICE, BALLOT, BOB, CALLER, DURATION_MS, HELD, NEWER, NOW, TERM, VACANT, lease, promises_for
 
 CANDIDATES = (replace(ALICE, held_term=TERM), replace(BOB, is_waiting=False))
 CONTEXTS = (
@@ -69,7 +69,7 @@ def _results_of_attempt(state: Lease) -> Iterator[events.Event]:
             yield events.ConfirmationFinished(is_renewed=False)
             yield events.ConfirmationFinished(is_renewed=False, rejections=events.Rejections.TOO_MANY)
         case Preparing() | Probing():
-            yield events.BallotFinished(None, BALLOT, is_prepared=True)
+            yield events.BallotFinished(None, BALLOT, prepared=promises_for(BALLOT))
             yield events.BallotFinished(Outcome.PREEMPTED, BALLOT)
         case attempt:
             yield events.BallotFinished(Outcome.FAILED, BALLOT)

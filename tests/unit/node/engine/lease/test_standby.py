@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.node.engine.grants.leases import ROUND_TRIP_MAX_MS, SILENT_MS
-from leaderlease.node.engine.lease.standby import STAND_BY_AGAIN_MS
+from leaderlease.node.engine.lease.advance import STAND_BY_AGAIN_MS
 from leaderlease.node.engine.lease.vacancy import RANK_MS, STANDBY_GRACE_STEPS
 from leaderlease.paxos.lease import Holder, digest
 from leaderlease.paxos.messages import Accept, Accepted, Ping, Pong, Prepare, Promise, Release, Renew

@@ -83,6 +83,7 @@ from support.steps import (
     gives,
     lease,
     on,
+    promises_for,
     reading,
     stepped,
     tenure,
@@ -199,7 +200,7 @@ def test_ballot_is_hurried_only_while_a_holder_waits_behind_it(before: Lease, is
 
 
 def test_node_discards_its_prepared_ballot_when_another_node_grants_the_lease() -> None:
-    before = lease(consecutive_grants=3, pinned=BOB.nonce, prepared=BALLOT)
+    before = lease(consecutive_grants=3, pinned=BOB.nonce, prepared=promises_for(BALLOT))
     assert on(before, ValueChosen(NEWER, HELD)) == gives(consecutive_grants=0, pinned="", prepared=None)
     assert on(before, ValueChosen(OLDER, VACANT)) == gives(consecutive_grants=0)
 
@@ -416,6 +417,11 @@ def test_node_waits_its_turn_before_starting_ballot_for_expired_lease() -> None:
     assert on(lease(BOB), LeaseExpired(True)) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
 
 
+def test_r1_ballot_for_a_vacant_lease_does_not_use_the_nonce_of_the_last_holder() -> None:
+    """With that nonce, it would pass the guards of the members at which the holder still renews."""
+    assert on(lease(), PrepareAllowed(), value=HELD) == gives(StartBallot("", None), attempt=Preparing())
+
+
 def test_only_the_node_of_the_last_holder_prepares_a_ballot_for_a_vacant_lease() -> None:
     due_ms = NOW + PREPARE_AHEAD_MS
     assert on(lease(), LeaseExpired(False)) == NOTHING
@@ -425,8 +431,8 @@ def test_only_the_node_of_the_last_holder_prepares_a_ballot_for_a_vacant_lease()
     assert on(lease(check_ms=due_ms), WakeTimerFired(due_ms)) == gives(SchedulePrepare(), check_ms=0)
     assert on(lease(), PrepareAllowed(), is_connected=False) == NOTHING
     assert on(lease(), PrepareAllowed()) == gives(StartBallot("", None), attempt=Preparing())
-    assert on(lease(attempt=Preparing()), BallotFinished(None, NEWER, is_prepared=True)) == gives(
-        attempt=None, prepared=NEWER
+    assert on(lease(attempt=Preparing()), BallotFinished(None, NEWER, prepared=promises_for(NEWER))) == gives(
+        attempt=None, prepared=promises_for(NEWER)
     )
     assert on(lease(attempt=Preparing()), BallotFinished(None, NEWER)) == gives(attempt=None)
 
@@ -439,7 +445,7 @@ def test_only_the_node_of_the_last_holder_prepares_a_ballot_for_a_vacant_lease()
         (lease(tenure=tenure(LOCKED)), None),
         (reading(BOB), 0),
         (lease(pending_releases=(replace(PENDING, due_ms=NOW + 1),)), 0),
-        (lease(prepared=BALLOT), 0),
+        (lease(prepared=promises_for(BALLOT)), 0),
         (lease(), 1),
     ],
 )
@@ -450,7 +456,13 @@ def test_no_ballot_is_prepared_in_advance_for_lease_in_use(before: Lease, remain
 
 def test_lease_is_idle_only_without_holder_candidates_or_pending_work() -> None:
     assert lease().is_idle()
-    in_use = {"attempt": BUSY, "tenure": TENURE, "prepared": BALLOT, "pending_releases": (PENDING,), "wake_ms": NOW}
+    in_use = {
+        "attempt": BUSY,
+        "tenure": TENURE,
+        "prepared": promises_for(BALLOT),
+        "pending_releases": (PENDING,),
+        "wake_ms": NOW,
+    }
     for state in (lease(BOB), reading(), *(lease(**{name: value}) for name, value in in_use.items())):
         assert not state.is_idle()
 

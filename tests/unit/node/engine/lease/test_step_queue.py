@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.node.engine.lease.advance import STAND_BY_AGAIN_MS
 from leaderlease.node.engine.lease.attempts import PROBE_TIMEOUT_MS
 from leaderlease.node.engine.lease.effects import (
     AwaitResponse,
@@ -28,7 +29,6 @@ from leaderlease.node.engine.lease.events import (
     TimersStopped,
 )
 from leaderlease.node.engine.lease.queue import DEFER_MS
-from leaderlease.node.engine.lease.standby import STAND_BY_AGAIN_MS
 from leaderlease.node.engine.lease.state import (
     WAITERS_MAX,
     Acquiring,
@@ -68,6 +68,7 @@ from support.steps import (
     gives,
     lease,
     on,
+    promises_for,
     reading,
     start,
     stepped,
@@ -231,7 +232,7 @@ def test_node_checks_during_phase_1_that_an_idle_candidate_is_alive() -> None:
         ask, StartBallot("", None), attempt=Probing(BOB)
     )
     only_asks = gives(ask, attempt=Probing(BOB, is_prepared=True), check_ms=NOW + PROBE_TIMEOUT_MS)
-    assert on(lease(BOB, prepared=NEWER), LOOK, silence=Silence.NEEDS_PROBE) == only_asks
+    assert on(lease(BOB, prepared=promises_for(NEWER)), LOOK, silence=Silence.NEEDS_PROBE) == only_asks
     assert on(lease(BOB, standby=READY), LOOK, silence=Silence.NEEDS_PROBE, promised=NEWER) == only_asks
 
 
@@ -242,12 +243,12 @@ def test_node_skips_the_liveness_check_for_an_idle_holder() -> None:
 
 
 def test_phase_2_starts_only_after_both_phase_1_and_the_liveness_check_succeed() -> None:
-    promised, spoke = BallotFinished(None, NEWER, is_prepared=True), SessionResponded(BOB.session)
+    promised, spoke = BallotFinished(None, NEWER, prepared=promises_for(NEWER)), SessionResponded(BOB.session)
     asking, ready, answered = Probing(BOB), Probing(BOB, is_prepared=True), Probing(BOB, has_responded=True)
-    phase_2 = start(BOB, is_prepared=True)
+    phase_2 = start(BOB, promises=promises_for(NEWER))
     assert on(lease(BOB, attempt=asking), spoke) == gives(attempt=answered)
     assert on(lease(BOB, attempt=answered), promised) == gives(phase_2, attempt=Acquiring(BOB))
-    waiting = {"attempt": ready, "prepared": NEWER, "check_ms": NOW + PROBE_TIMEOUT_MS}
+    waiting = {"attempt": ready, "prepared": promises_for(NEWER), "check_ms": NOW + PROBE_TIMEOUT_MS}
     assert on(lease(BOB, attempt=asking), promised) == gives(**waiting)
     assert on(lease(BOB, **waiting), SessionResponded(CAROL.session)) == NOTHING
     assert on(lease(BOB, **waiting), spoke) == gives(phase_2, attempt=Acquiring(BOB), prepared=None, check_ms=0)
@@ -257,11 +258,13 @@ def test_phase_2_starts_only_after_both_phase_1_and_the_liveness_check_succeed()
     "left", [Probing(BOB, Cancel.FINAL), Probing(BOB, Cancel.REQUEST_ONLY), Probing(BOB, is_disconnected=True)]
 )
 def test_phase_2_does_not_start_for_a_candidate_that_has_left(left: Probing) -> None:
-    promised = BallotFinished(None, NEWER, is_prepared=True)
-    assert on(lease(attempt=replace(left, has_responded=True)), promised) == gives(attempt=None, prepared=NEWER)
-    assert on(lease(attempt=replace(left, is_prepared=True), prepared=NEWER), SessionResponded(BOB.session)) == gives(
-        attempt=None
+    promised = BallotFinished(None, NEWER, prepared=promises_for(NEWER))
+    assert on(lease(attempt=replace(left, has_responded=True)), promised) == gives(
+        attempt=None, prepared=promises_for(NEWER)
     )
+    assert on(
+        lease(attempt=replace(left, is_prepared=True), prepared=promises_for(NEWER)), SessionResponded(BOB.session)
+    ) == gives(attempt=None)
 
 
 def test_unresponsive_candidate_stays_queued_but_is_skipped_until_it_responds() -> None:
@@ -323,15 +326,15 @@ def test_node_that_granted_the_lease_schedules_the_next_phase_1_immediately() ->
 
 def test_promises_collected_in_advance_are_used_only_to_grant_one_new_term() -> None:
     used = replace(READY, prepared=None)
-    expected = gives(start(BOB, standby=PROMISES), attempt=Acquiring(BOB), standby=used)
+    expected = gives(start(BOB, promises=PROMISES), attempt=Acquiring(BOB), standby=used)
     assert on(lease(BOB, standby=READY), LOOK, promised=NEWER) == expected
     assert on(lease(BOB, standby=READY), LOOK, promised=Ballot(40, "2", 1)) == tries(BOB, standby=used)
     assert on(lease(MOVED, standby=READY), LOOK, promised=NEWER) == tries(MOVED, standby=used)
-    assert on(lease(MOVED, prepared=NEWER), LOOK) == tries(MOVED, prepared=None)
+    assert on(lease(MOVED, prepared=promises_for(NEWER)), LOOK) == tries(MOVED, prepared=None)
 
 
 def test_starting_an_epoch_discards_only_promises_from_earlier_epochs() -> None:
-    before = lease(prepared=NEWER, standby=READY)
+    before = lease(prepared=promises_for(NEWER), standby=READY)
     assert on(before, EpochOpened(NEWER.epoch)) == NOTHING
     assert on(before, EpochOpened(NEWER.epoch + 1)) == gives(prepared=None, standby=None)
 

@@ -1,0 +1,225 @@
+"""Phase 1 in advance: a node that already has the promises of a majority grants a lease in one round trip.
+
+It gets them in three ways, and each has its own safety condition (protocol, "Phase 1 in advance"):
+
+- A *prepared ballot* (``Lease.prepared``) runs while the lease is vacant. It has no nonce, so only members that guard
+  nobody promise it (R1). It may therefore propose at any time.
+- The *next ballot* (``NextBallots``) is promised with the Accept of this node's last grant. It may propose only after
+  the release of exactly the ballot that brought the promises (S15).
+- A *standby ballot* (``Lease.standby``) runs while the lease is held. It has the holder's nonce, so it passes the
+  guards (R1), and renewals continue (S2). It may propose only after the release of exactly the ballot that its phase 1
+  has found (S7).
+
+The last two have waited for no timer, so they do not prove that the holder has stopped, and are never used after an
+expiry. ``usable_promises`` selects one of the three for ``StartBallot``. Each proposes once (R3), only in its epoch
+(K7), and loses to any higher ballot. All are kept only in memory, because losing one costs just a round trip.
+
+The functions here are part of the state machine. The two classes set limits across leases, so ``Leases`` owns them.
+"""
+
+from collections import OrderedDict, deque
+from collections.abc import Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from leaderlease.node.engine.lease import events
+from leaderlease.node.engine.lease.candidates import Candidate
+from leaderlease.node.engine.lease.effects import StartBallot, StartStandby
+from leaderlease.node.engine.lease.state import Preparing, Standby
+from leaderlease.node.engine.lease.step import Step, start_ballot
+from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.proposer import Prepared
+
+PREPARED_MAX: Final = 10_000
+"""Maximum number of vacant leases for which this node keeps a prepared ballot."""
+REQUESTED_MAX: Final = 2 * PREPARED_MAX
+"""Above this many prepared ballots, none is prepared while a declaration is read. Cancelled requests leave theirs."""
+PREPARING_MAX: Final = 32
+"""Maximum number of leases prepared concurrently. A client crash can leave thousands of leases vacant at once."""
+NEXT_BALLOTS_MAX: Final = 10_000
+"""Maximum number of leases for which this node keeps the next ballot. The one that was granted first is dropped."""
+STAND_BY_AGAIN_MS: Final = 1_000
+"""Additional delay after a holder needed a new ballot, so that every member has accepted that ballot first."""
+
+
+def usable_promises(step: Step) -> Prepared | None:
+    """Return the promises with which this node may propose the next holder now, if it has any."""
+    lease = step.lease
+    standby = lease.standby
+    if standby is None or standby.prepared is None or not standby.is_released:
+        return step.context.next_ballot or lease.prepared
+    # After a higher promise, the members would reject the ballot.
+    return standby.prepared if standby.prepared.ballot == step.context.promised else lease.prepared
+
+
+# --- the prepared ballot ---------------------------------------------------------------------------------------
+
+
+def on_prepare_allowed(step: Step, event: events.PrepareAllowed) -> None:
+    """Run Paxos phase 1 in advance if the lease is still vacant and has no candidates or pending work."""
+    lease = step.lease
+    context = step.context
+    is_unused = not (lease.attempt or lease.tenure or lease.queue.size or lease.pending_releases or lease.prepared)
+    is_needed = context.next_ballot is None and not (event.if_undeclared and (lease.pause or context.is_stalled))
+    if is_unused and is_needed and context.remaining_ms == 0 and context.is_connected:
+        start_ballot(step, Preparing(), StartBallot(nonce="", intent=None, if_undeclared=event.if_undeclared))
+
+
+class PrepareQueue:
+    """Limits how many vacant leases are prepared, at a time and in total, so that current requests are not delayed.
+
+    Args:
+        begin: Called with a register key to start phase 1. Each call must be followed by a call to ``ended``.
+    """
+
+    def __init__(self, begin: Callable[[str], None]) -> None:
+        self._begin = begin
+        self.prepared: set[str] = set()
+        self.preparing: set[str] = set()
+        self.queue: deque[str] = deque()
+
+    def want(self, key: str) -> None:
+        """Run phase 1 for a vacant lease, now or as soon as there is capacity."""
+        if len(self.queue) < PREPARED_MAX:
+            self.queue.append(key)
+        self._next()
+
+    def has_room_for_request(self) -> bool:
+        """Return whether phase 1 may run for a request that has not been admitted yet."""
+        return len(self.prepared) < REQUESTED_MAX
+
+    def ended(self, key: str, *, is_prepared: bool) -> None:
+        """Record the result of Paxos phase 1 for a lease, and start phase 1 for the next lease in the queue."""
+        self.preparing.discard(key)
+        if is_prepared:
+            self.prepared.add(key)
+        self._next()
+
+    def discard(self, key: str) -> None:
+        """Stop counting a prepared ballot that was used or superseded."""
+        self.prepared.discard(key)
+
+    def clear(self) -> None:
+        """Stop counting the prepared ballots, and empty the queue of leases to prepare."""
+        self.prepared.clear()
+        self.queue.clear()
+
+    def _next(self) -> None:
+        while self.queue and len(self.preparing) < PREPARING_MAX:
+            if len(self.prepared) + len(self.preparing) >= PREPARED_MAX:
+                self.queue.clear()
+                return
+            key = self.queue.popleft()
+            if key not in self.preparing:
+                self.preparing.add(key)
+                self._begin(key)
+
+
+# --- the next ballot -------------------------------------------------------------------------------------------
+
+
+class NextBallots:
+    """The next ballot of each lease that this node has granted recently.
+
+    One promise for a range of names would have one owner, and forwarding to it would cost the saved round trip.
+    """
+
+    def __init__(self) -> None:
+        self._kept: OrderedDict[str, Prepared] = OrderedDict()
+        self._released: set[str] = set()
+
+    def __len__(self) -> int:
+        return len(self._kept)
+
+    def keep(self, key: str, prepared: Prepared) -> None:
+        """Store the next ballot of a lease that has just been granted."""
+        self.discard(key)
+        self._kept[key] = prepared
+        if len(self._kept) > NEXT_BALLOTS_MAX:
+            self.discard(next(iter(self._kept)))
+
+    def record_release(self, key: str, ballot: Ballot) -> None:
+        """Record that the holder has released the lease held under ``ballot``."""
+        prepared = self._kept.get(key)
+        if prepared is not None and prepared.accepted == ballot:
+            self._released.add(key)
+
+    def usable(self, key: str, promised: Ballot) -> Prepared | None:
+        """Return the next ballot if it may propose the next holder now (rule 1).
+
+        Args:
+            promised: What this member has promised. After a higher promise, the members would reject the ballot.
+        """
+        prepared = self._kept[key] if key in self._released else None
+        return prepared if prepared is not None and promised <= prepared.ballot else None
+
+    def discard(self, key: str) -> Prepared | None:
+        """Forget the next ballot of a lease. Return it, or None if there was none."""
+        self._released.discard(key)
+        return self._kept.pop(key, None)
+
+    def clear(self) -> None:
+        """Forget all next ballots."""
+        self._kept.clear()
+        self._released.clear()
+
+
+# --- the standby ballot ----------------------------------------------------------------------------------------
+
+
+def stand_by(step: Step) -> None:
+    """Schedule Paxos phase 1 ahead of a handover to this node's next candidate, or start phase 1 if it is due.
+
+    Nodes take turns in member order, starting after the holder's node. Each identifies the standby node from the ballot
+    that its own acceptor has promised, and takes over only from one that is later in the order. The candidate is
+    selected after the release, as usual. The ballot blocks no other work, and is not retried if it fails.
+
+    The holder's node could propose the successor instead, but it would need a current copy of every node's queue.
+    """
+    lease = step.lease
+    context = step.context
+    candidate = lease.queue.next
+    standby = lease.standby
+    order = context.order
+    value = context.value
+    if candidate is None or order is None or value is None or not (order.is_steady and _may_stand_by(step, candidate)):
+        if standby is not None and standby.due_ms:
+            lease.standby = None
+    elif standby is None or standby.accepted != context.accepted:
+        extra_ms = STAND_BY_AGAIN_MS if standby is not None and standby.term == value.term else 0
+        due_ms = step.now_ms + extra_ms + order.place * order.step_ms
+        lease.standby = Standby(context.accepted, value.term, due_ms)
+    elif 0 < standby.due_ms <= step.now_ms:
+        lease.standby = replace(standby, due_ms=0)
+        if not 0 < order.promised_place < order.place:
+            step.effects.append(StartStandby(context.accepted, value.nonce))
+
+
+def _may_stand_by(step: Step, candidate: Candidate) -> bool:
+    context = step.context
+    tenure = step.lease.tenure
+    # A higher ballot would interrupt a grant that has no majority yet.
+    is_chosen = context.chosen == context.accepted or (tenure is not None and tenure.ballot == context.accepted)
+    # With a preference or an unready candidate, the ranks of all candidates decide instead of the order of the nodes.
+    is_in_turn = candidate.is_waiting and not (context.preference or candidate.info.is_unready)
+    # A permanent lock ends by a ballot, which would replace this one.
+    expires = bool(context.remaining_ms)
+    return is_chosen and is_in_turn and expires and not context.is_stalled
+
+
+def on_standby_prepared(step: Step, event: events.StandbyPrepared) -> None:
+    """Store the Paxos promises that were collected in advance for the next handover.
+
+    The promises are ignored unless the accepted ballot they report matches the lease holder's ballot.
+    """
+    standby = step.lease.standby
+    if standby is not None and standby.accepted == event.accepted == event.prepared.accepted:
+        step.lease.standby = replace(standby, prepared=event.prepared)
+
+
+def record_release(step: Step, ballot: Ballot) -> None:
+    """Record that the holder has released the lease held under ``ballot``, so that a prepared handover can proceed."""
+    standby = step.lease.standby
+    if standby is not None and standby.accepted == ballot:
+        step.lease.standby = replace(standby, is_released=True)
