@@ -10,7 +10,7 @@ Rule 4: if a node cannot decode a declaration, it grants that lease to no new ho
 Rule 5: every write, including a retry, specifies the generation that it replaces, so it cannot overwrite a later
         declaration. If the same content has already been stored, the write counts as successful.
 Rule 6: an exact read reports the chosen declaration, never the local copy, which may hold a value that only this node
-        has accepted (see ``exact_reads``).
+        has accepted (see ``read_chosen``).
 Rule 7: a declaration from an earlier era is closed (L21). Its bytes stay as they are, because the founders of an era
         must store equal values whatever their versions.
 """
@@ -24,9 +24,8 @@ import msgspec
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.core.driver import Driver
-from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.reads import OnRead, Reading, Reads, ReadState
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
-from leaderlease.node.engine.grants.exact_reads import read_chosen
 from leaderlease.node.engine.members.catchup import CatchUp
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
@@ -53,6 +52,12 @@ UNREADABLE: Final = Spec(DURATION_DEFAULT_MS, mode="Paused")
 """The substitute for a declaration that this version cannot read (rule 4)."""
 AUTOMATIC: Final = Spec(DURATION_DEFAULT_MS)
 """The default declaration used for undeclared leases when ``auto_declare`` is enabled."""
+READ_MAX_MS: Final = 3_000
+"""How long an exact read is repeated while the members disagree."""
+PAUSE_MAX_MS: Final = 50
+"""The maximum random delay before an exact read is repeated."""
+COMPLETE: Final = Write(b"", after=-1)
+"""No register has this generation, so the ballot writes nothing new and only completes the value that it finds."""
 
 OnSpec = Callable[[Spec | None, str], None]
 """Called with (spec, ""), with (None, "") if the lease is undeclared, or with (None, text) if the read failed."""
@@ -337,6 +342,33 @@ class Declarations:
             self.carried.add(name)
         else:
             self.carried.discard(name)
+
+
+def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None:
+    """Read a register until a majority agrees, and pass the last reading to ``on_read``.
+
+    Its state is ``IN_TRANSITION`` only if no value could be chosen in time. That value must not be used: a different
+    one with the same generation may still replace it, and a conditional write would then overwrite that one.
+
+    Each call sends its own requests, so the read is linearizable (L21). If the members still disagree after a pause,
+    their writer may have failed. A ballot then completes the value, unless this node already runs one for the register.
+    """
+    ports = driver.ports
+    until_ms = ports.now_ms() + READ_MAX_MS
+    has_waited = False
+
+    def on_reading(reading: Reading) -> None:
+        nonlocal has_waited
+        if reading.state is not ReadState.IN_TRANSITION or ports.now_ms() >= until_ms or driver.is_stopped:
+            on_read(reading)
+            return
+        if has_waited and key not in driver.attempts:
+            # The next read shows the result. A write at this node may discard the ballot.
+            driver.start(key, "", COMPLETE, lambda attempt: None)
+        has_waited = True
+        ports.call_later(1 + ports.random() * PAUSE_MAX_MS, lambda: reads.read(key, on_reading))
+
+    reads.read(key, on_reading)
 
 
 def _encode_spec(spec: Spec) -> bytes:

@@ -7,6 +7,7 @@ Rule 2: version 0.1.0 clients do not support probes, and count as alive until th
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
@@ -27,13 +28,13 @@ PAUSE_FIRST_MS: Final = 2
 """The initial delay between checks for probe responses. The delay doubles after each check."""
 
 
+@dataclass(eq=False, repr=False)
 class Presence:
     """Checks whether candidates are alive, regardless of which node they are connected to."""
 
-    def __init__(self, driver: Driver, reads: Reads, leases: Leases) -> None:
-        self._driver = driver
-        self._reads = reads
-        self._leases = leases
+    driver: Driver
+    reads: Reads
+    leases: Leases
 
     def waiting(self, peek: Peek) -> tuple[CandidateInfo, ...]:
         """Return the candidates waiting at this node, highest-ranked first, for the response to a ``Peek`` request.
@@ -43,7 +44,7 @@ class Presence:
         Candidates are reported even if the lease has no preference policy, because they may outrank an unready
         candidate at another node.
         """
-        lease = self._leases.states.get(peek.key)
+        lease = self.leases.states.get(peek.key)
         if lease is None or not lease.queue:
             return ()
         first = islice(lease.queue.named(peek.identity) if peek.identity else lease.queue.eligible(), CHECKED_MAX)
@@ -61,12 +62,12 @@ class Presence:
             on_end: Called with the result of the last quorum read.
             identity: If set, search only for candidates with this name.
         """
-        ports = self._driver.ports
+        ports = self.driver.ports
         began_ms = ports.now_ms()
 
         def read() -> None:
             within_ms = ports.now_ms() - began_ms
-            self._reads.read(key, on_read, is_complete=True, identity=identity, heard_within_ms=within_ms)
+            self.reads.read(key, on_read, is_complete=True, identity=identity, heard_within_ms=within_ms)
 
         def on_read(reading: Reading) -> None:
             took_ms = ports.now_ms() - began_ms
@@ -83,11 +84,11 @@ class Presence:
         ``on_end`` is called with an empty string if the successor is queued on this node and does not respond.
         Otherwise it is called with the successor's name.
         """
-        ports = self._driver.ports
+        ports = self.driver.ports
         began_ms = ports.now_ms()
 
         def check() -> None:
-            lease = self._leases.states.get(key)
+            lease = self.leases.states.get(key)
             took_ms = ports.now_ms() - began_ms
             who = next(lease.queue.named(successor), None) if lease is not None and successor else None
             if who is None or self._has_spoken(key, who, SILENT_MS + took_ms):
@@ -101,12 +102,12 @@ class Presence:
 
     def _has_spoken(self, key: str, who: Candidate, within_ms: int) -> bool:
         """Return whether a candidate has sent a message in the last ``within_ms``. If not, send it a probe."""
-        session = self._leases.sessions.get(who.session)
+        session = self.leases.sessions.get(who.session)
         if session is None or session.is_closed:
             return False
-        silent_ms = self._driver.ports.now_ms() - session.heard_ms
+        silent_ms = self.driver.ports.now_ms() - session.heard_ms
         if not (session.can_be_asked or session.level):
             return silent_ms < GONE_MS
         if silent_ms > within_ms:
-            self._leases.ask(key, session)
+            self.leases.ask(key, session)
         return silent_ms <= within_ms

@@ -9,6 +9,8 @@ Rule 3: releasing a permanent lock requires a durable write. Otherwise the lock 
 Rule 4: a repeated release succeeds if its term has ended, because its first copy may have ended it (S17).
 """
 
+from dataclasses import dataclass
+
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
@@ -24,14 +26,14 @@ from leaderlease.paxos.messages import StepDown
 from leaderlease.wire.session import ReleaseRequest
 
 
+@dataclass(eq=False, repr=False)
 class Releases:
     """Handles requests to release or revoke a lease."""
 
-    def __init__(self, driver: Driver, reads: Reads, leases: Leases, presence: Presence) -> None:
-        self._driver = driver
-        self._reads = reads
-        self._leases = leases
-        self._presence = presence
+    driver: Driver
+    reads: Reads
+    leases: Leases
+    presence: Presence
 
     def release(self, session: Session, message: ReleaseRequest, on_end: OnEnd) -> None:
         """Release the lease held by a nonce, regardless of which node serves the holder.
@@ -41,7 +43,7 @@ class Releases:
 
         def on_ended(term: int, code: str, text: str) -> None:
             is_done = code == "not_holder" and message.is_repeat
-            held = self._driver.chosen.term_of(message.name, message.nonce) if is_done else 0
+            held = self.driver.chosen.term_of(message.name, message.nonce) if is_done else 0
             if held:
                 on_end(held, "", "")
             else:
@@ -49,7 +51,7 @@ class Releases:
 
         # Probe the successor now: if it waits at the holder's node, it gets the lease in the same ballot, without the
         # usual probe.
-        self._presence.check_successor(
+        self.presence.check_successor(
             LEASE + message.name,
             plain_name(message.successor),
             lambda present: self._release(session, message, present, on_ended),
@@ -60,41 +62,41 @@ class Releases:
         nonce = message.nonce
         is_holder = message.is_holder
         key = LEASE + name
-        if is_known_here(self._leases.states.get(key), nonce):
-            caller = self._leases.caller(on_end)
+        if is_known_here(self.leases.states.get(key), nonce):
+            caller = self.leases.caller(on_end)
             event = ReleaseRequested(
                 session=session.number, nonce=nonce, successor=successor, is_holder=is_holder, caller=caller
             )
-            self._leases.take(key, event)
+            self.leases.take(key, event)
             return
 
         def on_read(reading: Reading) -> None:
             value = reading.value if reading.value is not None and reading.value.nonce == nonce else None
             if reading.state is ReadState.UNAVAILABLE:
-                on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+                on_end(0, "quorum", self.driver.quorum.missing(reading.answered))
                 if is_holder and len(nonce) == NONCE_HEX:
                     # The client may exit before a majority is available, and no other client knows the nonce.
-                    self._leases.take(key, ReleaseQueued(PendingRelease(nonce, ReleaseKind.RELEASED)))
+                    self.leases.take(key, ReleaseQueued(PendingRelease(nonce, ReleaseKind.RELEASED)))
             elif value is not None and not value.is_permanent and not is_holder:
-                self._driver.broadcast(StepDown(key=key, successor="", term=value.term, nonce=nonce))
-                self._leases.end_for_others(key, nonce)
+                self.driver.broadcast(StepDown(key=key, successor="", term=value.term, nonce=nonce))
+                self.leases.end_for_others(key, nonce)
                 on_end(value.term, "", "")
             elif value is not None and not value.is_permanent and reading.state is ReadState.CHOSEN:
-                self._leases.stop_timers(key, StopTimers(frozenset({reading.ballot}), value, successor))
+                self.leases.stop_timers(key, StopTimers(frozenset({reading.ballot}), value, successor))
                 on_end(value.term, "", "")
             elif len(nonce) == NONCE_HEX and (is_holder or value is not None or message.is_repeat):
                 # If some node is still acquiring the lease for this nonce, a separate ballot releases that too.
                 # It also completes a tombstone that the first node of a repeated request has left half written.
-                self._leases.take(
+                self.leases.take(
                     key,
                     ReleaseQueued(
-                        PendingRelease(nonce, ReleaseKind.RELEASED, self._leases.caller(on_end), is_holder=is_holder)
+                        PendingRelease(nonce, ReleaseKind.RELEASED, self.leases.caller(on_end), is_holder=is_holder)
                     ),
                 )
             else:
                 on_end(0, "not_holder", f"{name}: the lease is not held with this nonce")
 
-        self._reads.read(key, on_read)
+        self.reads.read(key, on_read)
 
     def revoke(self, name: str, term: int, on_end: OnEnd) -> None:
         """Revoke the permanent lock held in ``term``, at an administrator's explicit request."""
@@ -103,7 +105,7 @@ class Releases:
         def on_read(reading: Reading) -> None:
             value = reading.value
             if reading.state is ReadState.UNAVAILABLE:
-                on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+                on_end(0, "quorum", self.driver.quorum.missing(reading.answered))
             elif value is None or value.holder is None or value.term != term:
                 now = f"its term is {value.term}" if value is not None else "the lease has never been held"
                 on_end(0, "not_holder", f"{name}: the lease is not held in term {term}; {now}")
@@ -114,8 +116,8 @@ class Releases:
                 )
                 on_end(0, "refused", text)
             else:
-                self._leases.take(
-                    key, ReleaseQueued(PendingRelease(value.nonce, ReleaseKind.REVOKED, self._leases.caller(on_end)))
+                self.leases.take(
+                    key, ReleaseQueued(PendingRelease(value.nonce, ReleaseKind.REVOKED, self.leases.caller(on_end)))
                 )
 
-        self._reads.read(key, on_read)
+        self.reads.read(key, on_read)

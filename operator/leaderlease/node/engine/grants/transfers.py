@@ -15,6 +15,7 @@ Rule 6: a request with ``needs_successor`` is delivered only while a candidate c
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -46,17 +47,15 @@ class _Request(NamedTuple):
     is_wanted: Callable[[], bool]
 
 
+@dataclass(eq=False, repr=False)
 class Transfers:
     """Routes step-down requests to lease holders."""
 
-    def __init__(
-        self, driver: Driver, reads: Reads, leases: Leases, presence: Presence, declarations: Declarations
-    ) -> None:
-        self._driver = driver
-        self._reads = reads
-        self._leases = leases
-        self._presence = presence
-        self._declarations = declarations
+    driver: Driver
+    reads: Reads
+    leases: Leases
+    presence: Presence
+    declarations: Declarations
 
     def ask(
         self,
@@ -73,7 +72,7 @@ class Transfers:
         If ``term`` is 0, the current holder is asked. Otherwise the request applies only to the holder of that term.
         Once ``is_wanted`` returns False, the request is dropped: its caller may have repeated it at another node.
         """
-        spec = self._declarations.declared.get(name)
+        spec = self.declarations.declared.get(name)
         if spec is not None and spec.mode != "Active":
             on_end(0, "refused", f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
             return
@@ -82,7 +81,7 @@ class Transfers:
             successor=successor,
             term=term,
             needs_successor=needs_successor,
-            began_ms=self._driver.ports.now_ms(),
+            began_ms=self.driver.ports.now_ms(),
             on_end=on_end,
             is_wanted=is_wanted,
         )
@@ -111,12 +110,12 @@ class Transfers:
             term = reading.value.term if reading.value is not None else 0
             is_current = term > 0 and request.term in (0, term)
             if queued(reading) and is_current:
-                self._presence.search(key, is_enough=is_able, on_end=partial(on_searched, term), identity=successor)
+                self.presence.search(key, is_enough=is_able, on_end=partial(on_searched, term), identity=successor)
             elif reading.state is ReadState.UNAVAILABLE and (request.needs_successor or not self.serves(key)):
-                request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+                request.on_end(0, "quorum", self.driver.quorum.missing(reading.answered))
             elif is_current and self._may_be_moving(request, reading):
                 again = partial(self._check_successor, request._replace(term=term))
-                self._driver.ports.call_later(LOOK_AGAIN_MS, again)
+                self.driver.ports.call_later(LOOK_AGAIN_MS, again)
             elif request.needs_successor and is_current and not reading.is_vacant:
                 refuse("is not waiting for the lease")
             else:
@@ -124,25 +123,25 @@ class Transfers:
 
         def on_searched(term: int, reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
-                request.on_end(0, "quorum", self._driver.quorum.missing(reading.answered))
+                request.on_end(0, "quorum", self.driver.quorum.missing(reading.answered))
             elif is_able(reading) or (reading.value is not None and reading.value.term != term):
                 self._deliver(request._replace(term=term))
             else:
                 refuse("is not ready" if queued(reading) else "is not responding")
 
-        self._reads.read(key, on_read, is_complete=True, identity=successor)
+        self.reads.read(key, on_read, is_complete=True, identity=successor)
 
     def _may_be_moving(self, request: _Request, reading: Reading) -> bool:
         """Return whether the successor of a held lease may be on its way from a member that has not answered."""
-        is_early = self._driver.ports.now_ms() < request.began_ms + MOVE_MAX_MS
+        is_early = self.driver.ports.now_ms() < request.began_ms + MOVE_MAX_MS
         is_held = reading.state is not ReadState.UNAVAILABLE and not reading.is_vacant
-        return is_early and is_held and not self._driver.quorum.members <= reading.answered
+        return is_early and is_held and not self.driver.quorum.members <= reading.answered
 
     def _deliver(self, request: _Request) -> None:
         name, successor, term, needs_successor, began_ms, on_end, is_wanted = request
         if not is_wanted():
             return
-        driver = self._driver
+        driver = self.driver
         key = LEASE + name
         if told := self._tell(key, successor, term):
             on_end(told, "", "")
@@ -175,7 +174,7 @@ class Transfers:
                     f"{name}: its holder is not connected to any node, so it could not be asked; try again",
                 )
 
-        self._reads.read(key, on_read, is_complete=True)
+        self.reads.read(key, on_read, is_complete=True)
 
     def serves(self, key: str) -> bool:
         """Return whether the lease's holder renews the lease through this node."""
@@ -183,7 +182,7 @@ class Transfers:
 
     def _served(self, key: str) -> tuple[str, int] | None:
         """Return the holder's nonce and term, or None if the holder does not renew the lease through this node."""
-        lease = self._leases.states.get(key)
+        lease = self.leases.states.get(key)
         tenure = lease.tenure if lease is not None else None
         return (tenure.nonce, tenure.value.term) if tenure is not None else None
 
@@ -192,9 +191,9 @@ class Transfers:
         served = self._served(key)
         if served is None or term not in (0, served[1]):
             return 0
-        lease = self._leases.states[key]
+        lease = self.leases.states[key]
         assert lease.tenure is not None
-        session = self._leases.sessions.get(lease.tenure.session)
+        session = self.leases.sessions.get(lease.tenure.session)
         if session is None:
             return 0
         holder = lease.tenure.value.holder
@@ -209,6 +208,6 @@ class Transfers:
         If the message contains a nonce, stop renewing the lease for that nonce instead.
         """
         if message.nonce:
-            self._leases.end_for_others(message.key, message.nonce)
+            self.leases.end_for_others(message.key, message.nonce)
         else:
             self._tell(message.key, plain_name(message.successor), message.term)

@@ -24,8 +24,8 @@ from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused, Outc
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
+from leaderlease.node.engine.members.compaction import check_raise
 from leaderlease.node.engine.members.epochs import Membership
-from leaderlease.node.engine.members.floor import check_raise
 from leaderlease.parsing.values import refuse
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Following, FollowRequest

@@ -1,4 +1,6 @@
-"""Authorizes requests from pods. Administrators may send any request; for viewers, see ``viewers``.
+"""Authorizes requests from pods and viewers. Administrators may send any request.
+
+Viewers may read everything except nonces, and change nothing.
 
 Each permission function returns the reason for denying a request, or an empty string to allow the request.
 ``Sessions.routes`` maps each request type to its permission function. Unlisted request types are denied to all clients.
@@ -10,6 +12,7 @@ from typing import Any
 from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE
 from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.wire import session as wire
+from leaderlease.wire.session.members import MembersRequest
 
 Permission = Callable[[Principal, Any], str]
 
@@ -84,3 +87,35 @@ def _check_namespace(pod: Principal, wanted: str) -> str:
     if wanted.startswith(f"{pod.namespace}/"):
         return ""
     return f"{wanted or 'all leases'}: {pod} may use only leases of its own namespace"
+
+
+# --- viewers ---------------------------------------------------------------------------------------------------
+
+
+def allowed(viewer: Principal, message: object) -> str:
+    """Allow a request that only reads, or that affects only the session that sends it."""
+    return ""
+
+
+def denied(action: str) -> Permission:
+    """Return a permission that denies every request, with a reason that names ``action``."""
+    return lambda viewer, message: _refusal(viewer, action)
+
+
+def without_leases(viewer: Principal, message: wire.ResumeRequest) -> str:
+    """Allow a resume request only if it renews nothing, and so only asks whether this node reaches a majority."""
+    return _refusal(viewer, "renew a lease") if message.leases else ""
+
+
+def status_only(viewer: Principal, message: wire.StatusRequest) -> str:
+    """Allow a status request only if it sets no field, so that a field added later is denied, too."""
+    return "" if message == wire.StatusRequest(message.request) else _refusal(viewer, "report unready pods")
+
+
+def list_only(viewer: Principal, message: MembersRequest) -> str:
+    """Allow a request for the members only if it sets no field, so that a field added later is denied, too."""
+    return "" if message == MembersRequest(message.request) else _refusal(viewer, "change or compact the quorum")
+
+
+def _refusal(viewer: Principal, action: str) -> str:
+    return f"{viewer} is a viewer and may not {action}; use the token of an administrator"

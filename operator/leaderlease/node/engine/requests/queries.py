@@ -2,6 +2,7 @@
 
 import heapq
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from itertools import groupby, islice, takewhile
 from typing import Final, TypeVar
@@ -61,6 +62,7 @@ VERIFY_PAUSE_MS: Final = 20
 WithHolder = TypeVar("WithHolder", LeaseInfo, Transition)
 
 
+@dataclass(eq=False, repr=False)
 class Queries:
     """Handles read-only requests from client sessions and the HTTP API.
 
@@ -68,24 +70,13 @@ class Queries:
         open_sessions: Maps each session to a function that returns whether the client is reading too slowly.
     """
 
-    def __init__(
-        self,
-        *,
-        driver: Driver,
-        reads: Reads,
-        leases: Leases,
-        declarations: Declarations,
-        refusals: Refusals,
-        freshness: Freshness,
-        open_sessions: Mapping[Session, Callable[[], bool]],
-    ) -> None:
-        self._driver = driver
-        self._reads = reads
-        self._leases = leases
-        self._declarations = declarations
-        self._refusals = refusals
-        self._freshness = freshness
-        self._open_sessions = open_sessions
+    driver: Driver
+    reads: Reads
+    leases: Leases
+    declarations: Declarations
+    refusals: Refusals
+    freshness: Freshness
+    open_sessions: Mapping[Session, Callable[[], bool]]
 
     def on_get(self, session: Session, message: GetRequest) -> None:
         """Read one lease from a majority and send the result to the client."""
@@ -93,7 +84,7 @@ class Queries:
 
         def on_read(reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
-                text = self._driver.quorum.missing(reading.answered)
+                text = self.driver.quorum.missing(reading.answered)
                 session.push(Failed(message.request, "quorum", text))
                 return
             info = self.info_from(message.name, reading)
@@ -103,7 +94,7 @@ class Queries:
 
     def read_lease(self, name: str, on_read: Callable[[Reading], object]) -> None:
         """Read one lease from a majority."""
-        self._reads.read(LEASE + name, on_read)
+        self.reads.read(LEASE + name, on_read)
 
     def info_from(self, name: str, reading: Reading) -> LeaseInfo | None:
         """Build a ``LeaseInfo`` from the result of a quorum read. Return None if the lease has never been held."""
@@ -117,7 +108,7 @@ class Queries:
 
     def _queue(self, name: str) -> tuple[Candidate, ...]:
         """Return the first candidates that wait for a lease at this node."""
-        lease = self._leases.states.get(LEASE + name)
+        lease = self.leases.states.get(LEASE + name)
         return tuple(islice(lease.queue, CANDIDATES_SHOWN)) if lease is not None and lease.queue else ()
 
     def _describe_lease(self, name: str, state: str, value: Value, remaining_ms: int | None) -> LeaseInfo:
@@ -134,7 +125,7 @@ class Queries:
             remaining_ms=remaining_ms,
             acquired_at_ms=value.acquired_at_ms,
             candidates=candidates,
-            preference=self._declarations.preference_of(name) or PREFERENCE.default,
+            preference=self.declarations.preference_of(name) or PREFERENCE.default,
             unready=unready,
             lock_delay_ms=value.lock_delay_ms,
         )
@@ -144,7 +135,7 @@ class Queries:
 
         Only names that sort after ``after`` are included. A ``limit`` of 0 means no limit.
         """
-        driver = self._driver
+        driver = self.driver
         keys = driver.acceptor.keys_after(LEASE + after, LEASE + prefix)
         stored = (key[len(LEASE) :] for key in takewhile(lambda key: key.startswith(LEASE), keys))
         found: list[LeaseInfo] = []
@@ -157,7 +148,7 @@ class Queries:
         return found
 
     def _describe_latest(self, name: str, unloaded: Register | None = None) -> LeaseInfo | None:
-        driver = self._driver
+        driver = self.driver
         register = driver.chosen.latest(name, driver.acceptor.registers.get(LEASE + name, unloaded))
         if register is None or register.value is None:
             return None
@@ -167,20 +158,20 @@ class Queries:
 
     def list_slowly(self, prefix: str, after: str, limit: int, on_found: Callable[[list[LeaseInfo]], None]) -> None:
         """Find what ``local_view`` returns, but including the leases that are only on disk, as a slow job."""
-        self._driver.background.run_slowly(self._list(prefix, after, limit, on_found))
+        self.driver.background.run_slowly(self._list(prefix, after, limit, on_found))
 
     def _list(self, prefix: str, after: str, limit: int, on_found: Callable[[list[LeaseInfo]], None]) -> SlowJob:
-        if not self._driver.acceptor.is_partial:
+        if not self.driver.acceptor.is_partial:
             on_found(self.local_view(prefix, after, limit))
             return
         found: list[LeaseInfo] = []
         first, end = keys_of(prefix, after)
         while first != end and len(found) < limit:
-            page = yield from self._driver.vacant.page(first, end)
+            page = yield from self.driver.vacant.page(first, end)
             unloaded = {
                 one.key[len(LEASE) :]: Register(accepted=one.accepted, value=one.value) for one in page.unloaded
             }
-            announced = self._driver.chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
+            announced = self.driver.chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
             names = {*unloaded, *announced, *(key[len(LEASE) :] for key in page.loaded)}
             found += filter(None, (self._describe_latest(name, unloaded.get(name)) for name in sorted(names)))
             first = page.end
@@ -190,13 +181,13 @@ class Queries:
     def before_page(self, prefix: str | None, after: str, then: Callable[[bool], None]) -> None:
         """Call ``then`` with whether the view is current. Only the first page of a list waits for a majority."""
         if after:
-            then(self._driver.is_quorum_connected())
+            then(self.driver.is_quorum_connected())
         else:
-            self._freshness.confirm(prefix, then)
+            self.freshness.confirm(prefix, then)
 
     def _before_page_of(self, session: Session, prefix: str | None, after: str, then: Callable[[bool], None]) -> None:
         def answer(is_current: bool) -> Job:
-            while session.is_open() and self._open_sessions[session]():
+            while session.is_open() and self.open_sessions[session]():
                 yield CONGESTED_MS
             session.lists -= 1
             if session.is_open():
@@ -206,7 +197,7 @@ class Queries:
             then(False)
             return
         session.lists += 1
-        self.before_page(prefix, after, lambda is_current: self._driver.background.run(answer(is_current)))
+        self.before_page(prefix, after, lambda is_current: self.driver.background.run(answer(is_current)))
 
     def on_list(self, session: Session, message: ListRequest) -> None:
         """Respond with one page of the leases known to this node."""
@@ -218,7 +209,7 @@ class Queries:
             session.push(LeasesAnswer(message.request, page, after, is_stale=not is_current))
 
         def answer(is_current: bool) -> None:
-            if self._driver.acceptor.is_partial and not message.is_recent:
+            if self.driver.acceptor.is_partial and not message.is_recent:
                 self.list_slowly(message.prefix, message.after, limit + 1, partial(on_found, is_current))
             else:
                 on_found(is_current, self.local_view(message.prefix, message.after, limit + 1))
@@ -232,13 +223,13 @@ class Queries:
             return
 
         def answer(is_current: bool) -> None:
-            items, after = self._declarations.page(message.prefix, message.after)
+            items, after = self.declarations.page(message.prefix, message.after)
             page = DeclaredSpecs(
                 request=message.request,
                 items=items,
                 after=after,
-                generations=tuple(self._declarations.generation(name) for name, _ in items),
-                carried=tuple(name for name, _ in items if name in self._declarations.carried),
+                generations=tuple(self.declarations.generation(name) for name, _ in items),
+                carried=tuple(name for name, _ in items if name in self.declarations.carried),
                 is_stale=not is_current,
             )
             session.push(page)
@@ -256,7 +247,7 @@ class Queries:
             carried = (name,) if items and found.is_carried else ()
             session.push(DeclaredSpecs(request, items, generations=(found.generation,), carried=carried))
 
-        self._declarations.read_exact(name, on_read)
+        self.declarations.read_exact(name, on_read)
 
     def on_details(self, session: Session, message: DetailsRequest) -> None:
         """Respond with the declaration of a lease, and with the transitions and refusals that this node remembers."""
@@ -267,21 +258,21 @@ class Queries:
             if text:
                 session.push(Failed(message.request, "quorum", text))
             else:
-                self._freshness.views.check(LEASE + name, answer)
+                self.freshness.views.check(LEASE + name, answer)
 
         def answer(is_current: bool) -> None:
             queued = (Applicant(who.holder.name, who.holder.pod_uid, who.info.is_unready) for who in self._queue(name))
             details = Details(
                 request=message.request,
-                spec=self._declarations.declared.get(name),
-                is_automatic=self._declarations.is_automatic,
-                transitions=tuple(_hide_nonce(session, one) for one in self._driver.chosen.history(name)),
-                applicants=(*queued, *self._refusals.of(name)),
-                endpoint_refusals=self._refusals.of_endpoints(name),
+                spec=self.declarations.declared.get(name),
+                is_automatic=self.declarations.is_automatic,
+                transitions=tuple(_hide_nonce(session, one) for one in self.driver.chosen.history(name)),
+                applicants=(*queued, *self.refusals.of(name)),
+                endpoint_refusals=self.refusals.of_endpoints(name),
             )
             session.push(details)
 
-        self._declarations.look_up(name, on_spec, is_sure=True)
+        self.declarations.look_up(name, on_spec, is_sure=True)
 
     def on_watch(self, session: Session, message: WatchRequest) -> None:
         """Start a watch, replacing any existing watch that has the same request ID."""
@@ -294,34 +285,34 @@ class Queries:
             session.push(_hide_nonce(session, transition))
 
         watch = Watch(message.request, message.prefix, is_exact=message.is_exact, push=push)
-        chosen = self._driver.chosen
+        chosen = self.driver.chosen
         if (replaced := session.watches.get(message.request)) is not None:
             chosen.unsubscribe(replaced)
         session.watches[message.request] = watch
 
         def replay() -> None:
             if not watch.is_exact:
-                Replay(self._driver, session, watch, message, self._open_sessions[session]).start()
+                Replay(self.driver, session, watch, message, self.open_sessions[session]).start()
 
         def subscribe() -> None:
             if session.watches.get(message.request) is not watch or session.is_closed:
                 return
             if session.level >= MAJORITY_LEVEL and not message.after:
-                self._freshness.hold_back(watch, message.since, replay)
+                self.freshness.hold_back(watch, message.since, replay)
                 return
             chosen.subscribe(watch, message.since)
             replay()
             if not message.after:
                 # An older client would not leave a node that holds its watch back. It gets corrections as events.
-                self._freshness.check(watch, lambda is_current: None)
+                self.freshness.check(watch, lambda is_current: None)
 
-        self._driver.vacant.load([LEASE + watch.prefix] if watch.is_exact else [], subscribe)
+        self.driver.vacant.load([LEASE + watch.prefix] if watch.is_exact else [], subscribe)
 
     def on_unwatch(self, session: Session, message: UnwatchRequest) -> None:
         """Cancel the session's watch that has the given request ID."""
         watch = session.watches.pop(message.request, None)
         if watch is not None:
-            self._driver.chosen.unsubscribe(watch)
+            self.driver.chosen.unsubscribe(watch)
 
     def on_verify(self, session: Session, message: VerifyRequest) -> None:
         """Check with a majority whether the given term is still current, and send the result to the client."""
@@ -332,10 +323,10 @@ class Queries:
         def on_read(reading: Reading) -> None:
             value = reading.value
             if reading.state is ReadState.UNAVAILABLE:
-                text = self._driver.quorum.missing(reading.answered)
+                text = self.driver.quorum.missing(reading.answered)
                 session.push(Failed(message.request, "quorum", text))
             elif reading.state is ReadState.IN_TRANSITION and reads_left and not reading.is_vacant:
-                self._driver.ports.call_later(VERIFY_PAUSE_MS, partial(self._verify, session, message, reads_left - 1))
+                self.driver.ports.call_later(VERIFY_PAUSE_MS, partial(self._verify, session, message, reads_left - 1))
             else:
                 is_held = reading.state is ReadState.CHOSEN and value is not None and value.holder is not None
                 term = value.term if value is not None else 0

@@ -29,11 +29,12 @@ from leaderlease.node.engine.grants.renewals import Renewals
 from leaderlease.node.engine.grants.transfers import Transfers
 from leaderlease.node.engine.lease.events import AcquireCancelled, LeaseAbandoned
 from leaderlease.node.engine.members.changes import MemberChanges
-from leaderlease.node.engine.requests import permissions, viewers
+from leaderlease.node.engine.requests import permissions
 from leaderlease.node.engine.requests.admission import Admission
 from leaderlease.node.engine.requests.auth import ADMIN, KEYS_KEY, Principal, encode_keys, with_previous_issuers
 from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.openings import Openings
+from leaderlease.node.engine.requests.permissions import denied
 from leaderlease.node.engine.requests.queries import Queries
 from leaderlease.parsing.names import parse_name
 from leaderlease.wire.session import (
@@ -131,28 +132,26 @@ class Sessions:
             open_sessions=self.open_sessions,
         )
         self.routes: dict[type, Route] = {
-            KeepAlive: Route(self._on_keepalive, permissions.own_session, viewers.allowed),
-            AcquireRequest: Route(self._on_acquire, permissions.own_pod, viewers.denied("acquire a lease")),
-            ResumeRequest: Route(renewals.resume, permissions.own_leases, viewers.without_leases),
-            CancelRequest: Route(self._on_cancel, permissions.own_session, viewers.allowed),
-            ReleaseRequest: Route(self._on_release, permissions.own_release, viewers.denied("release a lease")),
-            StepDownRequest: Route(self._on_step_down, permissions.own_lease, viewers.denied("transfer a lease")),
-            RevokeRequest: Route(self._on_revoke, permissions.administrators, viewers.denied("revoke a lock")),
-            GetRequest: Route(self.queries.on_get, permissions.own_lease, viewers.allowed),
-            DetailsRequest: Route(self.queries.on_details, permissions.own_lease, viewers.allowed),
-            NoteRefusalRequest: Route(self._on_refusal, permissions.own_refusal, viewers.denied("report a refusal")),
-            ListRequest: Route(self.queries.on_list, permissions.own_prefix, viewers.allowed),
-            WatchRequest: Route(self.queries.on_watch, permissions.own_prefix, viewers.allowed),
-            UnwatchRequest: Route(self.queries.on_unwatch, permissions.own_session, viewers.allowed),
-            VerifyRequest: Route(self.queries.on_verify, permissions.own_lease, viewers.allowed),
-            DeclareRequest: Route(self._on_declare, permissions.administrators, viewers.denied("change a declaration")),
-            ConfirmLocksRequest: Route(
-                self._on_confirm_locks, permissions.administrators, viewers.denied("confirm locks")
-            ),
-            KeysRequest: Route(self._on_keys, permissions.administrators, viewers.denied("distribute keys")),
-            SpecsRequest: Route(self.queries.on_specs, permissions.own_declaration, viewers.allowed),
-            StatusRequest: Route(self._on_status, permissions.status_without_report, viewers.status_only),
-            MembersRequest: Route(changes.on_request, permissions.administrators, viewers.list_only),
+            KeepAlive: Route(self._on_keepalive, permissions.own_session, permissions.allowed),
+            AcquireRequest: Route(self._on_acquire, permissions.own_pod, denied("acquire a lease")),
+            ResumeRequest: Route(renewals.resume, permissions.own_leases, permissions.without_leases),
+            CancelRequest: Route(self._on_cancel, permissions.own_session, permissions.allowed),
+            ReleaseRequest: Route(self._on_release, permissions.own_release, denied("release a lease")),
+            StepDownRequest: Route(self._on_step_down, permissions.own_lease, denied("transfer a lease")),
+            RevokeRequest: Route(self._on_revoke, permissions.administrators, denied("revoke a lock")),
+            GetRequest: Route(self.queries.on_get, permissions.own_lease, permissions.allowed),
+            DetailsRequest: Route(self.queries.on_details, permissions.own_lease, permissions.allowed),
+            NoteRefusalRequest: Route(self._on_refusal, permissions.own_refusal, denied("report a refusal")),
+            ListRequest: Route(self.queries.on_list, permissions.own_prefix, permissions.allowed),
+            WatchRequest: Route(self.queries.on_watch, permissions.own_prefix, permissions.allowed),
+            UnwatchRequest: Route(self.queries.on_unwatch, permissions.own_session, permissions.allowed),
+            VerifyRequest: Route(self.queries.on_verify, permissions.own_lease, permissions.allowed),
+            DeclareRequest: Route(self._on_declare, permissions.administrators, denied("change a declaration")),
+            ConfirmLocksRequest: Route(self._on_confirm_locks, permissions.administrators, denied("confirm locks")),
+            KeysRequest: Route(self._on_keys, permissions.administrators, denied("distribute keys")),
+            SpecsRequest: Route(self.queries.on_specs, permissions.own_declaration, permissions.allowed),
+            StatusRequest: Route(self._on_status, permissions.status_without_report, permissions.status_only),
+            MembersRequest: Route(changes.on_request, permissions.administrators, permissions.list_only),
         }
         """Every kind of request that a node answers (rule 4)."""
 

@@ -13,7 +13,7 @@ from leaderlease.client.core.greeting import unsendable
 from leaderlease.errors import ConfigError, LeaseRefused
 from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.members.changes import STEP_MS, WATCH_MS, Wanted, next_compaction
-from leaderlease.node.engine.members.floor import RAISE_MAX
+from leaderlease.node.engine.members.compaction import RAISE_MAX
 from leaderlease.paxos.membership import ERA_BITS, ERA_MAX, Configuration, first_configuration
 from leaderlease.paxos.messages import Prepare
 from leaderlease.wire.session import Hello
