@@ -26,7 +26,7 @@ Script ==
     CASE at = 1 -> Promise(X, 1) [] at = 2 -> Promise(Y, 1) [] at = 3 -> Propose(1)
       [] at = 4 -> Accepts(X, 1) [] at = 5 -> Accepts(Y, 1) [] at = 6 -> Pass(1)
       [] at = 7 -> Promise(Y, 2) [] at = 8 -> Promise(W, 2) [] at = 9 -> Propose(2) [] at = 10 -> Accepts(W, 2)
-      [] at = 11 -> Seal(X) [] at = 12 -> Seal(Y) [] at = 13 -> Seal(W)
+      [] at = 11 -> Close(X) [] at = 12 -> Close(Y) [] at = 13 -> Close(W)
       [] at = 14 -> Opens(W, 2) [] at = 15 -> Opens(X, 1) [] at = 16 -> Opens(Y, 1)
       [] at = 17 -> Opens(Z, 1) [] at = 18 -> Opens(V, 1)
       [] at = 19 -> Promise(X, 3) [] at = 20 -> Promise(Y, 3) [] at = 21 -> Promise(Z, 3) [] at = 22 -> Propose(3)

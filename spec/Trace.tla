@@ -38,7 +38,7 @@ TraceNext ==
     \/ Is("propose") /\ Propose(Step.b) /\ (\E m \in p2' \ p2 : m.b = Step.b /\ m.v = Step.v) /\ Done
     \/ Is("accept") /\ Accept(Step.a) /\ Leaves /\ Guards /\ Done
     \/ Is("learn") /\ Learn(Step.a) /\ ab'[Step.a] = Step.ab /\ av'[Step.a] = Step.v /\ Guards /\ Done
-    \/ Is("seal") /\ Seal(Step.a) /\ Done
+    \/ Is("close") /\ Close(Step.a) /\ Done
     \/ Is("page") /\ SendPage(Step.a) /\ Done
     \/ Is("open") /\ Open(Step.a, Step.e) /\ Leaves /\ Guards /\ Done
     \/ Is("interrupt") /\ (\E e \in 2..Len(T.members) : Interrupt(Step.a, e)) /\ Leaves /\ Done
@@ -54,7 +54,7 @@ TraceNext ==
        /\ rem' = [rem EXCEPT ![Step.a] = GuardOf(av[Step.a])]
        /\ since' = [since EXCEPT ![Step.a] = IF Step.prom = ab[Step.a] /\ av[Step.a].h # 0 THEN ab[Step.a] ELSE 0]
        /\ unused' = unused \ {Step.a}
-       /\ UNCHANGED <<ab, av, ep, sealed, dropped, pages, messageVars, clientVars>>
+       /\ UNCHANGED <<ab, av, ep, closed, dropped, pages, messageVars, clientVars>>
        /\ Leaves /\ Guards /\ Done
     \/ /\ Is("release")
        /\ \/ OnRelease(Step.a)

@@ -47,12 +47,12 @@ def copy_page(acceptor: Acceptor, msg: CopyRequest, now_ms: int, *, may_end: boo
     is_from_start = msg.after < changes.first
     is_compacting = acceptor.spared is not None
     timers = Timers((), (), UNREAD, is_first=False)
-    if msg.epoch and msg.epoch == acceptor.epoch + acceptor.is_sealed:
+    if msg.epoch and msg.epoch == acceptor.epoch + acceptor.is_closed:
         timers = report(acceptor, entries, msg.below, now_ms, is_end=is_end)
     return CopyPage(
         request=msg.request,
         epoch=acceptor.epoch,
-        is_sealed=acceptor.is_sealed,
+        is_sealed=acceptor.is_closed,
         entries=tuple(entries),
         after=after,
         is_end=is_end,
@@ -79,7 +79,7 @@ class Copy:
 
     def __init__(self) -> None:
         self.epoch = 0
-        self.is_sealed = False
+        self.is_closed = False
         self.is_compacting = False
         self.has_ended = False
         self.after = 0
@@ -113,7 +113,7 @@ class Copy:
 
     def lacks_timers(self, epoch: int) -> bool:
         """Return whether more lease timers must be fetched from the source member before entering ``epoch``."""
-        return self.below > 0 and self.epoch + self.is_sealed == epoch
+        return self.below > 0 and self.epoch + self.is_closed == epoch
 
     def take(self, page: CopyPage, own: Acceptor, now_ms: int) -> None:
         """Add a page of registers received from the source member. Pages arrive in order.
@@ -135,7 +135,7 @@ class Copy:
         for entry in page.entries:
             self.put(entry, own)
         self.epoch = page.epoch
-        self.is_sealed = page.is_sealed
+        self.is_closed = page.is_sealed
         self.has_ended = page.is_end
         self.after = page.after
         self.registers = page.registers
@@ -211,7 +211,7 @@ class Copy:
         if page.timers is None:
             self.reported = None
             return
-        is_outdated = page.is_from_start or (page.epoch, page.is_sealed) != (self.epoch, self.is_sealed)
+        is_outdated = page.is_from_start or (page.epoch, page.is_sealed) != (self.epoch, self.is_closed)
         # After a page without timers, those of its entries are missing.
         if self.reported is None or is_outdated or page.timers.below == UNREAD:
             self.reported = Reported()

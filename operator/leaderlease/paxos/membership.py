@@ -16,7 +16,7 @@ from leaderlease.paxos.quorum import Quorum, quorum_of
 
 MEMBER_KEY = "m/members"
 """The register that holds the configuration."""
-SEAL_KEY = "m/sealed"
+CLOSING_KEY = "m/sealed"
 """Key of the record that stores the configuration which superseded a member's epoch."""
 MEMBERS_MAX = 15
 ERA_BITS = 40

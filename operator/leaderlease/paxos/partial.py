@@ -135,7 +135,7 @@ class PartialTable(Table):
         if register is None or register.value is None or not self.may_unload(key):
             return False
         epoch_start = first_counter(self.epoch)
-        is_unpromised = register.promised.counter <= epoch_start or register.promised == self._floor
+        is_unpromised = register.promised.counter <= epoch_start or register.promised == self._initial_promise
         return is_unpromised and register.accepted.counter <= epoch_start and register.value.term <= floor
 
     def discard(self, key: str) -> None:

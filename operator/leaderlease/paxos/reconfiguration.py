@@ -1,14 +1,14 @@
 """Pure functions that select the source members, registers and timers to copy into a new epoch (K3, K4).
 
-A member is "open" in an epoch while it votes in that epoch, and "sealed" once it has permanently stopped voting there.
+A member is "open" in an epoch while it votes in that epoch, and "closed" once it has permanently stopped voting there.
 
 Rule 1: a majority of the members of epoch e reports every value chosen in e, provided that each was open in e and is
-        now sealed. A member that was never open in e may lack values. An unsealed member may still help to choose new
+        now closed. A member that was never open in e may lack values. A member that is still open may still help to choose new
         values.
 Rule 2: a member that is open in e + 1 has already copied the chosen values, so one such member is a sufficient source.
 Rule 3: the copied registers replace the member's own. Otherwise values from older epochs could outrank chosen values.
 Rule 4: every majority includes a member that runs a timer for the current holder. A lease that is vacant at every
-        member of a sealed majority therefore has no holder, and a compaction may drop it (K9).
+        member of a closed majority therefore has no holder, and a compaction may drop it (K9).
 Rule 5: copied registers are compared with the member's own in advance. The length of the voting pause then depends only
         on the leases that are held or that differ, not on the total number of registers.
 """
@@ -47,7 +47,7 @@ def own_state(acceptor: Acceptor) -> Copy:
     """Return an empty ``Copy`` that records the local member's epoch and whether the member has stopped voting."""
     copy = Copy()
     copy.epoch = acceptor.epoch
-    copy.is_sealed = acceptor.is_sealed
+    copy.is_closed = acceptor.is_closed
     copy.has_ended = True
     return copy
 
@@ -63,23 +63,23 @@ def sources(target: Configuration, copies: Mapping[str, Copy]) -> tuple[str, ...
     is_open = sorted(
         member.uuid
         for member in target.members
-        if member.uuid in read and read[member.uuid].epoch == target.epoch and not read[member.uuid].is_sealed
+        if member.uuid in read and read[member.uuid].epoch == target.epoch and not read[member.uuid].is_closed
     )
     if is_open:
         return (is_open[0],)
     before = quorum_of({member.uuid for member in target.before})
-    sealed = sorted(
+    closed = sorted(
         member
         for member, copy in read.items()
-        if member in before.members and copy.epoch == target.epoch - 1 and copy.is_sealed
+        if member in before.members and copy.epoch == target.epoch - 1 and copy.is_closed
     )
-    return tuple(sealed) if before.is_met(sealed) else ()
+    return tuple(closed) if before.is_met(closed) else ()
 
 
 def is_superseded(own: Acceptor, member: str, target: Configuration, copies: Mapping[str, Copy]) -> bool:
     """Return whether nobody will ever copy this node's registers in order to open an epoch up to ``target`` (V4).
 
-    That is so for a learner. A sealed member needs all other members of ``target`` to have opened it. It must also be
+    That is so for a learner. A closed member needs all other members of ``target`` to have opened it. It must also be
     unable to open ``target`` with itself and a former member as the sources.
     """
     if own.epoch == 0:
@@ -87,7 +87,7 @@ def is_superseded(own: Acceptor, member: str, target: Configuration, copies: Map
     others = {one.uuid for one in target.members} - {member}
     have_opened = all(other in copies and copies[other].epoch >= target.epoch for other in others)
     has_left = any(target.member(one.uuid) is None for one in target.before)
-    return own.is_sealed and have_opened and not (has_left and own.epoch == target.epoch - 1)
+    return own.is_closed and have_opened and not (has_left and own.epoch == target.epoch - 1)
 
 
 def merged(entries: Sequence[Copied], *, is_compacting: bool = False) -> Copied:
@@ -146,7 +146,7 @@ def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_
         now_ms: The current monotonic time, in milliseconds.
         is_source: Whether ``sources`` also selected this member.
     """
-    is_compacting = target.is_compaction and all(copy.is_sealed or copy.is_compacting for copy in others)
+    is_compacting = target.is_compaction and all(copy.is_closed or copy.is_compacting for copy in others)
     keys: dict[str, None] = {}
     for copy in others:
         copy.compare(acceptor)
@@ -165,7 +165,7 @@ def plan(acceptor: Acceptor, target: Configuration, others: Sequence[Copy], now_
     if not is_compacting:
         # These stay vacant, and lose the promises of the previous epoch (K5).
         unchanged |= {key: 0 for key in acceptor.expired if key not in copies}
-    is_from_open = not all(copy.is_sealed for copy in others)
+    is_from_open = not all(copy.is_closed for copy in others)
     return Plan(copies, is_compacting, ends_ms, unchanged, is_from_open, timers.is_disputed)
 
 

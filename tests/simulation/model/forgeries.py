@@ -224,11 +224,11 @@ def released_while_it_holds(trace: Trace) -> Trace | None:
     return None
 
 
-def opened_without_a_seal(trace: Trace) -> Trace | None:
+def opened_without_closing(trace: Trace) -> Trace | None:
     """Forge a step in which a member starts the next epoch before any member has stopped voting in the old epoch."""
     for seen in _steps(trace):
         if seen.event["kind"] == "open":
-            kept = [event for event in trace.events[: seen.at] if event["kind"] not in ("seal", "page", "interrupt")]
+            kept = [event for event in trace.events[: seen.at] if event["kind"] not in ("close", "page", "interrupt")]
             return _forge(trace, 0, *kept, seen.event)
     return None
 
@@ -258,13 +258,13 @@ def opened_without_a_timer(trace: Trace) -> Trace | None:
     return _opened_otherwise(trace, left=0)
 
 
-def renewed_after_the_seal(trace: Trace) -> Trace | None:
+def renewed_after_the_closing(trace: Trace) -> Trace | None:
     """Forge a step in which a member acknowledges a renewal in an epoch in which it has stopped voting."""
     for seen in _steps(trace) if len(trace.members) > 1 else ():
-        if seen.event["kind"] == "seal":
+        if seen.event["kind"] == "close":
             break
         if seen.event["kind"] == "renewed":
-            return _forge(trace, seen.at, {"kind": "seal", "a": seen.event["a"]}, seen.event)
+            return _forge(trace, seen.at, {"kind": "close", "a": seen.event["a"]}, seen.event)
     return None
 
 
@@ -276,14 +276,14 @@ def dropped_after_its_use(trace: Trace) -> Trace | None:
     return None
 
 
-def undropped_after_the_seal(trace: Trace) -> Trace | None:
+def undropped_after_the_closing(trace: Trace) -> Trace | None:
     """Forge a step in which a deleted register reappears although a later write by the same member is durable."""
     dropped: dict[str, Event] = {}
     for seen in _steps(trace):
         name = seen.event.get("a", "")
         if seen.event["kind"] == "drop" and seen.av is not None:
             dropped[name] = {"kind": "undrop", "a": name, "ab": seen.ab, "v": seen.av}
-        elif seen.event["kind"] == "seal" and name in dropped and seen.ab == dropped[name]["ab"]:
+        elif seen.event["kind"] == "close" and name in dropped and seen.ab == dropped[name]["ab"]:
             return _forge(trace, seen.at + 1, dropped[name])
     return None
 
@@ -308,12 +308,12 @@ FORGERIES: dict[str, tuple[str, Forgery]] = {
         ("believe", believed_for_too_long),
         ("believe", believed_after_its_end),
         ("release", released_while_it_holds),
-        ("open", opened_without_a_seal),
+        ("open", opened_without_closing),
         ("open", opened_without_the_value),
         ("open", opened_without_a_timer),
-        ("renewed", renewed_after_the_seal),
+        ("renewed", renewed_after_the_closing),
         ("drop", dropped_after_its_use),
-        ("undrop", undropped_after_the_seal),
+        ("undrop", undropped_after_the_closing),
     )
 }
 """Maps each name to (the kind of step that must be rejected, the forgery function)."""

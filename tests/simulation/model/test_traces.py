@@ -37,7 +37,7 @@ SOUGHT = {
     "undrop": ("compact",),
     "interrupt": ("move",),
     "open": ("resize",),
-    "seal": ("sleep",),
+    "close": ("sleep",),
     "page": ("replace",),
 }
 """Maps a kind of step to the membership changes to simulate. The first run that contains such a step is checked."""

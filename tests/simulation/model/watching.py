@@ -1,7 +1,7 @@
 """Instruments acceptors, proposers and clients, and records their actions as steps of the model.
 
-Rule 1: recording never changes the run. The production objects run as usual, and their calls are only observed.
-Rule 2: an acceptor is inspected before and after each call, so a call that takes two steps is recorded as two.
+- Recording never changes the run. The production objects run as usual, and their calls are only observed.
+- An acceptor is inspected before and after each call, so a call that takes two steps is recorded as two.
 """
 
 import math
@@ -13,7 +13,7 @@ from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed
 from leaderlease.paxos.proposer import Intent, Transfer, Vacate
-from leaderlease.paxos.register import Learned
+from leaderlease.paxos.register import MissedValue
 from simulation.model.traces import FOREVER, Trace
 
 State = tuple[Ballot, Ballot, Value | None, int]
@@ -46,7 +46,7 @@ class Watcher:
 
     def began(self, name: str, acceptor: Acceptor, clock: Callable[[], int], rate: float = 1.0) -> None:
         """Instrument a member that has just started. After a restart, also record the state that it loaded."""
-        epoch, was_sealed = self._epochs.setdefault(name, (acceptor.epoch, False))
+        epoch, was_closed = self._epochs.setdefault(name, (acceptor.epoch, False))
         learning = self._learning.pop(name, set())
         for key, trace in self.traces.items():
             promised, accepted, value, expires = _state(acceptor, key)
@@ -57,7 +57,7 @@ class Watcher:
                 trace.add(self._now_ms(), "open", e=acceptor.epoch, **step)
             elif accepted != was[1] and key in learning:
                 self._learned(name, key, (promised, accepted, value, expires), FOREVER)
-            elif accepted != was[1] and (was_sealed or not epoch):
+            elif accepted != was[1] and (was_closed or not epoch):
                 trace.add(self._now_ms(), "interrupt", **step)
             elif accepted != was[1]:
                 kind = "drop" if value is None else "accept" if accepted.epoch == epoch else "undrop"
@@ -72,19 +72,19 @@ class Watcher:
             self._before[name, key] = (promised, accepted, value, expires)
         if acceptor.epoch > epoch:
             self._epochs[name] = (acceptor.epoch, False)
-        self._look_at_seal(name, acceptor)
+        self._look_at_closing(name, acceptor)
         self._wrap(name, acceptor, clock, rate)
         self._wrap_changes(name, acceptor, clock, rate)
 
-    def _look_at_seal(self, name: str, acceptor: Acceptor) -> None:
-        if acceptor.is_sealed and acceptor.epoch and not self._epochs[name][1]:
+    def _look_at_closing(self, name: str, acceptor: Acceptor) -> None:
+        if acceptor.is_closed and acceptor.epoch and not self._epochs[name][1]:
             self._epochs[name] = (acceptor.epoch, True)
             for trace in self.traces.values():
-                trace.add(self._now_ms(), "seal", a=name)
+                trace.add(self._now_ms(), "close", a=name)
 
     def sends_page(self, name: str, acceptor: Acceptor) -> None:
         """Record that a member sends a ``CopyPage``, unless its content is the same as in the previous page."""
-        if acceptor.epoch > 1 or (acceptor.epoch and acceptor.is_sealed):
+        if acceptor.epoch > 1 or (acceptor.epoch and acceptor.is_closed):
             for key, trace in self.traces.items():
                 page = (self._epochs[name], _state(acceptor, key)[1], key in acceptor.guarded, acceptor.is_vacant(key))
                 if self._pages.get((name, key)) != page:
@@ -135,7 +135,7 @@ class Watcher:
             look()
             effects = persisted(record, now_ms)
             look()
-            self._look_at_seal(name, acceptor)
+            self._look_at_closing(name, acceptor)
             return effects
 
         def watched_renew(msg: Renew, now_ms: int) -> Renewed:
@@ -151,13 +151,13 @@ class Watcher:
             look()
             return released
 
-        def watched_learn(msg: Learned) -> Record | None:
-            record = learn(msg)
+        def watched_repair(msg: MissedValue) -> Record | None:
+            record = repair(msg)
             if record is not None:
                 self._learning.setdefault(name, set()).add(msg.key)
             return record
 
-        learn, acceptor.learn = acceptor.learn, watched_learn  # type: ignore[method-assign]
+        repair, acceptor.repair = acceptor.repair, watched_repair  # type: ignore[method-assign]
         acceptor.handle = watched_handle  # type: ignore[method-assign]
         acceptor.persisted = watched_persisted  # type: ignore[method-assign]
         acceptor.renew = watched_renew  # type: ignore[method-assign]
@@ -255,7 +255,7 @@ class Watcher:
 def _state(acceptor: Acceptor, key: str) -> State:
     register = acceptor.registers.get(key)
     if register is None:
-        return (acceptor._floor, ZERO, None, RELEASED)
+        return (acceptor._initial_promise, ZERO, None, RELEASED)
     # K5: a promise of an earlier epoch is below every ballot that can still come, so it need not be erased.
     promised = register.promised if register.promised.epoch == acceptor.epoch else register.accepted
     # The model does not distinguish a released timer from an expired one.

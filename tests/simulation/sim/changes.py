@@ -116,7 +116,7 @@ class Changes:
             known = {member.name for member in node.engine_parts.membership.known.members} - {node.name}
             is_waiting = node.is_running and node.is_learner and self.roster.latest.member(node.member) is None
             if is_waiting and not any(map(self.roster.latest.named, known)):
-                node.engine_parts.membership.learn(self.roster.deciding())
+                node.engine_parts.membership.move_to(self.roster.deciding())
 
     def _change(self, *rivals: MembersRequest) -> Steps:
         """Retry the competing requests until one is chosen, then poll until a node reports that change as complete."""

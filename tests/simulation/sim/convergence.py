@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from leaderlease.node.engine.grants.carried_values import CONFIRMED, LOCKS_KEY
 from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos.ballot import ZERO
-from leaderlease.paxos.membership import SEAL_KEY
+from leaderlease.paxos.membership import CLOSING_KEY
 from leaderlease.wire.session import Spec
 from support.nodes import JWKS
 
@@ -72,7 +72,7 @@ def _missed(world: "World") -> str:
         (key, record.accepted)
         for node in nodes
         for key, record in node.disk.records.items()
-        if key != SEAL_KEY and record.value is not None and record.accepted.epoch == latest.epoch
+        if key != CLOSING_KEY and record.value is not None and record.accepted.epoch == latest.epoch
     )
     for (key, ballot), count in accepted.items():
         for node in nodes if 2 * count > len(latest.members) else ():

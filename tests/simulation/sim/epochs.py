@@ -10,7 +10,7 @@
 from typing import TYPE_CHECKING, Any
 
 from leaderlease.node.engine.core.client_session import LEASE
-from leaderlease.paxos.membership import SEAL_KEY, Configuration
+from leaderlease.paxos.membership import CLOSING_KEY, Configuration
 from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Peek, Peeked, Promise, Renew, Renewed
 from simulation.sim.disk import Rows
 
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 def _first_epoch(disk: Rows) -> int:
     """Return the earliest epoch in which a node that uses this disk may still reply to requests."""
-    seal = disk.records.get(SEAL_KEY)
-    sealed_by = seal.value.term if seal is not None and seal.value is not None else 0
-    return max(sealed_by, disk.configuration.epoch if disk.configuration is not None else 0)
+    closing = disk.records.get(CLOSING_KEY)
+    closed_by = closing.value.term if closing is not None and closing.value is not None else 0
+    return max(closed_by, disk.configuration.epoch if disk.configuration is not None else 0)
 
 
 class EpochChecker:

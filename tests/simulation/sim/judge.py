@@ -24,7 +24,7 @@ from leaderlease.paxos.messages import (
     SyncPage,
 )
 from leaderlease.paxos.proposer import Acquire
-from leaderlease.paxos.register import Learned
+from leaderlease.paxos.register import MissedValue
 from simulation.sim.durability import lost_by_majority, unknown_boots
 from simulation.sim.linearizability import Op
 from support.checkers.history import Event, Violation
@@ -383,7 +383,7 @@ class MemberJudge:
             # K5: promises from an earlier epoch are not binding.
             if member == node.member and before.epoch == acceptor.epoch:
                 register = acceptor.registers.get(key)
-                promised = register.promised if register is not None else acceptor._floor
+                promised = register.promised if register is not None else acceptor._initial_promise
                 if acceptor.is_unloaded(key):
                     promised = max(promised, node.disk.records[key].promised)
                 if promised < before:
@@ -489,12 +489,12 @@ class MemberJudge:
                 self.counts["a value of a minority counted as a term"] += 1
                 return
 
-    def learns(self, node: "Node", learned: Learned) -> None:
+    def repairs(self, node: "Node", missed: MissedValue) -> None:
         """Check that a member stores a value below its promised ballot only if a majority accepted the value (F8)."""
         self.counts["a member stored a chosen value that it had refused"] += 1
-        acks = self._key(learned.key).acks.get((learned.ballot, node.driver.epoch), set())
+        acks = self._key(missed.key).acks.get((missed.ballot, node.driver.epoch), set())
         if not node.driver.quorum.is_met(acks):
-            self.violated(f"agreement: {node.name} stores {learned.ballot} of {learned.key}, which is not chosen (F8)")
+            self.violated(f"agreement: {node.name} stores {missed.ballot} of {missed.key}, which is not chosen (F8)")
 
     def restarted(self, node: "Node") -> None:
         """Register the records on a restarted member's disk, whose commits may have gone unreported in a crash.
@@ -504,7 +504,7 @@ class MemberJudge:
         """
         handed = self._handed.pop(node.member, {})
         for record in node.disk.records.values():
-            is_vote = not node.driver.acceptor.is_sealed or handed.get(record.key) == record.accepted
+            is_vote = not node.driver.acceptor.is_closed or handed.get(record.key) == record.accepted
             self.installed(node, record, is_whole=not record.expired, is_vote=is_vote)
 
     def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:

@@ -26,7 +26,7 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Accept, Peek, Prepare
 from leaderlease.paxos.proposer import Phase
-from leaderlease.paxos.register import Learned
+from leaderlease.paxos.register import MissedValue
 from leaderlease.wire.codec import NODE, PEER
 from leaderlease.wire.session import LEVEL, PROTOCOL_MAX, PROTOCOL_MIN, CancelRequest, Hello, Refused
 from simulation.sim.disk import Disk, Rows
@@ -283,7 +283,7 @@ class Node:
         """Check the values that the node accepts or repairs, and its lease timers at epoch changes."""
         driver, engine = self.driver, self.engine_parts
         on_accepted, on_closed, on_open = engine.on_accepted, engine.on_epoch_closed, engine.on_epoch_opened
-        learn = driver.learn
+        repair = driver.repair
 
         def judged_accepted(record: Record) -> None:
             self.referee.installed(self, record, is_whole=record.promised == record.accepted)
@@ -298,14 +298,14 @@ class Node:
             self.world.timers.note(self)
             on_closed()
 
-        def judged_learn(learned: Learned) -> None:
-            if learned.ballot.epoch == driver.epoch:
-                self.referee.learns(self, learned)
-            learn(learned)
+        def judged_repair(missed: MissedValue) -> None:
+            if missed.ballot.epoch == driver.epoch:
+                self.referee.repairs(self, missed)
+            repair(missed)
 
         vars(engine).update(on_accepted=judged_accepted, on_epoch_closed=judged_closed, on_epoch_opened=judged_open)
-        driver.learn = judged_learn  # type: ignore[method-assign]
-        if driver.acceptor.is_sealed:
+        driver.repair = judged_repair  # type: ignore[method-assign]
+        if driver.acceptor.is_closed:
             self.world.timers.note(self)
 
     def start(self) -> None:

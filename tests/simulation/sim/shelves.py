@@ -6,7 +6,7 @@
   that the lease has expired (V2).
 - Rule 3: a node's sums, and its count of the leases on disk, equal those computed from scratch (V3).
 - Rule 4: a member opens an epoch with the highest value that its sources had when they sent their last page (K3, V3).
-- Rule 5: a sealed member keeps its values while it offers them as a source to a member that has not opened (V4).
+- Rule 5: a closed member keeps its values while it offers them as a source to a member that has not opened (V4).
 """
 
 from collections.abc import Iterator, Sequence
@@ -84,7 +84,7 @@ class ShelfChecker:
             load(record)
 
         def counted_adopt(entry: Copied) -> Record:
-            counts["a sealed member took over a lease" if acceptor.epoch else "a learner took over a lease"] += 1
+            counts["a closed member took over a lease" if acceptor.epoch else "a learner took over a lease"] += 1
             life.has_taken_over = True
             return adopt(entry)
 
@@ -185,7 +185,7 @@ class ShelfChecker:
         before = life.seen if life.epoch == acceptor.epoch else {}
         life.epoch, life.seen = acceptor.epoch, dict(_promises(acceptor, records))
         for key, (promised, entry) in before.items():
-            now, current = life.seen.get(key, (acceptor._floor, Copied(key, ZERO, None)))
+            now, current = life.seen.get(key, (acceptor._initial_promise, Copied(key, ZERO, None)))
             if promised.epoch == acceptor.epoch and now < promised:
                 self._violated(f"promise: {node.name} had promised {promised} of {key}, and now {now} (V1)")
             is_covered = entry.value is None or entry.value.term <= node.driver.configuration.floor
@@ -264,4 +264,4 @@ def _promises(acceptor: Acceptor, records: dict[str, Record]) -> Iterator[tuple[
     for key, register in acceptor.registers.items():
         yield key, (register.promised, acceptor.entry(key))
     for key, record in records.items():
-        yield key, (max(record.promised, acceptor._floor), _entry(record))
+        yield key, (max(record.promised, acceptor._initial_promise), _entry(record))

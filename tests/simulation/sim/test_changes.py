@@ -51,13 +51,13 @@ def test_membership_change_survives_crash_or_partition_at_every_step() -> None:
 def test_checker_detects_a_node_that_renews_leases_in_an_epoch_it_has_left(monkeypatch: pytest.MonkeyPatch) -> None:
     renew = Acceptor.renew
 
-    def renew_although_sealed(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
+    def renew_although_closed(acceptor: Acceptor, msg: Renew, now_ms: int) -> Renewed:
         following, acceptor.next = acceptor.next, None
         answer = renew(acceptor, msg, now_ms)
         acceptor.next = following
         return answer
 
-    monkeypatch.setattr(Acceptor, "renew", renew_although_sealed)
+    monkeypatch.setattr(Acceptor, "renew", renew_although_closed)
     assert any("has ended for it" in result.violation for result in _runs("move", interruptions=0.2))
 
 

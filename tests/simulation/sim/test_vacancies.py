@@ -28,7 +28,7 @@ COMMON = {
     "an earlier release was sent the leases on disk",
 }
 RARE = {
-    "a sealed member took over a lease",
+    "a closed member took over a lease",
     "a lease that the guide lacks was dropped",
     "a left-over lease was dropped",
     "a member lacked a value after the faults",

@@ -15,13 +15,13 @@ from support.core import BOB, KEY
 
 def test_k2_acceptor_persists_the_next_configuration_when_it_closes_an_epoch() -> None:
     value = Value(2, holder=None, duration_ms=None, body=encode_configuration(SECOND))
-    assert holding().seal(SECOND) == [Persist(Record("m/sealed", ZERO, ZERO, value))]
+    assert holding().close_epoch(SECOND) == [Persist(Record("m/sealed", ZERO, ZERO, value))]
 
 
 def test_k3_lease_releases_are_not_persisted_while_acceptor_is_between_epochs() -> None:
     acceptor = holding(KEY)
     release(acceptor, KEY)
-    acceptor.seal(SECOND)
+    acceptor.close_epoch(SECOND)
     assert acceptor.notes(10) == []
     acceptor.open(2, {}, 0)
     assert acceptor.notes(10) == [Record(KEY, BALLOT, BALLOT, VALUE, released=True)]

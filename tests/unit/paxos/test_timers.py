@@ -9,14 +9,14 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import CopyPage, Timers
 from leaderlease.paxos.reconfiguration import DISPUTE_MS, own_state, plan, sources
-from leaderlease.paxos.register import Record, seal_record
+from leaderlease.paxos.register import Record, closing_record
 from leaderlease.paxos.timers import TIMERS_PAGE_MAX
 from support.acceptors import BALLOT, EXPIRY_MS, FIRST, HIGHER, SECOND, VALUE, accept, holding, release, renews
 from support.core import ALICE, BOB, KEY
 
 
-def _sealed(acceptor: Acceptor) -> Acceptor:
-    (persist,) = acceptor.seal(SECOND)
+def _closed(acceptor: Acceptor) -> Acceptor:
+    (persist,) = acceptor.close_epoch(SECOND)
     assert isinstance(persist, Persist)
     acceptor.persisted(persist.record, 0)
     return acceptor
@@ -25,7 +25,7 @@ def _sealed(acceptor: Acceptor) -> Acceptor:
 def _renewed_at(now_ms: int) -> Acceptor:
     acceptor = holding(KEY)
     assert renews(acceptor, KEY, now_ms)
-    return _sealed(acceptor)
+    return _closed(acceptor)
 
 
 def _page(copy: Copy, source: Acceptor, own: Acceptor, now_ms: int = 0, epoch: int = 2) -> CopyPage:
@@ -42,7 +42,7 @@ def _read(source: Acceptor, own: Acceptor, now_ms: int) -> Copy:
 
 def _open(own: Acceptor, others: list[Copy], now_ms: int) -> int | None:
     """Start the second epoch, and return the time left on the lease."""
-    planned = plan(own, SECOND, others, now_ms, is_source=own.is_sealed and all(one.is_sealed for one in others))
+    planned = plan(own, SECOND, others, now_ms, is_source=own.is_closed and all(one.is_closed for one in others))
     planned = planned.at(now_ms)
     own.open(2, planned.copies, now_ms, ends_ms=planned.ends_ms)
     own.carry_timers(planned.unchanged, now_ms)
@@ -71,7 +71,7 @@ def test_new_member_counts_down_a_copied_lease_timer_from_the_moment_it_arrives(
 def test_lease_timer_copied_from_a_peer_includes_the_lock_delay() -> None:
     own = _learner()
     records = [Record(KEY, BALLOT, BALLOT, Value(1, ALICE, 1_000, lock_delay_ms=5_000))]
-    assert _open(own, [_read(_sealed(Acceptor(1, records, 0, 0)), own, 2_000) for _ in "12"], 2_000) == 4_002
+    assert _open(own, [_read(_closed(Acceptor(1, records, 0, 0)), own, 2_000) for _ in "12"], 2_000) == 4_002
 
 
 def test_new_epoch_uses_the_median_lease_expiry_when_three_members_disagree() -> None:
@@ -116,13 +116,13 @@ def test_new_member_honors_a_renewal_made_after_it_copied_the_lease() -> None:
     for copy, source in zip(copies, sources_, strict=True):
         _page(copy, source, own, 100)
         assert renews(source, KEY, 800)
-        assert _page(copy, _sealed(source), own, 900).entries == ()
+        assert _page(copy, _closed(source), own, 900).entries == ()
     assert _open(own, copies, 900) == 902
 
 
 def test_epoch_change_waits_until_a_majority_has_reported_its_lease_timers() -> None:
     """The first request for registers is sent before the peer stops voting in the old epoch, but is handled later."""
-    own, source, copy = _sealed(holding(KEY)), _renewed_at(0), Copy()
+    own, source, copy = _closed(holding(KEY)), _renewed_at(0), Copy()
     _page(copy, source, own, epoch=0)
     assert (sources(SECOND, {"1": own_state(own), "2": copy}), copy.lacks_timers(2)) == ((), True)
     _page(copy, source, own)
@@ -135,7 +135,7 @@ def test_lease_timers_are_copied_again_for_each_membership_change() -> None:
     source.open(2, {}, 0)
     _page(copy, source, own)
     assert renews(source, KEY, 700)
-    (persist,) = source.seal(SECOND.next(SECOND.members))
+    (persist,) = source.close_epoch(SECOND.next(SECOND.members))
     assert isinstance(persist, Persist)
     source.persisted(persist.record, 700)
     _page(copy, source, own, 700, epoch=3)
@@ -147,7 +147,7 @@ def test_lease_timers_are_copied_again_for_each_membership_change() -> None:
 
 def test_no_timer_is_skipped_when_leases_are_released_during_a_paginated_copy() -> None:
     keys = [f"l/{number}" for number in range(2 * TIMERS_PAGE_MAX + 10)]
-    own, source, copy = _learner(), _sealed(holding(*keys)), Copy()
+    own, source, copy = _learner(), _closed(holding(*keys)), Copy()
     pages = [_page(copy, source, own)]
     while copy.lacks_timers(2):
         release(source, keys.pop(0))
@@ -185,19 +185,19 @@ def test_held_lease_restarts_at_its_full_duration_if_a_peer_sends_no_timers(
 def test_epoch_change_keeps_the_lease_timer_when_the_same_holder_has_a_newer_ballot() -> None:
     own, other = _renewed_at(900), holding(KEY)
     accept(other, KEY, HIGHER)
-    assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 801
+    assert _open(own, [_read(_closed(other), own, 1_100)], 1_100) == 801
 
 
 def test_epoch_change_discards_the_lease_timer_of_a_previous_holder() -> None:
     own, other = _renewed_at(900), holding(KEY)
     accept(other, KEY, HIGHER, Value(2, BOB, 1_000))
-    assert _open(own, [_read(_sealed(other), own, 1_100)], 1_100) == 0
+    assert _open(own, [_read(_closed(other), own, 1_100)], 1_100) == 0
 
 
 @pytest.mark.parametrize("is_new", [False, True])
 def test_permanent_lock_stays_permanent_in_new_epoch(is_new: bool) -> None:
     def locked() -> Acceptor:
-        return _sealed(Acceptor(1, [Record(KEY, BALLOT, BALLOT, Value(1, Holder("a", "", "a" * 32), None))], 0, 0))
+        return _closed(Acceptor(1, [Record(KEY, BALLOT, BALLOT, Value(1, Holder("a", "", "a" * 32), None))], 0, 0))
 
     own = _learner() if is_new else locked()
     copies = [_read(locked(), own, 500) for _ in range(1 + is_new)]
@@ -232,14 +232,14 @@ def test_lagging_member_does_not_revive_an_expired_lease_when_it_catches_up(
 
 
 def test_epoch_change_discards_a_promise_made_for_an_expired_lease() -> None:
-    own = _sealed(Acceptor(1, [Record(KEY, HIGHER, BALLOT, VALUE)], 0, 0))
+    own = _closed(Acceptor(1, [Record(KEY, HIGHER, BALLOT, VALUE)], 0, 0))
     own.expire(KEY, 5_000)
     assert _open(own, [], 5_000) == 0
     assert (own.registers[KEY].promised, own.is_vacant(KEY)) == (BALLOT, True)
 
 
-@pytest.mark.parametrize(("cluster", "is_sealed"), [(FIRST.cluster, True), ("the next era", False)])
-def test_acceptor_ignores_a_stored_epoch_change_that_belongs_to_another_cluster(cluster: str, is_sealed: bool) -> None:
+@pytest.mark.parametrize(("cluster", "is_closed"), [(FIRST.cluster, True), ("the next era", False)])
+def test_acceptor_ignores_a_stored_epoch_change_that_belongs_to_another_cluster(cluster: str, is_closed: bool) -> None:
     own = first_configuration(cluster, {"1": ("node-1", "")})
-    acceptor = Acceptor(own.epoch, [seal_record(SECOND)], 0, 0, cluster=own.cluster)
-    assert (acceptor.is_sealed, acceptor.next is not None) == (is_sealed, is_sealed)
+    acceptor = Acceptor(own.epoch, [closing_record(SECOND)], 0, 0, cluster=own.cluster)
+    assert (acceptor.is_closed, acceptor.next is not None) == (is_closed, is_closed)

@@ -12,10 +12,10 @@ from leaderlease.node.engine.members.copying import LOOK_MS
 from leaderlease.node.engine.requests.auth import KEYS_KEY, encode_keys
 from leaderlease.paxos import timers
 from leaderlease.paxos.lease import Holder
-from leaderlease.paxos.membership import SEAL_KEY, first_configuration
+from leaderlease.paxos.membership import CLOSING_KEY, first_configuration
 from leaderlease.paxos.messages import Accept, CopyPage, CopyRequest, Moved, Renew
 from leaderlease.paxos.reconfiguration import DISPUTE_MS
-from leaderlease.paxos.register import seal_record
+from leaderlease.paxos.register import closing_record
 from leaderlease.wire.session import Granted, Lost, Spec, Transition, Verified, VerifyRequest, WatchRequest
 from support.core import ALICE, BOB
 from support.nodes import NAME, Client, Cluster, declare, holding, lease_at, nowhere, of_kind, renew_for
@@ -207,7 +207,7 @@ def test_member_does_not_request_timers_again_while_it_waits_for_them() -> None:
     assert (cluster[1].driver.epoch, cluster[1].is_live()) == (2, True)
 
 
-def test_member_asks_again_at_once_if_the_news_of_a_seal_has_overtaken_an_earlier_page() -> None:
+def test_member_asks_again_at_once_if_the_news_of_a_closing_has_overtaken_an_earlier_page() -> None:
     cluster = Cluster()
     holding(cluster)
     cluster.crash(3)
@@ -221,7 +221,7 @@ def test_member_asks_again_at_once_if_the_news_of_a_seal_has_overtaken_an_earlie
     _compact_until_known(cluster)
     cluster[1].membership.copying.ask("2")
     cluster.run()
-    cluster[2].membership.learn(cluster[1].membership.known)
+    cluster[2].membership.move_to(cluster[1].membership.known)
     cluster.run()
     assert cluster[1].driver.epoch == 1
     cluster.let_through()
@@ -285,7 +285,7 @@ def test_statistics_of_removed_member_are_dropped() -> None:
 def test_leftover_state_from_a_previous_cluster_does_not_stop_a_node_from_voting() -> None:
     cluster = Cluster()
     given_up = first_configuration("the previous era", {uuid: (uuid, "") for uuid in "789"})
-    cluster[3].disk.records[SEAL_KEY] = seal_record(given_up.next(given_up.members))
+    cluster[3].disk.records[CLOSING_KEY] = closing_record(given_up.next(given_up.members))
     cluster.restart(3)
     cluster.crash(2)
     holding(cluster, 1)

@@ -55,15 +55,15 @@ def _holding(records: Iterable[Record] = ()) -> Acceptor:
     return Acceptor(1, records, 0, 0)
 
 
-def _seal(acceptor: Acceptor) -> None:
-    (persist,) = acceptor.seal(SECOND)
+def _close_epoch(acceptor: Acceptor) -> None:
+    (persist,) = acceptor.close_epoch(SECOND)
     assert isinstance(persist, Persist)
     assert acceptor.persisted(persist.record, 0) == []
 
 
-def _copy(epoch: int, *entries: Copied, is_sealed: bool = True) -> Copy:
+def _copy(epoch: int, *entries: Copied, is_closed: bool = True) -> Copy:
     copy = Copy()
-    copy.epoch, copy.is_sealed, copy.has_ended = epoch, is_sealed, True
+    copy.epoch, copy.is_closed, copy.has_ended = epoch, is_closed, True
     copy.entries = {entry.key: entry for entry in entries}
     return copy
 
@@ -111,23 +111,23 @@ def test_k1_second_proposer_learns_configuration_already_chosen() -> None:
 def test_k2_acceptor_rejects_requests_for_an_epoch_that_it_has_closed() -> None:
     """The acceptor rejects ballots, renewals and reads immediately, and continues to do so after a restart."""
     acceptor = _holding()
-    (persist,) = acceptor.seal(SECOND)
+    (persist,) = acceptor.close_epoch(SECOND)
     assert isinstance(persist, Persist)
     assert isinstance(persist.record, Record)
     restarted = Acceptor(1, [Record(KEY, ballot_of(13), ballot_of(13), VALUE), persist.record], 0, 0)
-    assert restarted.is_sealed
-    for sealed in (acceptor, restarted):
+    assert restarted.is_closed
+    for closed in (acceptor, restarted):
         for message in (
             Prepare(1, KEY, ballot_of(23), ALICE.nonce),
             Accept(1, KEY, ballot_of(23), VALUE),
             Peek(1, KEY, 7),
         ):
-            (refused,) = sealed.handle("2", message, 0)
+            (refused,) = closed.handle("2", message, 0)
             assert isinstance(refused, Respond)
             assert isinstance(refused.reply, WrongEpoch)
             assert refused.reply.epoch == 2
         renew = Renew(1, 5, "3", 1, (RenewItem(KEY, 1, digest(VALUE)),))
-        assert sealed.renew(renew, 0) == Renewed(5, epoch=2)
+        assert closed.renew(renew, 0) == Renewed(5, epoch=2)
 
 
 def test_k2_member_keeps_voting_if_only_a_minority_accepted_the_next_configuration() -> None:
@@ -158,14 +158,14 @@ def test_k3_state_transfer_needs_a_majority_of_old_members_or_one_up_to_date_mem
     A member of the old epoch counts toward the majority only after it has stopped voting and all its registers have
     been read. A member that never entered the old epoch does not count.
     """
-    sealed, open_ = _copy(1), _copy(1, is_sealed=False)
+    closed, open_ = _copy(1), _copy(1, is_closed=False)
     half = _copy(1)
     half.has_ended = False
-    assert sources(SECOND, {"1": sealed, "2": sealed}) == ("1", "2")
-    assert sources(SECOND, {"1": sealed}) == ()
-    assert sources(SECOND, {"1": sealed, "2": open_, "3": half, "4": _copy(0), "9": sealed}) == ()
-    assert sources(SECOND.next(SECOND.members), {"1": sealed, "2": sealed, "4": _copy(2)}) == ()
-    assert sources(SECOND, {"1": sealed, "4": _copy(2, is_sealed=False)}) == ("4",)
+    assert sources(SECOND, {"1": closed, "2": closed}) == ("1", "2")
+    assert sources(SECOND, {"1": closed}) == ()
+    assert sources(SECOND, {"1": closed, "2": open_, "3": half, "4": _copy(0), "9": closed}) == ()
+    assert sources(SECOND.next(SECOND.members), {"1": closed, "2": closed, "4": _copy(2)}) == ()
+    assert sources(SECOND, {"1": closed, "4": _copy(2, is_closed=False)}) == ("4",)
 
 
 def test_k3_state_transfer_replaces_the_local_value_with_the_newest_value_from_peers() -> None:
@@ -174,8 +174,8 @@ def test_k3_state_transfer_replaces_the_local_value_with_the_newest_value_from_p
     assert merged([older, newer]) == merged([newer, older]) == newer
     leftover = Record(KEY, ballot_of(45), ballot_of(45), OTHER)
     acceptor = _holding([leftover, Record("l/b", ballot_of(15), ballot_of(15), VALUE)])
-    _seal(acceptor)
-    acceptor.open(2, plan(acceptor, SECOND, [_copy(2, older, is_sealed=False)], 0, is_source=False).copies, 0)
+    _close_epoch(acceptor)
+    acceptor.open(2, plan(acceptor, SECOND, [_copy(2, older, is_closed=False)], 0, is_source=False).copies, 0)
     assert (acceptor.registers[KEY].accepted, acceptor.registers[KEY].value) == (ballot_of(13), VALUE)
     assert "l/b" not in acceptor.registers
 
@@ -197,11 +197,11 @@ def test_k3_state_transfer_overwrites_a_concurrent_local_change() -> None:
 def test_k4_lease_is_held_for_its_full_duration_if_it_is_copied_without_a_timer() -> None:
     """The timer restarts even if the value is unchanged, but a released lease stays released."""
     acceptor = _holding()
-    _seal(acceptor)
+    _close_epoch(acceptor)
     acceptor.open(2, {KEY: Copied(KEY, ballot_of(13), VALUE)}, 900)
     assert acceptor.registers[KEY].remaining_ms(900) == 1_001
     released = _holding()
-    _seal(released)
+    _close_epoch(released)
     released.open(2, {KEY: Copied(KEY, ballot_of(13), VALUE, released=True)}, 900)
     assert not released.registers[KEY].is_live(900)
 
@@ -215,7 +215,7 @@ def test_k4_lease_released_during_membership_change_stays_released() -> None:
     assert merged([held, released]) == merged([released, held]) == released
     for copied, is_live in ((held, False), (Copied(KEY, ballot_of(23), OTHER), True)):
         acceptor = _holding()
-        _seal(acceptor)
+        _close_epoch(acceptor)
         acceptor.release(Release(1, KEY, ballot_of(13), digest(VALUE)))
         acceptor.open(2, {KEY: copied}, 0)
         assert acceptor.registers[KEY].is_live(0) == is_live
@@ -224,7 +224,7 @@ def test_k4_lease_released_during_membership_change_stays_released() -> None:
 def test_k4_epoch_change_updates_the_lease_timer_even_if_the_value_is_unchanged() -> None:
     """The local timer expires while the copied state is written to disk. The old epoch's promise is discarded (K5)."""
     acceptor = _holding([Record(KEY, ballot_of(45), ballot_of(13), VALUE)])
-    _seal(acceptor)
+    _close_epoch(acceptor)
     planned = plan(acceptor, SECOND, [_copy(1, Copied(KEY, ballot_of(13), VALUE))], 0, is_source=True)
     assert planned.copies == {}
     acceptor.expire(KEY, 2_000)
@@ -252,7 +252,7 @@ def test_k5_promise_from_earlier_epoch_does_not_block_renewal() -> None:
     acceptor = _holding([Record(KEY, ballot_of(45), ballot_of(13), VALUE)])
     renew = RenewItem(KEY, 1, digest(VALUE))
     assert acceptor.renew(Renew(1, 5, "3", 1, (renew,)), 0).nacked == (0,)
-    _seal(acceptor)
+    _close_epoch(acceptor)
     acceptor.open(2, {KEY: Copied(KEY, ballot_of(13), VALUE)}, 0)
     assert acceptor.renew(Renew(2, 6, "3", 1, (renew,)), 0) == Renewed(6)
     again = Acceptor(2, [Record(KEY, ballot_of(45), ballot_of(13), VALUE)], 65_536, 0)

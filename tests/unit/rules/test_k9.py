@@ -163,7 +163,7 @@ def test_k9_member_does_not_delete_leases_once_it_has_stopped_voting() -> None:
     """Once a member has stopped voting in an epoch, other members copy its registers, so none may be removed."""
     first = Cluster().configuration
     acceptor = _compacting(term=1)
-    acceptor.seal(first.next(first.members).next(first.members[:1]))
+    acceptor.close_epoch(first.next(first.members).next(first.members[:1]))
     assert acceptor.drop([KEY], 1) == []
 
 

@@ -11,7 +11,7 @@ from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Peek, Peeked
-from leaderlease.paxos.register import Learned, Record
+from leaderlease.paxos.register import MissedValue, Record
 from leaderlease.wire.session import Spec, Transition, WatchRequest
 from support import acceptors
 from support.acceptors import BALLOT, EXPIRY_MS, HIGHER, SECOND, VALUE, renews
@@ -40,8 +40,8 @@ def _stored(cluster: Cluster, member: int, key: str = KEY) -> tuple[Ballot, Valu
     return record and (record.accepted, record.value)
 
 
-def _learn(acceptor: Acceptor, learned: Learned, now_ms: int = 0) -> Record:
-    record = acceptor.learn(learned)
+def _repair(acceptor: Acceptor, missed: MissedValue, now_ms: int = 0) -> Record:
+    record = acceptor.repair(missed)
     assert record is not None
     assert acceptor.persisted(record, now_ms) == []
     return record
@@ -125,33 +125,33 @@ def test_read_repair_limits_concurrency_and_prioritizes_permanent_locks(monkeypa
 
 def test_read_repair_does_not_lower_the_promised_ballot() -> None:
     acceptor = Acceptor(1, [Record(KEY, PROMISED, Ballot(0, "1", 1), Value(0))], 0, 0)
-    assert _learn(acceptor, Learned(KEY, BALLOT, VALUE, 500)) == Record(KEY, PROMISED, BALLOT, VALUE)
+    assert _repair(acceptor, MissedValue(KEY, BALLOT, VALUE, 500)) == Record(KEY, PROMISED, BALLOT, VALUE)
     assert (acceptor.registers[KEY].promised, renews(acceptor, KEY, 0)) == (PROMISED, False)
 
 
 def test_previous_holder_cannot_renew_while_read_repair_is_storing_the_new_holder() -> None:
     acceptor = acceptors.holding(KEY)
-    assert acceptor.learn(Learned(KEY, HIGHER, Value(2, BOB))) is not None
+    assert acceptor.repair(MissedValue(KEY, HIGHER, Value(2, BOB))) is not None
     assert not renews(acceptor, KEY, 0)
 
 
 def test_read_repair_does_not_shorten_the_lease_timer_if_the_holder_is_unchanged() -> None:
     acceptor = acceptors.holding(KEY)
-    _learn(acceptor, Learned(KEY, HIGHER, VALUE, 10))
+    _repair(acceptor, MissedValue(KEY, HIGHER, VALUE, 10))
     assert acceptor.registers[KEY].remaining_ms(0) == EXPIRY_MS
 
 
 def test_read_repair_replaces_the_lease_timer_if_the_holder_has_changed() -> None:
     acceptor = acceptors.holding(KEY)
-    _learn(acceptor, Learned(KEY, HIGHER, Value(2, BOB), 10))
+    _repair(acceptor, MissedValue(KEY, HIGHER, Value(2, BOB), 10))
     assert acceptor.registers[KEY].remaining_ms(0) == 10
 
 
 def test_acceptor_ignores_a_read_repair_that_is_stale_or_unsafe_to_apply() -> None:
-    acceptor, sealed, writing = (acceptors.holding(KEY) for _ in range(3))
-    sealed.seal(SECOND)
+    acceptor, closed, writing = (acceptors.holding(KEY) for _ in range(3))
+    closed.close_epoch(SECOND)
     writing.handle("2", Accept(1, KEY, PROMISED, VALUE), 0)
-    assert acceptor.learn(Learned(KEY, BALLOT, VALUE)) is None
-    assert acceptor.learn(Learned(KEY, Ballot(first_counter(2) + 1, "1", 1), VALUE)) is None
-    assert sealed.learn(Learned(KEY, HIGHER, VALUE)) is None
-    assert writing.learn(Learned(KEY, HIGHER, VALUE)) is None
+    assert acceptor.repair(MissedValue(KEY, BALLOT, VALUE)) is None
+    assert acceptor.repair(MissedValue(KEY, Ballot(first_counter(2) + 1, "1", 1), VALUE)) is None
+    assert closed.repair(MissedValue(KEY, HIGHER, VALUE)) is None
+    assert writing.repair(MissedValue(KEY, HIGHER, VALUE)) is None

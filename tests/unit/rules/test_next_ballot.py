@@ -175,11 +175,11 @@ def test_s15_permanent_lock_and_tombstone_bring_no_promise(value: Value) -> None
     assert _ask(_acceptor(), replace(ACCEPT, value=value)) == Accepted(KEY, FIRST)
 
 
-def test_s15_member_that_is_sealed_during_the_write_promises_nothing() -> None:
+def test_s15_member_that_is_closed_during_the_write_promises_nothing() -> None:
     acceptor = _acceptor()
     (write,) = acceptor.handle("1", ACCEPT, 0)
     assert isinstance(write, Persist)
-    acceptor.seal(replace(first_configuration(CLUSTER, {"1": ("1", "1:7401")}), epoch=2))
+    acceptor.close_epoch(replace(first_configuration(CLUSTER, {"1": ("1", "1:7401")}), epoch=2))
     assert acceptor.persisted(write.record, 0) == [Respond("1", Accepted(KEY, FIRST))]
 
 

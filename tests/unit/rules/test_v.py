@@ -335,7 +335,7 @@ def test_v4_member_that_missed_a_compaction_drops_its_leases_before_it_opens() -
 
 
 @pytest.mark.parametrize(
-    ("epochs", "members", "is_sealed", "expected"),
+    ("epochs", "members", "is_closed", "expected"),
     [
         ((2, 2), "123", True, True),
         ((2, 1), "123", True, False),
@@ -344,12 +344,12 @@ def test_v4_member_that_missed_a_compaction_drops_its_leases_before_it_opens() -
     ],
 )
 def test_v4_member_changes_no_register_while_somebody_may_need_it_as_a_source(
-    epochs: tuple[int, int], members: str, is_sealed: bool, expected: bool
+    epochs: tuple[int, int], members: str, is_closed: bool, expected: bool
 ) -> None:
     first = Cluster().configuration
     target = first.next([one for one in first.members if one.uuid in members])
     own, copies = Acceptor(1, [], 0, 0), {"1": Copy(), "2": Copy()}
-    own.is_sealed = is_sealed
+    own.is_closed = is_closed
     copies["1"].epoch, copies["2"].epoch = epochs
     assert is_superseded(own, "3", target, copies) is expected
 
@@ -362,7 +362,7 @@ def test_v4_member_that_has_missed_a_whole_epoch_is_no_source_for_it(known: int,
     while configuration.epoch < known:
         configuration = configuration.next(configuration.members)
     cluster.loses = lambda source, target, message: True
-    cluster[3].membership.learn(configuration)
+    cluster[3].membership.move_to(configuration)
     cluster.run(10)
     cluster.loses, cluster.holds = nowhere, of_kind(CopyPage, Moved)
     cluster[3].driver.on_message("2", CopyRequest(1, 0, epoch=2, wants_sums=False))

@@ -91,7 +91,7 @@ class Crash(Input, frozen=True):
     def apply(self, world: World) -> None:
         """Crash those that are running."""
         running = tuple(name for name in self.nodes if name in world.stage.up)
-        world.stage.mark("crash", running, "bad")
+        world.stage.note("crash", running, "bad")
         for name in running:
             world.nodes[name].crash()
             world.stage.story.say_of(name, "crashed. Only what is on disk survives.", "bad")
@@ -108,7 +108,7 @@ class Restart(Input, frozen=True):
 
     def apply(self, world: World) -> None:
         """Restart them."""
-        world.stage.mark("restart", self.nodes)
+        world.stage.note("restart", self.nodes)
         for name in self.nodes:
             if name in world.stage.up:
                 world.stage.story.say_of(name, "crashed.", "bad")
@@ -145,7 +145,7 @@ class Wait(Input, frozen=True):
     def apply(self, world: World) -> None:
         """Advance the clock."""
         late = " The messages in flight are late." if world.stage.flying else ""
-        world.stage.mark(f"{seconds_text(self.time_ms)} later")
+        world.stage.note(f"{seconds_text(self.time_ms)} later")
         world.stage.story.say(f"{seconds_text(self.time_ms)} passed.{late}")
         world.pass_time(self.time_ms)
 

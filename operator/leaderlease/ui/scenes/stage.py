@@ -10,7 +10,7 @@ from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.messages import Accept, Accepted, Guarded, Nack, Prepare, Promise, Release, Renew, Renewed
 from leaderlease.paxos.quorum import quorum_of
 from leaderlease.ui.scenes.story import Story
-from leaderlease.ui.scenes.views import Fate, MarkView, MessageView, Tone
+from leaderlease.ui.scenes.views import Fate, MessageView, NoteView, Tone
 
 NODES: Final = ("1", "2", "3", "4", "5")
 CLIENTS: Final = ("Alice", "Bob", "Charlie", "Dave")
@@ -84,7 +84,7 @@ class Stage:
         self.acceptances: dict[Grant, set[str]] = {}
         self._sent = 0
         self._wire: list[Flight] = []
-        self._past: list[Flight | MarkView] = []
+        self._past: list[Flight | NoteView] = []
 
     @property
     def thing(self) -> str:
@@ -114,13 +114,13 @@ class Stage:
         self._wire = []
         return flying
 
-    def mark(self, label: str, nodes: tuple[str, ...] = (), tone: Tone = "plain") -> None:
+    def note(self, label: str, nodes: tuple[str, ...] = (), tone: Tone = "plain") -> None:
         """Add a row to the diagram that is not a message."""
         if not self.flying:
             self.land()
-        self._past.append(MarkView(list(nodes), label, tone))
+        self._past.append(NoteView(list(nodes), label, tone))
 
-    def rows(self) -> list[MessageView | MarkView]:
+    def rows(self) -> list[MessageView | NoteView]:
         """Return the diagram."""
         return [row.view() if isinstance(row, Flight) else row for row in [*self._past, *self._wire]]
 

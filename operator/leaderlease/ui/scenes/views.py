@@ -81,7 +81,7 @@ class MessageView(msgspec.Struct, frozen=True, tag="message"):
     fate: Fate
 
 
-class MarkView(msgspec.Struct, frozen=True, tag="mark"):
+class NoteView(msgspec.Struct, frozen=True, tag="mark"):
     """A row of the diagram that is not a message: something that happened to ``nodes``, or to all if there are none."""
 
     nodes: list[str]
@@ -109,7 +109,7 @@ class Frame(msgspec.Struct, frozen=True):
 
     Attributes:
         duration_ms: The duration of the lease, or None for a permanent lock.
-        rows: The messages and marks so far, oldest first. Messages in flight come last.
+        rows: The messages and notes so far, oldest first. Messages in flight come last.
         upcoming: What the input "next" will do, or an empty string at the end of the scene.
         inputs_left: How many more inputs a request may have.
     """
@@ -120,7 +120,7 @@ class Frame(msgspec.Struct, frozen=True):
     nodes: list[NodeView]
     clients: list[ClientView]
     chosen: ChosenView | None
-    rows: list[MessageView | MarkView]
+    rows: list[MessageView | NoteView]
     steps: list[StepView]
     upcoming: str
     inputs_left: int

@@ -87,7 +87,7 @@ class World:
             stage.story.say("These answers changed nothing: nobody was waiting for them any more.")
 
     def _time_out(self) -> None:
-        self.stage.mark(f"{seconds_text(TIMEOUT_MS)} without an answer")
+        self.stage.note(f"{seconds_text(TIMEOUT_MS)} without an answer")
         self.pass_time(TIMEOUT_MS)
         served = {job.request for node in self.nodes.values() for job in node.jobs}
         for client in self.clients.values():

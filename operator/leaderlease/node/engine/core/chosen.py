@@ -50,7 +50,7 @@ class View(msgspec.Struct, eq=False, gc=False):
     history: tuple[Transition, ...] | None = None
     value: Value | None = None
     """The value of ``ballot``, or None if the view was made from this member's register."""
-    learned_at_ms: int = 0
+    recorded_at_ms: int = 0
 
 
 class ChosenValues:
@@ -109,7 +109,7 @@ class ChosenValues:
         was_held = view.holder is not None and not view.ended
         view.ballot = ballot
         view.value = value
-        view.learned_at_ms = self._now_ms()
+        view.recorded_at_ms = self._now_ms()
         if value.holder is None:
             if was_held or value.term > before:
                 # A term has ended whose start this node missed.
@@ -194,7 +194,7 @@ class ChosenValues:
             return stored
         if stored is not None and (view.ballot <= stored.accepted or view.value == stored.value):
             return stored
-        expires_ms = RELEASED if view.ended else expiry(view.value, view.learned_at_ms)
+        expires_ms = RELEASED if view.ended else expiry(view.value, view.recorded_at_ms)
         return Register(accepted=view.ballot, value=view.value, expires_ms=expires_ms)
 
     def is_known_vacant(self, name: str, stored: Register | None) -> bool:

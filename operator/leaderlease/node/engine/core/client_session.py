@@ -53,7 +53,7 @@ class Session:
             node's ballot.
         shortest_ms: The shortest duration among the held leases, or None if it must be recomputed.
         ordinal: A counter that is incremented whenever ``hold`` is called or a lease is dropped.
-        mark: An XOR checksum of the held leases, which the client compares with its own checksum.
+        checksum: An XOR checksum of the held leases, which the client compares with its own checksum.
         can_be_asked: Whether the client responds to ``KeptAlive.asks``. Older clients do not.
         asked: The leases that are waiting for this session's next message.
         waits: The register key of each pending acquire request, by request ID.
@@ -67,6 +67,7 @@ class Session:
         "awaits_change",
         "boot",
         "can_be_asked",
+        "checksum",
         "first_grant_epoch",
         "granted",
         "heard_ms",
@@ -75,7 +76,6 @@ class Session:
         "last_seq",
         "level",
         "lists",
-        "mark",
         "name",
         "never_ms",
         "number",
@@ -110,7 +110,7 @@ class Session:
         self.opened_ms = self.heard_ms = self.never_ms = opened_ms
         self.last_seq = 0
         self.ordinal = 0
-        self.mark = 0
+        self.checksum = 0
         self.tenures: dict[str, Tenure] = {}
         self.granted: dict[int, str] = {}
         self.first_grant_epoch = 0
@@ -129,11 +129,11 @@ class Session:
         """Start renewing a lease for this session.
 
         Calling this again for the same grant increments the change counter (``ordinal``), but does not affect the
-        checksum of held leases (``mark``).
+        checksum of held leases.
         """
         before = self.tenures.get(key)
         if before is None or before.nonce != tenure.nonce:
-            self.mark ^= lease_mark(tenure.nonce) ^ (lease_mark(before.nonce) if before is not None else 0)
+            self.checksum ^= lease_mark(tenure.nonce) ^ (lease_mark(before.nonce) if before is not None else 0)
         if before is not None:
             self.granted.pop(before.request, None)
         self.granted[tenure.request] = key
@@ -156,7 +156,7 @@ class Session:
         if before is not None:
             self.granted.pop(before.request, None)
             self.shortest_ms = None
-            self.mark ^= lease_mark(before.nonce)
+            self.checksum ^= lease_mark(before.nonce)
             self.ordinal += 1
 
     def answer_ms(self) -> int:

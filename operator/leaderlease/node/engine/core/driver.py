@@ -29,7 +29,7 @@ from leaderlease.node.engine.core.upcalls import Handlers, Upcalls
 from leaderlease.node.engine.core.vacant import VacantLeases
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Effect, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO, ceiling_ballot
-from leaderlease.paxos.membership import SEAL_KEY, Configuration
+from leaderlease.paxos.membership import CLOSING_KEY, Configuration
 from leaderlease.paxos.messages import (
     Accept,
     Accepted,
@@ -57,7 +57,7 @@ from leaderlease.paxos.messages import (
 )
 from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Phase, Proposer, Send, Transfer
 from leaderlease.paxos.reconfiguration import Plan
-from leaderlease.paxos.register import Learned
+from leaderlease.paxos.register import MissedValue
 from leaderlease.storage.base import Storage
 
 ATTEMPT_TIMEOUT_MS: Final = 500
@@ -150,7 +150,7 @@ class Driver:
             is_stored=storage.has,
         )
         self.vacant = VacantLeases(self.acceptor, storage, ports, self.background, upcalls, lambda: self.is_stopped)
-        self.sealed_ms = ports.now_ms() - MOVE_MAX_MS
+        self.closed_ms = ports.now_ms() - MOVE_MAX_MS
         """When this node learned of the next epoch."""
         self.released = ReleaseWriter(self.acceptor, storage, ports)
         self.proposer = Proposer(member, incarnation)
@@ -275,7 +275,7 @@ class Driver:
 
     def is_moving(self) -> bool:
         """Return whether a reconfiguration is in progress and is recent enough that requests should wait for it."""
-        return self.acceptor.next is not None and self.ports.now_ms() - self.sealed_ms < MOVE_MAX_MS
+        return self.acceptor.next is not None and self.ports.now_ms() - self.closed_ms < MOVE_MAX_MS
 
     def is_disk_stalled(self) -> bool:
         """Return whether a disk commit has stalled for so long that this node should stop proposing grants (H26)."""
@@ -328,35 +328,35 @@ class Driver:
                 self.ports.halt(str(getattr(effect, "reason", effect)))
                 return
 
-    def learn(self, learned: Learned) -> None:
+    def repair(self, missed: MissedValue) -> None:
         """Store a chosen Paxos value that this member missed, unless a write to its register is in progress (F8)."""
-        if self.acceptor.is_unloaded(learned.key):
-            self.vacant.load([learned.key], partial(self.learn, learned))
+        if self.acceptor.is_unloaded(missed.key):
+            self.vacant.load([missed.key], partial(self.repair, missed))
             return
-        record = None if self.is_stopped else self.acceptor.learn(learned)
+        record = None if self.is_stopped else self.acceptor.repair(missed)
         if record is not None:
-            self.storage.append(record, partial(self._durable, record, is_learned=True))
+            self.storage.append(record, partial(self._durable, record, is_repair=True))
 
-    def _durable(self, record: Record | Ceiling, *, is_learned: bool = False) -> None:
+    def _durable(self, record: Record | Ceiling, *, is_repair: bool = False) -> None:
         if self.is_stopped:
             return
         effects = self.acceptor.persisted(record, self.ports.now_ms())
         self.released.note_soon()
-        if isinstance(record, Record) and (is_learned or record.promised == record.accepted != ZERO):
+        if isinstance(record, Record) and (is_repair or record.promised == record.accepted != ZERO):
             self.upcalls.on_accepted(record)
         self._carry_out(effects)
-        if isinstance(record, Record) and record.key == SEAL_KEY:
+        if isinstance(record, Record) and record.key == CLOSING_KEY:
             self.upcalls.on_epoch_closed()
         if self._local and not self._is_draining:
             self._drain()
 
     # --- epochs ----------------------------------------------------------------------------------------------
 
-    def seal(self, configuration: Configuration) -> None:
+    def close_epoch(self, configuration: Configuration) -> None:
         """Stop voting in the current epoch, in preparation for the change to ``configuration`` (K2)."""
         if self.acceptor.next is None:
-            self.sealed_ms = self.ports.now_ms()
-        self._carry_out(self.acceptor.seal(configuration))
+            self.closed_ms = self.ports.now_ms()
+        self._carry_out(self.acceptor.close_epoch(configuration))
 
     def open(self, configuration: Configuration, planned: Plan) -> None:
         """Switch to a new configuration epoch once the registers for that epoch are safely on disk (K4).

@@ -75,7 +75,18 @@ Boot = tuple[str, int]
 class PendingKeepAlive:
     """A keepalive that is being processed. The response is sent when all its leases have a result, or on timeout."""
 
-    __slots__ = ("due_ms", "failed", "gather_ms", "listed", "mark", "obstacle", "ordinal", "rounds", "seq", "session")
+    __slots__ = (
+        "checksum",
+        "due_ms",
+        "failed",
+        "gather_ms",
+        "listed",
+        "obstacle",
+        "ordinal",
+        "rounds",
+        "seq",
+        "session",
+    )
 
     def __init__(
         self, session: Session, seq: int, due_ms: float, listed: bytes | None, gather_ms: int, is_stalled: bool
@@ -84,7 +95,7 @@ class PendingKeepAlive:
         self.seq = seq
         self.due_ms = due_ms
         self.ordinal = session.ordinal
-        self.mark = session.mark
+        self.checksum = session.checksum
         self.listed = listed
         self.gather_ms = gather_ms
         self.obstacle = DISK_STALLED if is_stalled else ""
@@ -114,7 +125,7 @@ class PendingKeepAlive:
                 seq=self.seq,
                 ordinal=0 if is_too_much else self.ordinal,
                 failed=failed,
-                mark=self.mark,
+                mark=self.checksum,
                 listed=self.listed,
                 gather_ms=self.gather_ms,
                 obstacle=self.obstacle,
@@ -315,12 +326,12 @@ class Renewals:
         is_stalled = self._driver.is_disk_stalled()
         rounds: list[Round] = []
         for session, message in queue:
-            marks = (lease_mark(tenure.nonce).to_bytes(8) for tenure in session.tenures.values())
+            hashes = (lease_mark(tenure.nonce).to_bytes(8) for tenure in session.tenures.values())
             ask = PendingKeepAlive(
                 session=session,
                 seq=message.seq,
                 due_ms=now_ms + session.answer_ms(),
-                listed=b"".join(marks) if message.wants_list else None,
+                listed=b"".join(hashes) if message.wants_list else None,
                 gather_ms=gather_ms if session.tenures or message.wants_majority else 0,
                 is_stalled=is_stalled,
             )

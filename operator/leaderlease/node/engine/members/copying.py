@@ -64,7 +64,7 @@ class _Followed:
 
     Attributes:
         awaited_epoch: The epoch that the request names, or 0 once it has been answered.
-        has_moved: Whether the peer has sealed or opened since the request, so that the answer may be outdated.
+        has_moved: Whether the peer has closed or opened an epoch since the request, so that the answer may be outdated.
     """
 
     def __init__(self, driver: Driver, comparisons: Comparisons, member: str) -> None:
@@ -124,7 +124,7 @@ class Copying:
             self._unfollow(member)
 
     def on_moved(self, member: str) -> None:
-        """Request the registers of a peer that may have sealed or opened the epoch that this node awaits (rule 3)."""
+        """Request the registers of a peer that may have closed its epoch, or opened the one that this node awaits (rule 3)."""
         followed = self._followed.get(member)
         if followed is not None and followed.awaited_epoch == self._node.known.epoch:
             followed.has_moved = True

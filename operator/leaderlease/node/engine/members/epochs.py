@@ -1,6 +1,6 @@
 """Moves a node from one membership epoch to the next (protocol, section 6; K2 to K5, K8).
 
-The node stops voting in the old epoch ("seals" it), copies the registers from its peers (``copying``), and then starts
+The node stops voting in the old epoch ("closes" it), copies the registers from its peers (``copying``), and then starts
 voting in the new epoch ("opens" it).
 
 Rule 1: an epoch ends only when a new configuration is chosen. A node learns of the new configuration from the proposer,
@@ -90,9 +90,9 @@ class Membership:
         """Return whether this node belongs to the latest configuration but has not started voting in it yet."""
         return self.is_member and self.known.epoch > self._driver.acceptor.epoch
 
-    # --- sealing ---------------------------------------------------------------------------------------------
+    # --- closing ---------------------------------------------------------------------------------------------
 
-    def learn(self, configuration: Configuration) -> None:
+    def move_to(self, configuration: Configuration) -> None:
         """Record a newly chosen configuration, stop voting in the previous epoch, and notify the peers (K2)."""
         driver = self._driver
         if configuration.cluster != self.known.cluster or configuration.epoch <= self.known.epoch:
@@ -102,7 +102,7 @@ class Membership:
         if driver.acceptor.spared is not None:
             # V3: a copy has not noticed what the compaction dropped, so the sums might never confirm it.
             self.copying.unfollow_all()
-        driver.seal(configuration)
+        driver.close_epoch(configuration)
         self._tell_all()
         self.copying.follow()
 
@@ -111,7 +111,7 @@ class Membership:
 
         A peer is a valid source of registers once it has stopped voting in the old epoch or entered the new epoch.
         """
-        self.learn(message.configuration)
+        self.move_to(message.configuration)
         if self.is_behind and message.configuration.epoch == self.known.epoch:
             self.copying.on_moved(origin)
 
@@ -167,7 +167,7 @@ class Membership:
         if value is None or value.term <= self.known.epoch:
             return
         if reading.state is ReadState.CHOSEN:
-            self.learn(read_configuration(value))
+            self.move_to(read_configuration(value))
         elif reading.state is ReadState.IN_TRANSITION:
             self.propose(value.body, lambda _: None)
 
@@ -182,7 +182,7 @@ class Membership:
             chosen = None
             if attempt.outcome is not None and attempt.outcome.is_chosen and attempt.decision is not None:
                 chosen = read_configuration(attempt.decision.value)
-                self.learn(chosen)
+                self.move_to(chosen)
             on_end(chosen)
 
         if MEMBER_KEY in driver.attempts or not driver.is_quorum_connected() or driver.acceptor.next is not None:
@@ -255,7 +255,7 @@ class Membership:
         """If copying is complete, persist the copied registers (K3) and then the new configuration (K4)."""
         driver = self._driver
         target = self.known
-        if not self.is_behind or self.opening is not None or not (driver.acceptor.is_sealed or self.is_learner):
+        if not self.is_behind or self.opening is not None or not (driver.acceptor.is_closed or self.is_learner):
             return
         copies = self.copying.confirmed()
         copies[driver.member] = own_state(driver.acceptor)
@@ -269,8 +269,8 @@ class Membership:
         self.opening = target
         for record in to_write(driver.acceptor, planned.copies):
             driver.storage.append(record, lambda: None)
-        # K9: use one transaction. A member that is still sealed after a crash is a copy source, so it must still have
-        # every register.
+        # K9: use one transaction. A member that is still in the closed epoch after a crash is a copy source, so it must
+        # still have every register.
         dropped = [key for key, copied in planned.copies.items() if copied.value is None]
         driver.storage.configure(target, lambda: self._open(target, planned), dropped)
 
@@ -299,7 +299,7 @@ class Membership:
         self.listener.on_opened(target)
         self.copying.end()
         # A later configuration may have been chosen meanwhile.
-        driver.seal(self.known)
+        driver.close_epoch(self.known)
         self._tell_all()
         self.copying.follow()
         self._handle_postponed()

@@ -19,7 +19,7 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Accept, Chosen
-from leaderlease.paxos.register import Learned
+from leaderlease.paxos.register import MissedValue
 
 READ_AFTER_MS: Final = 500
 """Delay between rejecting an Accept and reading the register, which allows time for the value to be chosen.
@@ -107,14 +107,14 @@ class ReadRepair:
         if reading.state is not ReadState.UNAVAILABLE and value is not None:
             driver.upcalls.on_missed_value(key, reading.ballot, value)
             if reading.state is ReadState.CHOSEN:
-                learned = Learned(
+                chosen = MissedValue(
                     key=key,
                     ballot=reading.ballot,
                     value=value,
                     remaining_ms=reading.remaining_ms or 0,
                     released=reading.is_released,
                 )
-                driver.learn(learned)
+                driver.repair(chosen)
         # The next check stops the retries if the value is on disk by then.
         missed.reads += 1
         self._look_again(missed)

@@ -29,7 +29,7 @@ from leaderlease.paxos.messages import (
     Renewed,
     Vacant,
 )
-from leaderlease.paxos.register import Learned
+from leaderlease.paxos.register import MissedValue
 from leaderlease.wire.session import Denied, Granted, KeepAlive
 from support.core import ALICE, BOB
 from support.nodes import KEY, NAME, Cluster, of_kind, prepared_in_advance
@@ -110,11 +110,11 @@ def test_halted_node_discards_pending_messages_to_itself() -> None:
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])
-def test_learned_value_is_stored_unless_node_has_stopped(is_stopped: bool) -> None:
+def test_missed_value_is_stored_unless_node_has_stopped(is_stopped: bool) -> None:
     cluster = Cluster()
     if is_stopped:
         cluster[2].driver.stop()
-    cluster[2].driver.learn(Learned(KEY, Ballot(5, "1", 1), VALUE))
+    cluster[2].driver.repair(MissedValue(KEY, Ballot(5, "1", 1), VALUE))
     cluster.run()
     assert (KEY in cluster[2].disk.records) is not is_stopped
 

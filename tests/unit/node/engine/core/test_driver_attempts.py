@@ -8,7 +8,7 @@ from leaderlease.paxos.messages import Accept, Accepted, Pong, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Outcome, Write
 from leaderlease.wire.session import Granted
 from support.core import ALICE, BOB
-from support.nodes import KEY, Cluster, holding, nowhere, of_kind, seal
+from support.nodes import KEY, Cluster, close_epoch, holding, nowhere, of_kind
 from support.traffic import Traffic, deliver_held
 
 FIRST, SECOND, THIRD = "t/first", "t/second", "t/third"
@@ -153,7 +153,7 @@ def test_ballot_times_out_if_next_epoch_does_not_start() -> None:
     cluster.loses = of_kind(Prepare)
     started = Started(cluster)
     cluster.run(1)
-    seal(cluster)
+    close_epoch(cluster)
     cluster.run(MOVE_MAX_MS - 1)
     assert cluster[1].driver.is_quorum_connected()
     cluster.run(1)
@@ -184,7 +184,7 @@ def test_ballot_rejections_are_counted_by_reason() -> None:
         _promise_more(cluster, member)
     Started(cluster)
     for member in (2, 3):
-        seal(cluster, member)
+        close_epoch(cluster, member)
     Started(cluster, SECOND)
     assert cluster[1].driver.stats.ballots_rejected == {"live": 2, "promised": 2, "epoch": 2}
 

@@ -9,7 +9,7 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Peek, Peeked
 from leaderlease.paxos.quorum import quorum_of
 from support.core import ALICE, BOB, ballot_of
-from support.nodes import KEY, Cluster, holding, nowhere, of_kind, seal
+from support.nodes import KEY, Cluster, close_epoch, holding, nowhere, of_kind
 from support.traffic import Traffic
 
 VALUE = Value(1, ALICE, 1_000)
@@ -154,7 +154,7 @@ def test_read_times_out_if_next_epoch_does_not_start() -> None:
     """A node that has waited ``MOVE_MAX_MS`` for the next epoch is treated as partitioned."""
     cluster = Cluster()
     _, readings = _read(cluster)
-    seal(cluster)
+    close_epoch(cluster)
     cluster.run(MOVE_MAX_MS - 1)
     assert readings == []
     cluster.run(READ_TIMEOUT_MS)
@@ -165,7 +165,7 @@ def test_k7_read_waiting_for_next_epoch_completes_exactly_once() -> None:
     """Restarting the read cancels its earlier timer."""
     cluster = Cluster()
     _, readings = _read(cluster)
-    seal(cluster)
+    close_epoch(cluster)
     cluster.run(READ_TIMEOUT_MS)
     cluster.loses = nowhere
     cluster[1].sessions.reads.again()

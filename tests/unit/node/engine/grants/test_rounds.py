@@ -13,7 +13,7 @@ from leaderlease.paxos.messages import Accept, Prepare, Renew, Renewed
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Client, Cluster, holding, lease_at, of_kind, seal
+from support.nodes import KEY, NAME, Client, Cluster, close_epoch, holding, lease_at, of_kind
 
 ANSWER_MS = 300
 """The deadline for answering a keepalive for a one-second lease."""
@@ -184,7 +184,7 @@ def test_k5_epoch_change_aborts_pending_grants_but_retries_pending_renewals() ->
 
 def test_renewal_round_times_out_if_next_epoch_does_not_start() -> None:
     cluster, alice = _renewing()
-    seal(cluster)
+    close_epoch(cluster)
     cluster.run(MOVE_MAX_MS - 1)
     assert _failed(alice) == []
     cluster.run(CONFIRM_TIMEOUT_MS)
@@ -284,11 +284,11 @@ def test_s1_session_checksum_always_matches_the_leases_that_the_session_holds() 
     cluster = Cluster()
     session = holding(cluster).session
     tenure = session.tenures[KEY]
-    assert session.mark == wire.lease_mark(ALICE.nonce)
+    assert session.checksum == wire.lease_mark(ALICE.nonce)
     session.hold(KEY, tenure)
-    assert (session.ordinal, session.mark) == (2, wire.lease_mark(ALICE.nonce))
+    assert (session.ordinal, session.checksum) == (2, wire.lease_mark(ALICE.nonce))
     session.hold(KEY, replace(tenure, value=Value(2, BOB, None)))
-    assert (session.ordinal, session.mark, session.items) == (3, wire.lease_mark(BOB.nonce), {})
+    assert (session.ordinal, session.checksum, session.items) == (3, wire.lease_mark(BOB.nonce), {})
     for _ in range(2):
         session.drop(KEY)
-        assert (session.ordinal, session.mark) == (4, 0)
+        assert (session.ordinal, session.checksum) == (4, 0)

@@ -108,6 +108,6 @@ def test_single_node_cluster_completes_an_epoch_change_after_a_crash() -> None:
     cluster[1].changes.answer(MembersRequest(1, compact=1))
     cluster.run(1_000)
     cluster.restart(1)
-    assert cluster[1].driver.acceptor.is_sealed
+    assert cluster[1].driver.acceptor.is_closed
     cluster.run(100)
     assert cluster[1].driver.epoch == 2

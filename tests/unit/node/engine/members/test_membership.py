@@ -28,7 +28,7 @@ def test_holder_keeps_lease_when_learner_replaces_member() -> None:
     cluster.crash(2)
     seq = alice.keepalive()
     cluster.run(100)
-    assert alice.got(KeptAlive)[-1] == KeptAlive(seq, 1, (), alice.session.mark)
+    assert alice.got(KeptAlive)[-1] == KeptAlive(seq, 1, (), alice.session.checksum)
     assert not alice.got(Lost)
     alice.release(ALICE)
     bob = cluster[4].client("bob")
@@ -95,7 +95,7 @@ def test_holder_keeps_lease_while_cluster_grows_to_five_and_shrinks_to_one() -> 
         assert (changed.epoch, changed.step, len(changed.nodes)) == (epoch, "", size)
     seq = alice.keepalive()
     cluster.run(10)
-    assert alice.got(KeptAlive)[-1] == KeptAlive(seq, 1, (), alice.session.mark)
+    assert alice.got(KeptAlive)[-1] == KeptAlive(seq, 1, (), alice.session.checksum)
     assert cluster[1].register().value == cluster[1].disk.records[KEY].value
 
 
@@ -180,7 +180,7 @@ def test_request_received_between_epochs_is_answered_as_soon_as_new_epoch_starts
     cluster = Cluster()
     cluster.crash(3)
     cluster.holds = of_kind(CopyPage, target="2")
-    cluster[1].membership.learn(cluster.configuration.next(cluster.configuration.members[:2]))
+    cluster[1].membership.move_to(cluster.configuration.next(cluster.configuration.members[:2]))
     cluster.run()
     assert (cluster[1].driver.epoch, cluster[2].driver.epoch) == (2, 1)
     bob = cluster[1].client("bob")

@@ -77,7 +77,7 @@ def test_value_fetched_by_read_repair_takes_effect_before_it_is_stored() -> None
     declare(cluster, NEW)
     _bring(cluster, "the new issuer")
     cluster.restart(3)
-    cluster[3].driver.learn = lambda learned: None
+    cluster[3].driver.repair = lambda missed: None
     cluster.run(1_000)
     assert cluster[3].register(KEYS_KEY).accepted != cluster[1].register(KEYS_KEY).accepted
     assert cluster[3].sessions.declarations.declared == {NAME: NEW}
