@@ -2,17 +2,16 @@
 
 When a node fails, hundreds of its clients reconnect at once, and each handshake takes milliseconds of CPU time.
 
-Rule 1: at most ``GROUP_MAX`` handshakes start together. The next group starts ``KEY_EXCHANGE_TURNS`` event loop
-        iterations later, so that renewals are served in between.
-Rule 2: clients are queued in the order in which their first bytes arrive, so an idle connection does not delay other
-        clients.
-Rule 3: a client that has disconnected is skipped. Otherwise a node with a backlog would never catch up.
-Rule 4: a CPU-starved node starts one handshake at a time. Otherwise handshakes would delay renewals, which would cause
-        even more holders to reconnect.
-Rule 5: once the oldest client has waited for ``BEHIND_S``, the newest client is served first. Otherwise every client in
-        turn would time out during its handshake.
-Rule 6: an unfinished handshake needs as much memory as a session. While no more fit, clients wait, and only a few may.
-        Otherwise the retries of the clients that were refused for lack of memory would use up the rest.
+- At most ``GROUP_MAX`` handshakes start together. The next group starts ``KEY_EXCHANGE_TURNS`` event loop iterations
+  later, so that renewals are served in between.
+- Clients are queued in the order in which their first bytes arrive, so an idle connection does not delay other clients.
+- A client that has disconnected is skipped. Otherwise a node with a backlog would never catch up.
+- A CPU-starved node starts one handshake at a time. Otherwise handshakes would delay renewals, which would cause even
+  more holders to reconnect.
+- Once the oldest client has waited for ``BEHIND_S``, the newest client is served first. Otherwise every client in turn
+  would time out during its handshake. Pauses between handshakes would delay a holder that has no connection in reserve.
+- An unfinished handshake needs as much memory as a session. While no more fit, clients wait, and only a few may.
+  Otherwise the retries of the clients that were refused for lack of memory would use up the rest.
 """
 
 import asyncio
@@ -34,14 +33,14 @@ KEY_EXCHANGE_TURNS: Final = 4
 STARVED_S: Final = 0.02
 """A node that waits this long for a CPU during one group of handshakes counts as short of CPU time."""
 BEHIND_S: Final = 0.25
-"""The queueing delay above which the newest client goes first (rule 5). A client without a lease gives up after 1 s."""
+"""The queueing delay above which the newest client goes first. A client without a lease gives up after 1 s."""
 ACCEPTS_PER_TURN: Final = 64
 CLOSES_MAX: Final = 64
 """Maximum number of abandoned connections closed in one search for a client that is still waiting."""
 WAITING_MAX: Final = CONNECTIONS_MAX
 """Maximum number of connections waiting for a handshake. Further ones are closed."""
 WAITING_WHEN_FULL_MAX: Final = 512
-"""The same while memory is short (rule 6). Each socket needs a few KiB in the kernel."""
+"""The same while memory is short. Each socket needs a few KiB in the kernel."""
 FULL_PAUSE_S: Final = 0.01
 """How often the queue checks whether another handshake fits."""
 ACCEPT_PAUSE_S: Final = 0.1
@@ -118,7 +117,7 @@ class Handshakes:
             self._loop.add_reader(client.fileno(), self._enqueue, client)
 
     def _enqueue(self, client: socket.socket) -> None:
-        """Queue a client that has sent its first bytes or has timed out (rule 2)."""
+        """Queue a client that has sent its first bytes or has timed out."""
         self._silent.pop(client).cancel()
         self._loop.remove_reader(client.fileno())
         self._queue.append((client, self._loop.time()))
@@ -139,7 +138,7 @@ class Handshakes:
             self._at_once = 1 if is_starved else min(GROUP_MAX, self._at_once + 1)
 
     def _is_full(self) -> bool:
-        """Return whether no further handshake may begin (rule 6). A few always may, so that clients learn why."""
+        """Return whether no further handshake may begin. A few always may, so that clients learn why."""
         return len(self._unfinished) >= GROUP_MAX and not self._has_room(len(self._unfinished))
 
     def _begin_some(self) -> None:
@@ -152,7 +151,7 @@ class Handshakes:
             task.add_done_callback(self._under_way.discard)
 
     def _next(self) -> socket.socket | None:
-        """Dequeue the next client to serve (rule 5), closing abandoned connections along the way (rule 3)."""
+        """Dequeue the next client to serve, closing abandoned connections along the way."""
         for _ in range(min(CLOSES_MAX, len(self._queue))):
             oldest, since_s = self._queue[0]
             is_behind = self._loop.time() - since_s > BEHIND_S and _waits_for_answer(oldest)
@@ -179,7 +178,7 @@ def _off_processor_s() -> float:
 
 
 def _waits_for_answer(client: socket.socket) -> bool:
-    """Return whether a client has sent data and is still connected (rule 3)."""
+    """Return whether a client has sent data and is still connected."""
     poll = select.poll()
     poll.register(client, select.POLLIN | _GONE)
     return any(not events & _GONE for _, events in poll.poll(0))

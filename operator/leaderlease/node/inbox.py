@@ -1,16 +1,16 @@
 """Queues incoming messages and schedules them fairly, so that no connection monopolizes the event loop (S10).
 
-Rule 1: each event loop iteration handles a limited number of messages, for at most ``TURN_US``. Connections that share
-        a ``TurnBudget`` are served round-robin.
-Rule 2: renewals and pings overtake other queued messages on their connection, and the first such message in each socket
-        read is exempt from the budget. Members tolerate reordering. A keepalive never overtakes a cancel request,
-        because the client treats the keepalive response as confirming the cancellation.
-Rule 3: while the backlog exceeds ``BACKLOG_BYTES_MAX``, reading is paused on connections that have queued messages.
-Rule 4: a disconnect is handled after the connection's queued messages, so a client can release its lease and disconnect
-        immediately.
-Rule 5: while the node is busy, a connection with more than ``FLOOD_MIN`` queued messages cannot start reads or ballots.
-        A flood of requests is thus served only as fast as the members respond, and does not cause other clients'
-        requests to time out.
+- Each event loop iteration handles a limited number of messages, for at most ``TURN_US``. Connections that share a
+  ``TurnBudget`` are served round-robin.
+- Renewals and pings overtake other queued messages on their connection, and the first such message in each socket read
+  is exempt from the budget. Members tolerate reordering. A keepalive never overtakes a cancel request, because the
+  client treats the keepalive response as confirming the cancellation.
+- While the backlog exceeds ``BACKLOG_BYTES_MAX``, reading is paused on connections that have queued messages.
+- A disconnect is handled after the connection's queued messages, so a client can release its lease and disconnect
+  immediately.
+- While the node is busy, a connection with more than ``FLOOD_MIN`` queued messages cannot start reads or ballots. A
+  flood of requests is thus served only as fast as the members respond, and does not cause other clients' requests to
+  time out.
 """
 
 import asyncio
@@ -69,10 +69,10 @@ _PASSED_BY_KEEPALIVES: Final = frozenset(
 
 
 class TurnBudget:
-    """The message budget per event loop iteration, shared by one or more connections (rule 1).
+    """The message budget per event loop iteration, shared by one or more connections.
 
     Args:
-        is_busy: Returns whether the node is so busy that flooding connections must be throttled (rule 5).
+        is_busy: Returns whether the node is so busy that flooding connections must be throttled.
 
     Attributes:
         backlog_bytes: Total size of the messages queued on the connections that share this budget.
@@ -189,7 +189,7 @@ class Inbox:
             self.turns.serve(self)
 
     def end(self) -> None:
-        """Queue the ``END`` sentinel, so that the disconnect is handled after all queued messages (rule 4)."""
+        """Queue the ``END`` sentinel, so that the disconnect is handled after all queued messages."""
         self._others.append((END, 0))
         self._barriers += 1
         self.hold(False)
@@ -221,7 +221,7 @@ class Inbox:
         return bool(self._urgent or (self._others and not self._is_held))
 
     def _must_wait(self) -> bool:
-        """Return whether the next message is throttled (rule 5). If so, schedule another check."""
+        """Return whether the next message is throttled. If so, schedule another check."""
         if len(self._others) <= FLOOD_MIN or not _asks_members(self._others[0][0]) or not self.turns.is_busy():
             return False
         if not self._is_resting:

@@ -1,10 +1,12 @@
 """Decides how many sessions fit under the memory limit of a node, and keeps that number current.
 
-Rule 1: new sessions may use the free memory, except for a reserve for the work of those that are open.
-Rule 2: freed memory often stays with the process, where it looks used. So a node also admits as many sessions as it has
-        had before, unless most of what was free then is gone. That shows that something else has taken their memory.
-Rule 3: the first ``SESSIONS_MIN`` sessions are always admitted. Refusing them would save little.
-Rule 4: a thread reads the files, and only while the node has half that many sessions, or TLS handshakes.
+- New sessions may use the free memory, except for a reserve for the work of those that are open.
+- Freed memory often stays with the process, where it looks used. So a node also admits as many sessions as it has had
+  before, unless most of what was free then is gone. That shows that something else has taken their memory.
+- The first ``SESSIONS_MIN`` sessions are always admitted. Refusing them would save little.
+- A thread reads the files, and only while the node has half that many sessions, or TLS handshakes.
+
+The limit comes from the control group. A flag for the number of sessions would ignore what the leases need.
 """
 
 import asyncio
@@ -30,7 +32,7 @@ READ_SESSIONS: Final = 32
 
 
 class Capacity:
-    """The pure decision (rules 1 to 3)."""
+    """Decides how many sessions fit, without any I/O."""
 
     def __init__(self) -> None:
         self._had: dict[int, int] = {}
@@ -54,7 +56,7 @@ _own_cgroups: Final = functools.cache(find_cgroups)
 
 
 class MemoryWatch:
-    """Follows the memory of this process (rule 4).
+    """Follows the memory of this process.
 
     Args:
         read: Called in the thread. Returns None if there is no limit.

@@ -1,8 +1,8 @@
 """A node's Prometheus metrics, computed from its state at each scrape. Names follow etcd's where possible.
 
-Rule 1: a scrape has no side effects, and the collector does no work between scrapes.
-Rule 2: per-lease series are exported for at most ``LEASE_SERIES_MAX`` leases. ``lease_series_dropped`` reports how many
-        leases were omitted.
+- A scrape has no side effects, and the collector does no work between scrapes.
+- Per-lease series are exported for at most ``LEASE_SERIES_MAX`` leases. ``lease_series_dropped`` reports how many
+  leases were omitted.
 """
 
 import platform

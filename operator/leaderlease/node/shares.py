@@ -1,10 +1,10 @@
 """Keeps the last places of a node from a pod that leaks clients.
 
-Rule 1: nobody is refused until the node is nearly full, and open sessions always continue.
-Rule 2: from then on, an owner is refused if it has more sessions than there are free places. So the largest owner is
-        refused first, and a second one can take only about half of what is left.
-Rule 3: the owner of a session is its pod, or else its address. Local clients without a pod have no owner, because a
-        mesh's proxy or a port forward gives one address to unrelated clients.
+- Nobody is refused until the node is nearly full, and open sessions always continue.
+- From then on, an owner is refused if it has more sessions than there are free places. So the largest owner is refused
+  first, and a second one can take only about half of what is left.
+- The owner of a session is its pod, or else its address. Local clients without a pod have no owner, because a mesh's
+  proxy or a port forward gives one address to unrelated clients.
 """
 
 from collections import Counter
@@ -21,7 +21,7 @@ ORDINARY_SESSIONS_MAX: Final = 8
 
 
 def owner_of(connection: Connection, principal: Principal) -> str:
-    """Return the name under which a session is counted, or an empty string if it is not counted (rule 3)."""
+    """Return the name under which a session is counted, or an empty string if it is not counted."""
     if principal.pod_uid:
         return f"the pod {principal.namespace}/{principal.pod_name} (uid {principal.pod_uid})"
     return "" if connection.is_local else f"the address {connection.host}"
@@ -48,7 +48,7 @@ class Shares:
                 del self._counts[owner]
 
     def refusal(self, owner: str, *, free: float, places: float) -> str:
-        """Return why an owner gets no further session, or an empty string (rules 1 and 2)."""
+        """Return why an owner gets no further session, or an empty string."""
         count = self._counts[owner]
         if free * LAST_SHARE > places or count <= free or count < ORDINARY_SESSIONS_MAX:
             return ""

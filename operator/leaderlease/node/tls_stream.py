@@ -3,11 +3,11 @@
 The TLS transports of uvloop and asyncio allocate 256 KiB for each connection, and have no setting for it. Few of those
 pages are touched at first, but more become resident as clients come and go, and nearly all with transparent huge pages.
 
-Rule 1: the application's protocol learns of a connection only after its handshake. A handshake that fails or takes too
-        long closes the connection.
-Rule 2: OpenSSL gets at most ``SLICE_BYTES`` at a time, because its memory buffers never shrink.
-Rule 3: an orderly close waits for the other side's, within the time limit. Closing a socket with unread data would
-        reset the connection, and the client could miss the last message, such as the reason for a refusal.
+- The application's protocol learns of a connection only after its handshake. A handshake that fails or takes too long
+  closes the connection.
+- OpenSSL gets at most ``SLICE_BYTES`` at a time, because its memory buffers never shrink.
+- An orderly close waits for the other side's, within the time limit. Closing a socket with unread data would reset the
+  connection, and the client could miss the last message, such as the reason for a refusal.
 """
 
 import asyncio
@@ -162,7 +162,7 @@ class TlsStream(asyncio.Protocol):
         return self._is_closing or self._tcp.is_closing()
 
     def close(self) -> None:
-        """Send what is buffered, and close the connection when the other side has done so (rule 3)."""
+        """Send what is buffered, and close the connection when the other side has done so."""
         if self.is_closing():
             return
         self._is_closing = True

@@ -1,11 +1,10 @@
 """Ballots, the totally ordered identifiers of Paxos attempts.
 
-Rule 1: a ballot is used for only one value (R3). Each ballot includes the member's incarnation, a restart counter that
-        is persisted before the process sends any message. Ballot counters can therefore start from zero after a
-        restart.
-Rule 2: ballots order Paxos attempts and may skip numbers. Lease grants are ordered by terms instead (``lease.py``).
-Rule 3: a ballot from a later epoch is higher than every ballot from an earlier epoch (K6). Otherwise a value that a
-        single former member accepted, but that was never chosen, could outrank a chosen value.
+- A ballot is used for only one value (R3). Each ballot includes the member's incarnation, a restart counter that is
+  persisted before the process sends any message. Ballot counters can therefore start from zero after a restart.
+- Ballots order Paxos attempts and may skip numbers. Lease grants are ordered by terms instead (``lease.py``).
+- A ballot from a later epoch is higher than every ballot from an earlier epoch (K6). Otherwise a value that a single
+  former member accepted, but that was never chosen, could outrank a chosen value.
 """
 
 from functools import lru_cache

@@ -1,9 +1,12 @@
 """Sums of hashes, by which two members compare their registers without sending them (V3).
 
-Rule 1: a register's hash covers everything that a copy would transfer, including whether the lease is vacant.
-Rule 2: equal sums stand in for a copy (K3), so the hash is a cryptographic one. Hashes are added, and not combined with
-        XOR, because a set of entries whose XOR is zero is easy to construct.
-Rule 3: members of different releases compare these sums, so the hash and the assignment to buckets must never change.
+- A register's hash covers everything that a copy would transfer, including whether the lease is vacant.
+- Equal sums stand in for a copy (K3), so the hash is a cryptographic one. Hashes are added, and not combined with XOR,
+  because a set of entries whose XOR is zero is easy to construct.
+- Members of different releases compare these sums, so the hash and the assignment to buckets must never change.
+
+A hash of the name selects the bucket, because sums over ranges of names would need a scan for every comparison. Members
+rarely differ, so the disk has no index for buckets: it would change the format, and add a page to every write.
 """
 
 import zlib

@@ -1,9 +1,11 @@
 """Pure functions that copy one member's registers to another node, in pages ordered by last change (K3).
 
-Rule 1: a member that has leases only on disk omits those, and sends the sum over all its registers instead. The reader
-        assumes that an omitted register equals its own. Its copy is complete only if that gives the same sum (V3).
-Rule 2: if the member omits nothing, a register that it has not sent does not exist there. The reader computes the sum
-        from what it has received, and so notices the leases that are only on its own disk.
+- A member that has leases only on disk omits those, and sends the sum over all its registers instead. The reader
+  assumes that an omitted register equals its own. Its copy is complete only if that gives the same sum (V3).
+- If the member omits nothing, a register that it has not sent does not exist there. The reader computes the sum from
+  what it has received, and so notices the leases that are only on its own disk.
+
+So safety rests on one comparison, and not on reports of which leases each member has unloaded.
 """
 
 from itertools import islice
@@ -72,7 +74,7 @@ class Copy:
     Attributes:
         differing: The keys whose copied entry differs from the local register, each with the difference of the hashes.
             Complete once ``compare`` and ``is_confirmed`` return True. None of these registers may be unloaded.
-        is_partial: Whether the source member omits registers (rule 1).
+        is_partial: Whether the source member omits registers.
         reported: The source member's lease timers, or None if its version does not report timers. If the source is
             still voting, the times are relative to 0 instead of the local clock.
     """

@@ -12,6 +12,8 @@ def lifts_guard(
 ) -> bool:
     """Return whether other members' accepted values prove that a lease holder has been superseded.
 
+    Without this exception, two half-finished attempts would block a permanent lock forever.
+
     The only valid proof is a durably accepted value with a *different* nonce. Its ballot must be higher than
     ``guarded`` and lower than ``asking``. Relying on a promise, on the holder's own higher ballot, or on a lower ballot
     would break mutual exclusion.

@@ -1,8 +1,8 @@
 """Data types for lease holders and lease values, and the lease timing rules (protocol, section 4).
 
-Rule 1: holders are compared by nonce, never by name (H19).
-Rule 2: acceptors agree on the exact bytes of a value, which include the lease duration (H20).
-Rule 3: a holder rounds its remaining time down and stops early. An acceptor rounds up and waits for the full duration.
+- Holders are compared by nonce, never by name (H19).
+- Acceptors agree on the exact bytes of a value, which include the lease duration (H20).
+- A holder rounds its remaining time down and stops early. An acceptor rounds up and waits for the full duration.
 """
 
 import hashlib

@@ -1,10 +1,10 @@
 """Moves vacant registers out of a member's memory, and back (protocol, "Vacant leases on disk").
 
-Rule 1: a lease is *unloaded* if it has a record on disk and no register in memory. Such a lease is never new: the
-        caller must ``load`` it before the acceptor handles a ballot or a read for it (V1).
-Rule 2: only a vacant lease is unloaded, and its record then has its promise and the reason why it has no timer (V2).
-Rule 3: ``sums`` covers all registers, loaded or not. Changes are added lazily, from the change log, so that a member
-        that compares nothing pays nothing (V3).
+- A lease is *unloaded* if it has a record on disk and no register in memory. Such a lease is never new: the caller must
+  ``load`` it before the acceptor handles a ballot or a read for it (V1).
+- Only a vacant lease is unloaded, and its record then has its promise and the reason why it has no timer (V2).
+- ``sums`` covers all registers, loaded or not. Changes are added lazily, from the change log, so that a member that
+  compares nothing pays nothing (V3).
 """
 
 from collections.abc import Callable, Iterable
@@ -54,7 +54,7 @@ class PartialTable(Table):
         return len(self.registers) + self.unloaded if self.is_partial else len(self.changes)
 
     def is_unloaded(self, key: str) -> bool:
-        """Return whether a register must be read from disk before it is used (rule 1)."""
+        """Return whether a register must be read from disk before it is used."""
         return self.has_unloaded and key not in self.registers and key.startswith(LEASE) and self._is_stored(key)
 
     def entry(self, key: str) -> Copied:
@@ -96,7 +96,7 @@ class PartialTable(Table):
         return self.is_vacant(key) and self.registers[key].pending is None
 
     def unload(self, key: str) -> tuple[Record, bool]:
-        """Remove a vacant lease from memory (rule 2).
+        """Remove a vacant lease from memory.
 
         Returns: Its record, and whether that must be written. The write need not be awaited: a later read follows it,
         and a crash loses only a note, or a promise below the ceiling (R5).

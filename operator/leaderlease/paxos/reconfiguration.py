@@ -2,15 +2,15 @@
 
 A member is "open" in an epoch while it votes in that epoch, and "closed" once it has permanently stopped voting there.
 
-Rule 1: a majority of the members of epoch e reports every value chosen in e, provided that each was open in e and is
-        now closed. A member that was never open in e may lack values. A member that is still open may still help to choose new
-        values.
-Rule 2: a member that is open in e + 1 has already copied the chosen values, so one such member is a sufficient source.
-Rule 3: the copied registers replace the member's own. Otherwise values from older epochs could outrank chosen values.
-Rule 4: every majority includes a member that runs a timer for the current holder. A lease that is vacant at every
-        member of a closed majority therefore has no holder, and a compaction may drop it (K9).
-Rule 5: copied registers are compared with the member's own in advance. The length of the voting pause then depends only
-        on the leases that are held or that differ, not on the total number of registers.
+- A majority of the members of epoch e reports every value chosen in e, provided that each was open in e and is now
+  closed. A member that was never open in e may lack values. A member that is still open may still help to choose new
+  values.
+- A member that is open in e + 1 has already copied the chosen values, so one such member is a sufficient source.
+- The copied registers replace the member's own. Otherwise values from older epochs could outrank chosen values.
+- Every majority includes a member that runs a timer for the current holder. A lease that is vacant at every member of a
+  closed majority therefore has no holder, and a compaction may drop it (K9).
+- Copied registers are compared with the member's own in advance. The length of the voting pause then depends only on
+  the leases that are held or that differ, not on the total number of registers.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -94,7 +94,7 @@ def merged(entries: Sequence[Copied], *, is_compacting: bool = False) -> Copied:
     """Merge the source members' entries for one register, keeping the value with the highest ballot.
 
     The result is marked as released if any source has recorded the release of that value (K4). It is marked as vacant
-    only during a compaction, and only if every source that has a value reports the lease as vacant (rule 4).
+    only during a compaction, and only if every source that has a value reports the lease as vacant.
     """
     best = entries[0]
     for entry in entries[1:]:

@@ -1,14 +1,16 @@
 """Pure functions that transfer lease timers from one epoch to the next (F10).
 
-Rule 1: a reported remaining time is valid only if the source member had already stopped voting in the old epoch, or was
-        voting in the new epoch. Until then, a renewal can still extend the timer.
-Rule 2: every majority includes a member that runs a timer for the current holder. The longest time reported by any one
-        majority that has stopped voting therefore covers the holder's validity period.
-Rule 3: times are not adjusted for clock drift. The holder's validity period already allows for the fastest clock over
-        the full duration, so it does not matter which member's clock measures which part. An extra margin would
-        accumulate with every epoch change.
-Rule 4: a source member that runs an older version reports no times. Each lease that is not vacant at that member gets a
-        full lease duration.
+- A reported remaining time is valid only if the source member had already stopped voting in the old epoch, or was
+  voting in the new epoch. Until then, a renewal can still extend the timer.
+- Every majority includes a member that runs a timer for the current holder. The longest time reported by any one
+  majority that has stopped voting therefore covers the holder's validity period.
+- Times are not adjusted for clock drift. The holder's validity period already allows for the fastest clock over the
+  full duration, so it does not matter which member's clock measures which part. An extra margin would accumulate with
+  every epoch change.
+- A source member that runs an older version reports no times. Each lease that is not vacant at that member gets a full
+  lease duration.
+
+Restarting every timer instead would let frequent compactions prevent all expiry.
 """
 
 from collections.abc import Sequence
@@ -77,7 +79,7 @@ class Reported:
 def end_at(reported: Reported | None, entry: Copied) -> int:
     """Return when the lease timer for ``entry`` expires at the source member.
 
-    A result of ``NEVER`` means that the source reports no timers, so a full lease duration applies (rule 4).
+    A result of ``NEVER`` means that the source reports no timers, so a full lease duration applies.
     """
     if reported is None:
         return 0 if entry.is_vacant else NEVER

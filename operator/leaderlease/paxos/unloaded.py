@@ -12,7 +12,7 @@ VACANT_KEPT: Final = 10_000
 
 
 def is_vacant(record: Record) -> bool:
-    """Return whether a record is that of a lease which gets no timer at a start (R5)."""
+    """Return whether a stored lease is unheld, released or expired, and so needs no timer after a restart (R5)."""
     value = record.value
     if not record.key.startswith(LEASE):
         return False

@@ -1,4 +1,4 @@
-"""Tests that a stopping node redirects its clients and then keeps voting briefly (``node/node.py``, rule 3)."""
+"""Tests that a stopping node redirects its clients and then keeps voting briefly (``node/node.py``)."""
 
 import asyncio
 from pathlib import Path

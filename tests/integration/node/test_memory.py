@@ -1,4 +1,4 @@
-"""Tests for refusing sessions that would not fit into memory (``node/memory.py``, and rule 8 of ``node/server.py``)."""
+"""Tests for refusing sessions that would not fit into memory (``node/memory.py``, and ``node/server.py``)."""
 
 import asyncio
 import math

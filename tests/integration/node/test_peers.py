@@ -89,7 +89,7 @@ async def part(ends: list[End], *copies: Peers) -> None:
 
 
 async def test_peers_connect_to_a_member_even_if_its_configured_address_is_outdated() -> None:
-    """The peers learn the member's real address from its incoming connections (rule 4)."""
+    """The peers learn the member's real address from its incoming connections."""
     ends = await members(old="c")
     try:
         for end in ends:

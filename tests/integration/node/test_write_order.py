@@ -1,4 +1,4 @@
-"""Tests for the order in which real nodes write to their sockets (``node/server.py``, rule 5)."""
+"""Tests for the order in which real nodes write to their sockets (``node/server.py``)."""
 
 import asyncio
 from pathlib import Path

@@ -5,9 +5,9 @@ in which clients act as the holder, membership changes, and the time between the
 traces in one TLC run (``spec/Trace.tla``). It reports the first step that the model does not allow, with the rules that
 forbid the step.
 
-Rule 1: the implementation's timer values are checked against the model, not copied into it. The model uses the shortest
-        acceptor timers and the longest holder validity that worst-case clock drift allows.
-Rule 2: a prefix of a valid behavior is valid, so long traces are truncated after ``EVENTS_MAX`` steps.
+- The implementation's timer values are checked against the model, not copied into it. The model uses the shortest
+  acceptor timers and the longest holder validity that worst-case clock drift allows.
+- A prefix of a valid behavior is valid, so long traces are truncated after ``EVENTS_MAX`` steps.
 """
 
 import math

@@ -2,9 +2,9 @@
 
 Each method is a generator that yields the number of milliseconds to wait.
 
-- Rule 1: the administrator trusts the nodes. Once any node reports a change as done, removed disks may be erased.
-- Rule 2: except in a recovery, a disk is lost only if the other members that have opened the epoch form a majority.
-- Rule 3: after the faults stop, the current change must finish and every member must open the latest epoch.
+- The administrator trusts the nodes. Once any node reports a change as done, removed disks may be erased.
+- Except in a recovery, a disk is lost only if the other members that have opened the epoch form a majority.
+- After the faults stop, the current change must finish and every member must open the latest epoch.
 """
 
 import random
@@ -47,7 +47,7 @@ class Changes:
             self.world.engine.later(wait_ms, self.go_on)
 
     def unfinished(self) -> str:
-        """Describe any membership change or epoch change that is incomplete, or return an empty string (rule 3)."""
+        """Describe any membership change or epoch change that is incomplete, or return an empty string."""
         if self.running:
             return f"the change '{self.running}' has not ended: {self.answer}"
         latest = self.roster.latest

@@ -1,8 +1,8 @@
 """Client actions other than holding leases, with one method for each kind in ``plan.DEEDS``.
 
-- Rule 1: each kind has its own schedule and random generator, and is enabled in only some seeds. Adding a kind
-  therefore changes only those seeds.
-- Rule 2: no action voids the guarantees. A client acts as another holder only if that holder has died.
+- Each kind has its own schedule and random generator, and is enabled in only some seeds. Adding a kind therefore
+  changes only those seeds.
+- No action voids the guarantees. A client acts as another holder only if that holder has died.
 """
 
 import random

@@ -1,11 +1,11 @@
 """Simulated storage: the rows of the production database, on a disk that can fail.
 
-- Rule 1: production code (``storage/rows.py``) encodes and checksums every row, and decodes all rows on each start. No
+- Production code (``storage/rows.py``) encodes and checksums every row, and decodes all rows on each start. No
   in-memory object survives a restart.
-- Rule 2: transactions are atomic, as SQLite guarantees. Its log is read by ``storage/wal.py``, which has its own tests.
-  A torn transaction is one of the simulated kinds of damage.
-- Rule 3: opening the disk detects any damage, and the node does not start (R9, H25). A rollback of the whole disk must
-  be detected by peers (H24).
+- Transactions are atomic, as SQLite guarantees. Its log is read by ``storage/wal.py``, which has its own tests. A torn
+  transaction is one of the simulated kinds of damage.
+- Opening the disk detects any damage, and the node does not start (R9, H25). A rollback of the whole disk must be
+  detected by peers (H24).
 """
 
 import random
@@ -95,7 +95,7 @@ class Rows(MemoryDisk):
         self.rows[place] = row
 
     def open(self) -> None:
-        """Load the disk's state by decoding all rows with production code (rule 1).
+        """Load the disk's state by decoding all rows with production code.
 
         Raises:
             CorruptRecord: The rows differ from those that were written.

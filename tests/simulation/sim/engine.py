@@ -1,10 +1,10 @@
 """The simulator's event loop: virtual time, an event heap, a random generator and a trace.
 
-- Rule 1: everything is an event, and simultaneous events run in the order in which they were scheduled. The seed
-  therefore determines the run, on any machine and with any hash seed.
-- Rule 2: an event belongs to a process or to the world. A dead process runs no events. A paused process runs its
-  backlog in order when it resumes.
-- Rule 3: a process can be set to crash after a given number of its own events, and so between any two of them.
+- Everything is an event, and simultaneous events run in the order in which they were scheduled. The seed therefore
+  determines the run, on any machine and with any hash seed.
+- An event belongs to a process or to the world. A dead process runs no events. A paused process runs its backlog in
+  order when it resumes.
+- A process can be set to crash after a given number of its own events, and so between any two of them.
 """
 
 import hashlib

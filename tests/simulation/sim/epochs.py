@@ -1,10 +1,10 @@
 """Checks for epochs and eras, based only on messages and disks and never on a node's internal state.
 
-- Rule 1: a member never replies in two epochs at once. It replies only in an epoch that is recorded as open on its
-  disk. It stops replying in that epoch once it has reported that it no longer votes, has restarted on a disk that
-  records the epoch as closed, or has opened a later epoch (K2, K4).
-- Rule 2: an epoch opens only after a majority of the previous epoch's members have durably left that epoch (K3).
-- Rule 3: terms increase across eras and compactions. A new term exceeds the minimum term and all terms of earlier eras.
+- A member never replies in two epochs at once. It replies only in an epoch that is recorded as open on its disk. It
+  stops replying in that epoch once it has reported that it no longer votes, has restarted on a disk that records the
+  epoch as closed, or has opened a later epoch (K2, K4).
+- An epoch opens only after a majority of the previous epoch's members have durably left that epoch (K3).
+- Terms increase across eras and compactions. A new term exceeds the minimum term and all terms of earlier eras.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -46,7 +46,7 @@ class EpochChecker:
         self._advance(node, _first_epoch(node.disk))
 
     def opened(self, node: "Node", configuration: Configuration) -> None:
-        """Check that a majority has durably left the previous epoch (rule 2)."""
+        """Check that a majority has durably left the previous epoch."""
         epoch, roster = configuration.epoch, self._world.roster
         self._advance(node, epoch)
         left = {disk.member for disk in roster.disks() if _first_epoch(disk) >= epoch}
@@ -72,7 +72,7 @@ class EpochChecker:
             self.proposed(node, message)
 
     def proposed(self, node: "Node", message: Accept) -> None:
-        """Check that a new term exceeds the minimum term and all terms proposed before the last recovery (rule 3)."""
+        """Check that a new term exceeds the minimum term and all terms proposed before the last recovery."""
         value, world = message.value, self._world
         if value.holder is None or not message.key.startswith(LEASE):
             return

@@ -1,10 +1,9 @@
 """Fault injection for a simulated quorum, with one method for each kind in ``plan.FAULTS``.
 
-- Rule 1: every fault is temporary, and ``World.heal`` ends those still active. The quorum must then recover.
-- Rule 2: at most a minority of disks is corrupted or rolled back. The protocol guarantees nothing beyond that (H24,
-  H25).
-- Rule 3: each fault has its own number, time and random generator, so omitting other faults changes neither its time
-  nor its kind.
+- Every fault is temporary, and ``World.heal`` ends those still active. The quorum must then recover.
+- At most a minority of disks is corrupted or rolled back. The protocol guarantees nothing beyond that (H24, H25).
+- Each fault has its own number, time and random generator, so omitting other faults changes neither its time nor its
+  kind.
 """
 
 import random

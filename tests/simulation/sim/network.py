@@ -1,10 +1,10 @@
 """A simulated network of streams that delay, stall, break or stay half open, and of lossy datagrams.
 
-- Rule 1: the network carries the bytes written by production code. Every message is encoded and decoded, and a stream
-  can be split at any byte.
-- Rule 2: a stream preserves order. Bytes sent in a blocked direction arrive late, as with TCP retransmission, and so
-  does the notification of a close.
-- Rule 3: in a ``datagram`` network, each write between nodes after the hello may be lost, duplicated or reordered.
+- The network carries the bytes written by production code. Every message is encoded and decoded, and a stream can be
+  split at any byte.
+- A stream preserves order. Bytes sent in a blocked direction arrive late, as with TCP retransmission, and so does the
+  notification of a close.
+- In a ``datagram`` network, each write between nodes after the hello may be lost, duplicated or reordered.
 """
 
 from collections import Counter

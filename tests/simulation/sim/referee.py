@@ -1,10 +1,10 @@
 """Checks invariants during a simulator run, and records a history for the checkers that run afterwards.
 
-- Rule 1: when a client starts to believe that it holds a lease, every other client's validity is read from its own
-  clocks. The check is exact, has no tolerance, and includes paused processes.
-- Rule 2: each message from a member is compared with its disk at that moment (R4), its earlier promises, and all
-  earlier proposals. A violation is therefore detected where it occurs, before it produces two holders.
-- Rule 3: an observer never changes the run.
+- When a client starts to believe that it holds a lease, every other client's validity is read from its own clocks. The
+  check is exact, has no tolerance, and includes paused processes.
+- Each message from a member is compared with its disk at that moment (R4), its earlier promises, and all earlier
+  proposals. A violation is therefore detected where it occurs, before it produces two holders.
+- An observer never changes the run.
 """
 
 from collections.abc import Callable

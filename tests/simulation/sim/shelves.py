@@ -1,12 +1,12 @@
 """Checks the registers that a node has only on its disk (V1 to V5), against that disk and its queue of writes.
 
-- Rule 1: within an epoch, a voting member's promise and accepted ballot never go back. A value disappears only if it
-  was vacant, with a term of at most the floor (V1, V5).
-- Rule 2: a lease leaves memory only without a timer, and its record then says why. No timer runs while the record says
-  that the lease has expired (V2).
-- Rule 3: a node's sums, and its count of the leases on disk, equal those computed from scratch (V3).
-- Rule 4: a member opens an epoch with the highest value that its sources had when they sent their last page (K3, V3).
-- Rule 5: a closed member keeps its values while it offers them as a source to a member that has not opened (V4).
+- Within an epoch, a voting member's promise and accepted ballot never go back. A value disappears only if it was
+  vacant, with a term of at most the floor (V1, V5).
+- A lease leaves memory only without a timer, and its record then says why. No timer runs while the record says that the
+  lease has expired (V2).
+- A node's sums, and its count of the leases on disk, equal those computed from scratch (V3).
+- A member opens an epoch with the highest value that its sources had when they sent their last page (K3, V3).
+- A closed member keeps its values while it offers them as a source to a member that has not opened (V4).
 """
 
 from collections.abc import Iterator, Sequence
@@ -148,7 +148,7 @@ class ShelfChecker:
         entries += map(_entry, self._records(node).values())
         return {entry.key: entry for entry in entries if entry.value is not None}
 
-    # --- rules 1 to 3 ---
+    # --- within an epoch ---
 
     def _check(self, node: "Node") -> None:
         records = self._records(node)
@@ -193,7 +193,7 @@ class ShelfChecker:
             if current.ballot < entry.ballot and not may_be_dropped:
                 self._violated(f"durability: {node.name} has forgotten {entry.ballot} of {key} (V1, V5)")
 
-    # --- rules 4 and 5 ---
+    # --- between epochs ---
 
     def watching_plans(self) -> AbstractContextManager[Any]:
         """Return a context in which the checker is told the sources from which each node opens an epoch."""

@@ -1,8 +1,8 @@
 """Checks the members' lease timers at the start of each epoch against the simulated time (F10).
 
-Rule 1: no timer expires while the holder still considers its lease valid. Only a member that opens the epoch late is
-        exempt, because the others may have renewed the lease.
-Rule 2: no timer expires later than the latest timer before the change, plus the pause that the change caused.
+- No timer expires while the holder still considers its lease valid. Only a member that opens the epoch late is exempt,
+  because the others may have renewed the lease.
+- No timer expires later than the latest timer before the change, plus the pause that the change caused.
 """
 
 from collections.abc import Iterator

@@ -1,10 +1,10 @@
 """Checks each renewal reply against the members' lease timers at the time of the reply.
 
-- Rule 1: the set of leases that a reply confirms is derived only from the ``ordinal`` and ``mark`` fields of the
-  messages, as ``wire/session/`` specifies. No client or node state is used.
-- Rule 2: a reply extends the lease by one duration, measured from when the keepalive was sent. A majority must reject
-  other candidates for that long. A member counts toward this majority if its timer is running. It also counts if it is
-  down and has the lease on disk, because it waits a full duration after a restart (R5).
+- The set of leases that a reply confirms is derived only from the ``ordinal`` and ``mark`` fields of the messages, as
+  ``wire/session/`` specifies. No client or node state is used.
+- A reply extends the lease by one duration, measured from when the keepalive was sent. A majority must reject other
+  candidates for that long. A member counts toward this majority if its timer is running. It also counts if it is down
+  and has the lease on disk, because it waits a full duration after a restart (R5).
 """
 
 from dataclasses import dataclass

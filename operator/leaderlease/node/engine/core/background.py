@@ -1,10 +1,10 @@
 """Runs jobs that scale with the number of leases in small steps, so that they do not block the event loop (S10).
 
-Rule 1: a job's first step runs immediately, so a small job is already finished when ``run`` returns.
-Rule 2: the remaining steps run one per event loop iteration, in round-robin order across jobs.
-Rule 3: jobs that scale with the vacant leases are *slow*. All of them share one queue, from which one step runs at a
-        time, including its wait for the disk. A rest follows each step, so that together they get a bounded share of
-        the event loop, and less while it is late for renewals.
+- A job's first step runs immediately, so a small job is already finished when ``run`` returns.
+- The remaining steps run one per event loop iteration, in round-robin order across jobs.
+- Jobs that scale with the vacant leases are *slow*. All of them share one queue, from which one step runs at a time,
+  including its wait for the disk. A rest follows each step, so that together they get a bounded share of the event
+  loop, and less while it is late for renewals.
 """
 
 from collections import deque
@@ -50,7 +50,7 @@ class Background:
         return len(self._slow)
 
     def run_slowly(self, job: SlowJob) -> None:
-        """Queue a slow job (rule 3)."""
+        """Queue a slow job."""
         self._slow.append(job)
         if not self._is_slow_running:
             self._is_slow_running = True

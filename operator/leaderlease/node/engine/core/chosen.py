@@ -180,9 +180,10 @@ class ChosenValues:
             self._remove(name)
 
     def latest(self, name: str, stored: Register | None) -> Register | None:
-        """Return ``stored``, or what it would be if this member had stored a later value that is known to be chosen.
+        """Return the register to show to clients: ``stored``, unless this node knows better from a majority.
 
-        The other members can choose a value before it is on this member's disk, even if this node has proposed it.
+        The other members can choose a value before it is on this member's disk, and a client expects to find the lease
+        that it was just granted. Waiting for the local write would let one slow disk delay grants or lists.
         """
         view = self.views.get(name)
         if (correction := self._correction(name, stored)) is not None:

@@ -2,12 +2,12 @@
 
 The same driver runs in production and in the simulator, with different ``Ports`` and ``Storage`` implementations.
 
-Rule 1: effects are executed in order. Effects that depend on a ``Persist`` are returned by ``Acceptor.persisted`` once
-        the write is durable (R4).
-Rule 2: messages that a node sends to itself use the same handlers as peer messages. They are queued to avoid recursion.
-Rule 3: the driver never blocks. Every slow operation completes through a callback, within an explicit time limit.
-Rule 4: a non-member may learn the current membership and copy registers. Its other messages are ignored (K7, K8).
-Rule 5: a message about a lease that is only on disk waits until the lease has been read (V1). Renewals never wait.
+- Effects are executed in order. Effects that depend on a ``Persist`` are returned by ``Acceptor.persisted`` once the
+  write is durable (R4).
+- Messages that a node sends to itself use the same handlers as peer messages. They are queued to avoid recursion.
+- The driver never blocks. Every slow operation completes through a callback, within an explicit time limit.
+- A non-member may learn the current membership and copy registers. Its other messages are ignored (K7, K8).
+- A message about a lease that is only on disk waits until the lease has been read (V1). Renewals never wait.
 """
 
 from collections import deque

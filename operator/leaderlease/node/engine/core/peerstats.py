@@ -1,10 +1,10 @@
 """Per-peer ping statistics: round-trip times, disconnects and clock drift.
 
-Rule 1: only the fastest response in each ``BUCKET_US`` interval is used. The peer reads its clock between our send and
-        receive times, so the error in the measured offset is at most half the round-trip time.
-Rule 2: drift is the median slope over all pairs of samples (the Theil-Sen estimator), which is robust to outliers. No
-        estimate is reported until the samples span ``SPAN_MIN_US``.
-Rule 3: the measurement restarts after a disconnect, because the member may come back on another machine.
+- Only the fastest response in each ``BUCKET_US`` interval is used. The peer reads its clock between our send and
+  receive times, so the error in the measured offset is at most half the round-trip time.
+- Drift is the median slope over all pairs of samples (the Theil-Sen estimator), which is robust to outliers. No
+  estimate is reported until the samples span ``SPAN_MIN_US``.
+- The measurement restarts after a disconnect, because the member may come back on another machine.
 
 These statistics are for monitoring only. They show whether clock drift stays within the bound rho that leases rely on
 (protocol, section 4).
@@ -53,7 +53,7 @@ class ClockRate:
         self._samples: deque[ClockSample] = deque(maxlen=BUCKETS_MAX)
 
     def observe(self, sent_us: int, received_us: int, peer_us: int) -> None:
-        """Record a clock sample from a ping response (rule 1).
+        """Record a clock sample from a ping response.
 
         Args:
             sent_us: The local time at which the ping was sent.
@@ -72,7 +72,7 @@ class ClockRate:
             samples.append(sample)
 
     def error(self) -> RateError | None:
-        """Estimate the peer's clock drift from recent samples, or return None if there are too few (rule 2)."""
+        """Estimate the peer's clock drift from recent samples, or return None if there are too few."""
         samples = self._samples
         if len(samples) < 2 or samples[-1].at_us - samples[0].at_us < SPAN_MIN_US:
             return None
@@ -98,6 +98,6 @@ class PeerStats:
         self.clock.observe(sent_us, received_us, peer_us)
 
     def disconnected(self) -> None:
-        """Record that the connection to the peer was lost, and restart the clock drift measurement (rule 3)."""
+        """Record that the connection to the peer was lost, and restart the clock drift measurement."""
         self.disconnects += 1
         self.clock = ClockRate()

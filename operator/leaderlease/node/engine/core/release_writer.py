@@ -1,8 +1,8 @@
 """Releases non-permanent leases in memory immediately, and records the releases on disk later (protocol, S7).
 
-Rule 1: no ballot or response waits for the disk write. If the node restarts before the write, it waits for the full
-        lease duration again.
-Rule 2: the write is skipped if the lease has a new holder by the time it is due, which is the common case.
+- No ballot or response waits for the disk write. If the node restarts before the write, it waits for the full lease
+  duration again.
+- The write is skipped if the lease has a new holder by the time it is due, which is the common case.
 """
 
 from typing import Final

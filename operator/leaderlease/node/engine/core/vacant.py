@@ -1,10 +1,10 @@
 """Keeps only the latest vacant leases in memory, and reads the others from disk when they are needed (V1, V2).
 
-Rule 1: at most one read of a lease is in progress, and the lease is not unloaded or dropped meanwhile. So the record
-        that arrives is never outdated.
-Rule 2: a page of a scan shows the leases as they are when it arrives, even if some were unloaded during the read.
-Rule 3: an expired lease stays in memory for a while. Its holder may be alive, and only this member may have missed the
-        renewals.
+- At most one read of a lease is in progress, and the lease is not unloaded or dropped meanwhile. So the record that
+  arrives is never outdated.
+- A page of a scan shows the leases as they are when it arrives, even if some were unloaded during the read.
+- An expired lease stays in memory for a while. Its holder may be alive, and only this member may have missed the
+  renewals.
 """
 
 from collections.abc import Callable, Generator, Iterable, Sequence
@@ -30,7 +30,7 @@ SWEEP_MS: Final = 500
 SWEEP_MAX_MS: Final = 8_000
 """How often vacant leases are unloaded. The interval doubles while none can be."""
 EXPIRED_KEPT_MS: Final = 10_000
-"""How long a lease stays in memory after it has expired (rule 3)."""
+"""How long a lease stays in memory after it has expired."""
 UNLOAD_COST: Final = 3
 """How many items of a background step one unloaded lease counts for, in addition to its own."""
 
@@ -84,7 +84,7 @@ class VacantLeases:
         return self._waiting >= WAITING_MAX
 
     def is_being_read(self, key: str) -> bool:
-        """Return whether a read of a lease is in progress, so that it must be left alone (rule 1)."""
+        """Return whether a read of a lease is in progress, so that it must be left alone."""
         return key in self._reading
 
     def load(self, keys: Sequence[str], then: Callable[[], None]) -> None:

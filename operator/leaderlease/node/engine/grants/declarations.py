@@ -1,18 +1,18 @@
 """Lease declarations. Each is stored in a separate register, written by the operator or the CLI.
 
-Rule 1: clients cannot acquire an undeclared lease unless ``auto_declare`` is enabled on the node.
-Rule 2: a node normally uses its local copy of a declaration. If the copy is missing or would cause a client to be
-        rejected, the node reads from a majority, in case it missed an update while it was down. Values that the local
-        acceptor may not store (R5) are learned through ``read_repair``.
-Rule 3: a withdrawn declaration leaves a tombstone, so that the generation keeps increasing (R7).
-Rule 4: if a node cannot decode a declaration, it grants that lease to no new holder. Current holders and other
-        registers are unaffected.
-Rule 5: every write, including a retry, specifies the generation that it replaces, so it cannot overwrite a later
-        declaration. If the same content has already been stored, the write counts as successful.
-Rule 6: an exact read reports the chosen declaration, never the local copy, which may hold a value that only this node
-        has accepted (see ``read_chosen``).
-Rule 7: a declaration from an earlier era is closed (L21). Its bytes stay as they are, because the founders of an era
-        must store equal values whatever their versions.
+- Clients cannot acquire an undeclared lease unless ``auto_declare`` is enabled on the node.
+- A node normally uses its local copy of a declaration. If the copy is missing or would cause a client to be rejected,
+  the node reads from a majority, in case it missed an update while it was down. Values that the local acceptor may not
+  store (R5) are learned through ``read_repair``.
+- A withdrawn declaration leaves a tombstone, so that the generation keeps increasing (R7).
+- If a node cannot decode a declaration, it grants that lease to no new holder. Current holders and other registers are
+  unaffected.
+- Every write, including a retry, specifies the generation that it replaces, so it cannot overwrite a later declaration.
+  If the same content has already been stored, the write counts as successful.
+- An exact read reports the chosen declaration, never the local copy, which may hold a value that only this node has
+  accepted (see ``read_chosen``).
+- A declaration from an earlier era is closed (L21). Its bytes stay as they are, because the founders of an era must
+  store equal values whatever their versions.
 """
 
 import logging
@@ -49,7 +49,7 @@ ASKED_MAX: Final = 64
 """Maximum number of callers waiting for the same write. Duplicates arise when a client reconnects and retries."""
 
 UNREADABLE: Final = Spec(DURATION_DEFAULT_MS, mode="Paused")
-"""The substitute for a declaration that this version cannot read (rule 4)."""
+"""The substitute for a declaration that this version cannot read."""
 AUTOMATIC: Final = Spec(DURATION_DEFAULT_MS)
 """The default declaration used for undeclared leases when ``auto_declare`` is enabled."""
 READ_MAX_MS: Final = 3_000
@@ -102,7 +102,7 @@ class Declarations:
     """Reads, writes and caches lease declarations on this node.
 
     Attributes:
-        is_automatic: Whether ``auto_declare`` is enabled (rule 1).
+        is_automatic: Whether ``auto_declare`` is enabled.
         carried: The leases whose declaration comes from an earlier era and has not been rewritten since (F9).
         longest_grant_ms: The longest duration plus lock delay of any declaration, including replaced declarations.
     """
@@ -157,7 +157,7 @@ class Declarations:
         return self.is_automatic and not is_cached
 
     def read_exact(self, name: str, on_read: Callable[[Exact | None, str], None]) -> None:
-        """Read the chosen declaration (rule 6). If the read fails, ``on_read`` gets None and the reason."""
+        """Read the chosen declaration. If the read fails, ``on_read`` gets None and the reason."""
 
         def on_reading(reading: Reading) -> None:
             value = reading.value
@@ -202,7 +202,7 @@ class Declarations:
         """Write ``body`` to a non-lease register, and call ``on_end`` with the new generation or an error.
 
         Args:
-            after: The generation to replace. If None, the current generation is read from a majority (rule 5).
+            after: The generation to replace. If None, the current generation is read from a majority.
             is_wanted: If it returns False after that read, nothing is written and ``on_end`` is not called.
         """
         driver = self._driver
@@ -374,7 +374,7 @@ def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None
 def _encode_spec(spec: Spec) -> bytes:
     """Encode a declaration, without ``replaces`` if that is empty.
 
-    The bytes then equal those of earlier versions, so a retry at a node of another version finds its write (rule 5).
+    The bytes then equal those of earlier versions, so a retry at a node of another version finds its write.
     """
     fields = msgspec.structs.astuple(spec)
     return _encoder.encode(fields if spec.replaces else fields[:-1])

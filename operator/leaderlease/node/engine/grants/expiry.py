@@ -1,10 +1,10 @@
 """Wakes candidates and notifies watchers when this member's lease timers expire.
 
-Rule 1: each register has one entry, under its deadline. Renewals do not update it. Instead, a renewed register is
-        requeued when its old deadline arrives. A new entry is added only if the deadline moves earlier, and the old
-        entry is then skipped. Leases that are renewed together have one deadline, so the heap of deadlines stays small.
-Rule 2: without a majority, this node cannot distinguish an expiry from its own isolation, so it reports nothing and
-        checks again later.
+- Each register has one entry, under its deadline. Renewals do not update it. Instead, a renewed register is requeued
+  when its old deadline arrives. A new entry is added only if the deadline moves earlier, and the old entry is then
+  skipped. Leases that are renewed together have one deadline, so the heap of deadlines stays small.
+- Without a majority, this node cannot distinguish an expiry from its own isolation, so it reports nothing and checks
+  again later.
 """
 
 import heapq

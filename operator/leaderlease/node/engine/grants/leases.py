@@ -1,9 +1,9 @@
 """Runs this node's lease state machines by passing events to them and executing the resulting effects.
 
-Rule 1: this module makes no decisions. Only ``handle`` in ``lease/machine.py`` changes a lease's state.
-Rule 2: events are handled one at a time. Events triggered by an effect are queued.
-Rule 3: a lease with no holder, candidates or pending releases uses no memory beyond its register, except for a
-        bounded number of ballots that are prepared in advance.
+- This module makes no decisions. Only ``handle`` in ``lease/machine.py`` changes a lease's state.
+- Events are handled one at a time. Events triggered by an effect are queued.
+- A lease with no holder, candidates or pending releases uses no memory beyond its register, except for a bounded number
+  of ballots that are prepared in advance.
 """
 
 from collections import Counter, deque

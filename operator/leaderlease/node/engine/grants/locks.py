@@ -1,14 +1,14 @@
 """Blocks permanent locks after a recovery until an administrator confirms that the old holders have stopped (F8).
 
-Rule 1: a node grants a permanent lock only if it has seen a confirmation, or if the current era never needed one. The
-        confirmation register may be missing locally, so the second case requires a quorum read in which no member has
-        that register.
-Rule 2: a confirmation records an administrator's statement, so it is valid as soon as a node sees it. That node retries
-        the write until a majority has stored the confirmation.
-Rule 3: every node that sees the confirmation revokes the locks that it carried over from the previous era, so they are
-        revoked even if the node that received the request crashes. The revocation specifies the reserved nonce of those
-        locks, so it cannot affect a lock that was granted later.
-Rule 4: a blocked candidate keeps its place in the queue, and is notified of the reason.
+- A node grants a permanent lock only if it has seen a confirmation, or if the current era never needed one. The
+  confirmation register may be missing locally, so the second case requires a quorum read in which no member has that
+  register.
+- A confirmation records an administrator's statement, so it is valid as soon as a node sees it. That node retries the
+  write until a majority has stored the confirmation.
+- Every node that sees the confirmation revokes the locks that it carried over from the previous era, so they are
+  revoked even if the node that received the request crashes. The revocation specifies the reserved nonce of those
+  locks, so it cannot affect a lock that was granted later.
+- A blocked candidate keeps its place in the queue, and is notified of the reason.
 """
 
 import logging
@@ -52,7 +52,7 @@ class Locks:
         self._declarations = declarations
         self._has_register = False
         self._is_absent = driver.configuration.era == 0
-        """Whether the era started without the confirmation register, and so needs no confirmation (rule 1)."""
+        """Whether the era started without the confirmation register, and so needs no confirmation."""
         self._is_confirmed = False
         self._is_wanted = False
         """Whether this node must ensure that a majority has stored the confirmation."""
@@ -69,7 +69,7 @@ class Locks:
 
     @property
     def may_be_granted(self) -> bool:
-        """Whether this node has verified that permanent locks are not blocked by a disaster recovery (rule 1)."""
+        """Whether this node has verified that permanent locks are not blocked by a disaster recovery."""
         return self._is_confirmed or (self._is_absent and not self._has_register)
 
     @property
@@ -92,7 +92,7 @@ class Locks:
         return f"{name}: {self._explanation()}"
 
     def explain(self, key: str, who: Candidate) -> None:
-        """Notify a queued candidate if the permanent lock it requested awaits ``confirm-locks`` (rule 4)."""
+        """Notify a queued candidate if the permanent lock it requested awaits ``confirm-locks``."""
         if self.are_waiting and (who.is_barred or key in self._carried):
             self._tell(who, self.refusal(key.removeprefix(LEASE)))
 
@@ -242,7 +242,7 @@ class Locks:
             self._finish()
 
     def _finish(self) -> None:
-        """Write the ``confirm-locks`` record to a majority, then revoke the pre-recovery locks (rules 2 and 3)."""
+        """Write the ``confirm-locks`` record to a majority, then revoke the pre-recovery locks."""
         if self._is_finishing:
             return
         self._is_finishing = True

@@ -1,12 +1,12 @@
 """Applies a lease's preference policy (``Spec.preference``) to its candidates.
 
-Rule 1: a preference determines which candidate is proposed, and which successor is suggested to a holder. It never
-        affects an acceptor's response. Nodes trust the attributes that candidates report, because a false value can
-        only change the order among candidates that are already allowed to lead.
-Rule 2: before acquiring a lease with a preference, a node queries the other nodes' candidates. If a better candidate
-        exists, the node waits once, briefly, and then proceeds if the lease is still vacant.
-Rule 3: a holder that has led for long enough is asked to step down for a better candidate that has just responded to a
-        probe (S13). The holder decides when to step down (H23). Equal candidates never replace each other.
+- A preference determines which candidate is proposed, and which successor is suggested to a holder. It never affects an
+  acceptor's response. Nodes trust the attributes that candidates report, because a false value can only change the
+  order among candidates that are already allowed to lead.
+- Before acquiring a lease with a preference, a node queries the other nodes' candidates. If a better candidate exists,
+  the node waits once, briefly, and then proceeds if the lease is still vacant.
+- A holder that has led for long enough is asked to step down for a better candidate that has just responded to a probe
+  (S13). The holder decides when to step down (H23). Equal candidates never replace each other.
 """
 
 from itertools import islice
@@ -50,7 +50,7 @@ class Preferences:
         self._timer: Timer | None = None
 
     def look_for_better(self, key: str) -> None:
-        """Start checking periodically whether any candidate outranks the lease's locally connected holder (rule 3)."""
+        """Start checking periodically whether any candidate outranks the lease's locally connected holder."""
         if self._declarations.preference_of(key[len(LEASE) :]):
             self._led.setdefault(key)
             self._arm()

@@ -1,9 +1,8 @@
 """Checks which candidates are alive, because a connection can stay open long after its process has stopped (S13).
 
-Rule 1: a candidate counts as alive if it has sent a message since the search started. Each node probes its own
-        candidates.
-Rule 2: version 0.1.0 clients do not support probes, and count as alive until they have sent nothing for ``GONE_MS``.
-        Members below protocol level 4 send no probes, and report all their candidates.
+- A candidate counts as alive if it has sent a message since the search started. Each node probes its own candidates.
+- Version 0.1.0 clients do not support probes, and count as alive until they have sent nothing for ``GONE_MS``. Members
+  below protocol level 4 send no probes, and report all their candidates.
 """
 
 from collections.abc import Callable, Iterable

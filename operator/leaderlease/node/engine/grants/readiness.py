@@ -1,11 +1,10 @@
 """Tracks the pods that the operator reports as unready, since nodes cannot observe application readiness directly.
 
-Rule 1: a report is valid for ``VALID_MS``. After that, every candidate counts as ready.
-Rule 2: readiness affects only the order of candidates, where it outranks every preference. If no candidate is ready,
-        one of them still leads, because some applications are ready only as leader.
-Rule 3: an operator reports to one node, which forwards the report in a Ping, a message that earlier versions also
-        answer.
-Rule 4: a candidate can also declare itself unready. A report cannot override that.
+- A report is valid for ``VALID_MS``. After that, every candidate counts as ready.
+- Readiness affects only the order of candidates, where it outranks every preference. If no candidate is ready, one of
+  them still leads, because some applications are ready only as leader.
+- An operator reports to one node, which forwards the report in a Ping, a message that earlier versions also answer.
+- A candidate can also declare itself unready. A report cannot override that.
 """
 
 from typing import Final

@@ -1,12 +1,11 @@
 """Handles revocations, and releases requested by an administrator or by a holder that another node serves.
 
-Rule 1: a quorum read determines whether the given nonce holds the lease. A lease is never released by holder name
-        (H19).
-Rule 2: only the holder's own release stops the timers of an expiring lease. For any other caller, the holder's node
-        stops renewing and notifies the holder, and the lease then expires. Otherwise a new holder could start while the
-        old holder is still working (H23).
-Rule 3: releasing a permanent lock requires a durable write. Otherwise the lock would reappear after a restart.
-Rule 4: a repeated release succeeds if its term has ended, because its first copy may have ended it (S17).
+- A quorum read determines whether the given nonce holds the lease. A lease is never released by holder name (H19).
+- Only the holder's own release stops the timers of an expiring lease. For any other caller, the holder's node stops
+  renewing and notifies the holder, and the lease then expires. Otherwise a new holder could start while the old holder
+  is still working (H23).
+- Releasing a permanent lock requires a durable write. Otherwise the lock would reappear after a restart.
+- A repeated release succeeds if its term has ended, because its first copy may have ended it (S17).
 """
 
 from dataclasses import dataclass

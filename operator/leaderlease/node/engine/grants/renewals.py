@@ -1,25 +1,26 @@
 """Batches lease renewals. One keepalive renews all of a client's leases, and one Renew per peer covers all clients.
 
-Rule 1: a renewal restarts timers and writes nothing to disk. A lease is renewed only if a majority of members, counted
-        by UUID, acknowledged it in the same attempt (R2, R6, H34).
-Rule 2: a client receives one ``KeptAlive`` per keepalive. The response identifies the session's set of leases by a
-        counter (``ordinal``) and a checksum (``mark``), and confirms all of them except those in ``failed``. A lease
-        that this node no longer tracks therefore expires at the client.
-Rule 3: a ballot in progress does not interrupt renewals. The current ballot is renewed until the next one is chosen.
-Rule 4: if a renewal is rejected, the lease is proposed again with a higher ballot. If a member lacks the value, the
-        value is resent. This is done even if only a minority rejects the renewal, a few leases at a time. Otherwise one
-        more failure would stall all leases, because a restarted member rejects every older ballot (R5).
-Rule 5: a node without a majority redirects its clients, so that no client loses a lease or waits just because its own
-        node is partitioned.
-Rule 6: a holder can ask any node for a one-time renewal based on that node's stored value. This needs no disk access
-        and no ballot, and changes only timers (S11).
-Rule 7: if a majority has replied but the replies disagree, the remaining members may be hung. New ballots start after a
-        short delay, while the renewal round continues to wait for those members.
-Rule 8: a node with many sessions asks holders to send their keepalives up to ``GATHER_MS`` early, and gathers them into
-        one Renew. A keepalive waits no longer than it was early, so gathering costs no margin, and none waits that a
-        client needs at once.
-Rule 9: a client whose calls wait asks whether this node reaches a majority (S17). If there is nothing to renew for it,
-        it joins a round all the same.
+- A renewal restarts timers and writes nothing to disk. A lease is renewed only if a majority of members, counted by
+  UUID, acknowledged it in the same attempt (R2, R6, H34).
+- A client receives one ``KeptAlive`` per keepalive. The response identifies the session's set of leases by a counter
+  (``ordinal``) and a checksum (``mark``), and confirms all of them except those in ``failed``. A lease that this node
+  no longer tracks therefore expires at the client.
+- A ballot in progress does not interrupt renewals. The current ballot is renewed until the next one is chosen.
+- If a renewal is rejected, the lease is proposed again with a higher ballot. If a member lacks the value, the value is
+  resent. This is done even if only a minority rejects the renewal, a few leases at a time. Otherwise one more failure
+  would stall all leases, because a restarted member rejects every older ballot (R5).
+- A node without a majority redirects its clients, so that no client loses a lease or waits just because its own node is
+  partitioned. If it closed all connections at once, clients would run in circles.
+- A holder can ask any node for a one-time renewal based on that node's stored value. This needs no disk access and no
+  ballot, and changes only timers (S11). It leaves no state, so several nodes can be asked at once. Taking the leases
+  over would cost a step of the state machine for each.
+- If a majority has replied but the replies disagree, the remaining members may be hung. New ballots start after a short
+  delay, while the renewal round continues to wait for those members.
+- A node with many sessions asks holders to send their keepalives up to ``GATHER_MS`` early, and gathers them into one
+  Renew. A keepalive waits no longer than it was early, so gathering costs no margin, and none waits that a client needs
+  at once.
+- A client whose calls wait asks whether this node reaches a majority (S17). If there is nothing to renew for it, it
+  joins a round all the same.
 """
 
 import math
@@ -64,7 +65,7 @@ The remaining leases are handled on later keepalives.
 RESUMES_MAX: Final = 64
 """Maximum number of pending ``ResumeRequest`` messages per session."""
 GATHER_MS: Final = 20
-"""The longest time that a keepalive waits for others (rule 8)."""
+"""The longest time that a keepalive waits for others."""
 GATHER_SESSIONS_MIN: Final = 200
 """With fewer sessions, keepalives are too far apart to be worth gathering."""
 
@@ -107,7 +108,7 @@ class PendingKeepAlive:
         return self.session.answer_ms()
 
     def lacks_majority(self, now_ms: int) -> None:
-        """Redirect the client to another node because no majority responded to the renewal (rule 5)."""
+        """Redirect the client to another node because no majority responded to the renewal."""
         self.obstacle = NO_MAJORITY
         if self.failed:
             self.session.send_away(now_ms)
@@ -156,7 +157,7 @@ class PendingResume:
         return self.wait_ms
 
     def lacks_majority(self, now_ms: int) -> None:
-        """Record that no majority responded to the renewal, so that the response reports this (rule 5)."""
+        """Record that no majority responded to the renewal, so that the response reports this."""
         self.has_majority = False
 
     def finish_round(self) -> None:
@@ -260,7 +261,7 @@ class Renewals:
         self._flush()
 
     def resume(self, session: Session, message: ResumeRequest) -> None:
-        """Renew each lease listed in ``message`` once, if the local register shows the client as its holder (rule 6).
+        """Renew each lease listed in ``message`` once, if the local register shows the client as its holder.
 
         Raises:
             ConfigError: The request lists too many leases, or the session has too many pending requests.
@@ -382,7 +383,7 @@ class Renewals:
             round_.asks.append((ask, start, len(round_.items)))
 
     def _join(self, rounds: list[Round], ask: Pending) -> None:
-        """Make a request without leases wait for a round (rule 9)."""
+        """Make a request without leases wait for a round."""
         if not rounds:
             rounds.append(Round(self._life))
         ask.rounds += 1
@@ -463,7 +464,7 @@ class Renewals:
             driver.ports.call_later(wait_ms, lambda: self._turn_to_ballots(attempt))
 
     def _turn_to_ballots(self, attempt: int) -> None:
-        """Start new ballots for leases whose renewal received conflicting replies and no majority (rule 7).
+        """Start new ballots for leases whose renewal received conflicting replies and no majority.
 
         A client that connected only to send a ``ResumeRequest`` gets its response immediately, because it must move its
         session to this node before a ballot can be started for it.

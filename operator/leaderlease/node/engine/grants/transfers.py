@@ -1,17 +1,16 @@
 """Routes step-down requests to the node that the holder is connected to, and reports delivery failures.
 
-Rule 1: a lease that allows no new holder is not transferred, because it would be left without a leader.
-Rule 2: a request is complete when it reaches a node that serves the holder. The holder may be switching nodes, so the
-        lookup is retried for as long as the caller waits.
-Rule 3: members running older versions do not report which holders they serve. If such a member responds, the request is
-        broadcast once to all members, as those versions expect.
-Rule 4: a queued successor must first respond to a probe (S13). A successor that is not queued on any node may be about
-        to request the lease, so its name is forwarded without a probe. If a member does not answer, the successor may
-        be queued there, and first gets the time to move.
-Rule 5: a request applies to a single term. If the request specifies no term, the first term that this node observes is
-        used.
-Rule 6: a request with ``needs_successor`` is delivered only while a candidate can take over: it is queued, ready, and
-        has just responded. Otherwise the holder would stop its work, only to be elected again.
+- A lease that allows no new holder is not transferred, because it would be left without a leader.
+- A request is complete when it reaches a node that serves the holder. The holder may be switching nodes, so the lookup
+  is retried for as long as the caller waits.
+- Members running older versions do not report which holders they serve. If such a member responds, the request is
+  broadcast once to all members, as those versions expect.
+- A queued successor must first respond to a probe (S13). A successor that is not queued on any node may be about to
+  request the lease, so its name is forwarded without a probe. If a member does not answer, the successor may be queued
+  there, and first gets the time to move.
+- A request applies to a single term. If the request specifies no term, the first term that this node observes is used.
+- A request with ``needs_successor`` is delivered only while a candidate can take over: it is queued, ready, and has
+  just responded. Otherwise the holder would stop its work, only to be elected again.
 """
 
 from collections.abc import Callable
@@ -91,7 +90,7 @@ class Transfers:
             self._deliver(request)
 
     def _check_successor(self, request: _Request) -> None:
-        """Deliver a step-down request, unless the successor is unable to take over (rules 4 and 6)."""
+        """Deliver a step-down request, unless the successor is unable to take over."""
         key = LEASE + request.name
         successor = request.successor
 

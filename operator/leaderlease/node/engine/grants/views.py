@@ -1,13 +1,13 @@
 """Keeps ``ChosenValues`` in agreement with the majority, when messages are lost or this member's timers are wrong.
 
-Rule 1: ``Chosen`` messages are sent only once and can be lost. If none arrives soon after a value is accepted, the
-        lease is *in doubt*. Otherwise this node's watchers could see the previous holder for a whole term.
-Rule 2: a lease is also in doubt when its local timer ends, because renewals may have been lost. All leases with a timer
-        are in doubt after a restart or a time without a majority, because those timers may have started late.
-Rule 3: a lease in doubt is read from a majority: at once if a client cares about it, otherwise a few at a time (S10).
-        Watchers are notified only of values that a majority has accepted, and of expiries that a majority reports.
-Rule 4: a read corrects the view, never the acceptor's timer. While the two differ, the lease is read again whenever the
-        majority's timers are due.
+- ``Chosen`` messages are sent only once and can be lost. If none arrives soon after a value is accepted, the lease is
+  *in doubt*. Otherwise this node's watchers could see the previous holder for a whole term.
+- A lease is also in doubt when its local timer ends, because renewals may have been lost. All leases with a timer are
+  in doubt after a restart or a time without a majority, because those timers may have started late.
+- A lease in doubt is read from a majority: at once if a client cares about it, otherwise a few at a time (S10).
+  Watchers are notified only of values that a majority has accepted, and of expiries that a majority reports.
+- A read corrects the view, never the acceptor's timer. While the two differ, the lease is read again whenever the
+  majority's timers are due. A guard may end only by its own time or a release.
 """
 
 from collections import OrderedDict, deque
@@ -134,7 +134,7 @@ class Views:
             self._doubt(key)
 
     def on_expired(self, key: str) -> None:
-        """Doubt a lease whose local timer has ended (rule 2)."""
+        """Doubt a lease whose local timer has ended."""
         chosen = self._driver.chosen
         name = key[len(LEASE) :]
         register = self._driver.acceptor.registers[key]
@@ -151,7 +151,7 @@ class Views:
         self._doubt(key)
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
-        """Doubt every lease with a timer when this node reaches a majority again (rule 2)."""
+        """Doubt every lease with a timer when this node reaches a majority again."""
         driver = self._driver
         had_majority, self._has_majority = self._has_majority, driver.is_quorum_connected()
         if self._has_majority and not had_majority:

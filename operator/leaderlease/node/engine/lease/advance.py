@@ -146,7 +146,7 @@ class NextBallots:
             self._released.add(key)
 
     def usable(self, key: str, promised: Ballot) -> Prepared | None:
-        """Return the next ballot if it may propose the next holder now (rule 1).
+        """Return the next ballot if it may propose the next holder now.
 
         Args:
             promised: What this member has promised. After a higher promise, the members would reject the ballot.

@@ -1,9 +1,9 @@
 """Starts attempts to acquire a lease for a candidate, and turns each result into a grant, a denial or a retry.
 
-Rule 1: a candidate that specifies a held term can only resume that term. It never waits, and is never granted a new
-        term (H18).
-Rule 2: a candidate that has sent no recent message must respond to a probe before the node proposes it.
-Rule 3: a renewal under a ballot of an earlier epoch can continue a holder's validity, but never start it (K5).
+- A candidate that specifies a held term can only resume that term. It never waits, and is never granted a new term
+  (H18).
+- A candidate that has sent no recent message must respond to a probe before the node proposes it.
+- A renewal under a ballot of an earlier epoch can continue a holder's validity, but never start it (K5).
 """
 
 from typing import Final
@@ -95,10 +95,12 @@ def start_attempt(step: Step, candidate: Candidate) -> None:
 
 
 def _may_confirm(context: StepContext, candidate: Candidate) -> bool:
-    """Return whether a renewal of the accepted ballot can stand in for a new ballot (rule 3).
+    """Return whether a renewal of the accepted ballot can stand in for a new ballot.
 
     A client names a term that it holds, or that of a late grant on the same connection (S14). Before a late grant is
     used, a majority may have promised the lease to somebody else, and a new epoch has forgotten those promises.
+    The connection tells the two cases apart, because earlier clients would lack a field for it. A new ballot for both
+    would make a move depend on the disks.
     """
     may_be_superseded = 0 < candidate.first_grant_epoch < context.epoch and context.accepted.epoch < context.epoch
     return context.remaining_ms != 0 and not may_be_superseded

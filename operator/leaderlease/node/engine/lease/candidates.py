@@ -1,10 +1,12 @@
 """An immutable, ordered queue of the candidates for a lease.
 
-Rule 1: candidates moved by ``led_by`` come first. The others are sorted by rank, and ties preserve their order.
-Rule 2: no operation scans the queue to find a candidate. An operation's cost depends on the number of candidates that
-        it changes (S10).
-Rule 3: a ReplicaSet's age is that of its oldest candidate. The age is not recomputed while more than ``REPLICAS_MAX``
-        of its candidates are queued, because each new arrival could otherwise reorder all of them.
+- Candidates moved by ``led_by`` come first. The others are sorted by rank, and ties preserve their order.
+- No operation scans the queue to find a candidate. An operation's cost depends on the number of candidates that it
+  changes (S10).
+- A ReplicaSet's age is that of its oldest candidate. The age is not recomputed while more than ``REPLICAS_MAX`` of its
+  candidates are queued, because each new arrival could otherwise reorder all of them.
+
+With a tuple, 10,000 cancels take seconds. ``sortedcontainers`` is mutable, so each pure step would have to copy it.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,9 +1,9 @@
 """Event handlers that add and remove waiting candidates, and decide when to acquire the lease for the next candidate.
 
-Rule 1: the local acceptor's state is used to skip unnecessary ballots, but a candidate is denied the lease only on the
-        basis of responses from a majority (H8).
-Rule 2: if a client cancels its request permanently, any lease acquired for that request is released. If the client only
-        loses its connection, the lease is left to expire.
+- The local acceptor's state is used to skip unnecessary ballots, but a candidate is denied the lease only on the basis
+  of responses from a majority (H8).
+- If a client cancels its request permanently, any lease acquired for that request is released. If the client only loses
+  its connection, the lease is left to expire.
 """
 
 from typing import Final
@@ -66,7 +66,7 @@ def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
 def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
     """Remove a cancelled request from the queue.
 
-    If the cancellation is final, also release any lease that has been or is being granted for the request (rule 2).
+    If the cancellation is final, also release any lease that has been or is being granted for the request.
     """
     lease = step.lease
     tenure = step.lease.tenure

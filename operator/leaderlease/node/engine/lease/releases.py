@@ -3,9 +3,9 @@
 A release either stops the acceptors' expiry timers, transfers the lease to a successor, or durably marks the lease as
 vacant.
 
-Rule 1: only the holder can free a timed lease before it expires. If another client requests the release, renewals stop
-        and the lease expires normally (H23).
-Rule 2: the release of a permanent lock must be written to disk. Otherwise a restart would restore the lock.
+- Only the holder can free a timed lease before it expires. If another client requests the release, renewals stop and
+  the lease expires normally (H23).
+- The release of a permanent lock must be written to disk. Otherwise a restart would restore the lock.
 """
 
 from typing import Final
@@ -60,7 +60,7 @@ def on_release_requested(step: Step, event: events.ReleaseRequested) -> None:
         return
     end_tenure(step, "it was released")
     if not event.is_holder and not tenure.value.is_permanent:
-        # The holder is notified only now and needs time to stop, so the timers keep running (rule 1).
+        # The holder is notified only now and needs time to stop, so the timers keep running.
         step.effects.append(AnswerRelease(caller=event.caller, term=tenure.value.term))
         return
     ballots = {tenure.ballot}
@@ -167,7 +167,7 @@ def finish_vacating(step: Step, release: PendingRelease, event: events.BallotFin
         # An earlier ballot of this request wrote the tombstone. For a permanent lock, this one has completed it.
         step.effects.append(AnswerRelease(caller=release.caller, term=seen.term))
     elif outcome is Outcome.FAILED and seen is not None and seen.nonce == release.nonce and not release.is_holder:
-        # The lease is no longer renewed, and will expire (rule 1).
+        # The lease is no longer renewed, and will expire.
         step.effects.append(AnswerRelease(caller=release.caller, term=seen.term))
     elif outcome in (Outcome.FAILED, Outcome.COMPLETED, Outcome.LIVE):
         _fail_release(step, release, code="not_holder", text="the lease is vacant, or another candidate holds it")

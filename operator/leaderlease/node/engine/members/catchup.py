@@ -1,17 +1,17 @@
 """Lets a member that was unavailable catch up by copying the values that its peers accepted (protocol, section 5).
 
-Rule 1: a copied value is equivalent to a delayed duplicate of the proposer's Accept, so accepting it is always safe.
-        Like any Accept, it increases the promised ballot and starts the lease timer at its full duration (R4, R5). A
-        restarted member rejects most copied values, because it treats their ballots as superseded. ``read_repair``
-        stores those values instead.
-Rule 2: catch-up never blocks other work. It lets the member contribute to majorities again, and refreshes the member's
-        view of the leases.
-Rule 3: members periodically compare digests or sums of their accepted values. If these differ, the peer's latest
-        changes are fetched. If they keep differing, all its values are fetched again, with backoff.
-Rule 4: values are fetched in pages ordered by last change, so only new changes are fetched after a reconnect.
-Rule 5: these pages cover the registers in memory, of every kind. ``differences`` covers the leases on disk.
-Rule 6: a member's pings use the same connection as its Accepts and announcements. While they do not arrive, the changes
-        are fetched from the members that answer and can hear that member.
+- A copied value is equivalent to a delayed duplicate of the proposer's Accept, so accepting it is always safe. Like any
+  Accept, it increases the promised ballot and starts the lease timer at its full duration (R4, R5). A restarted member
+  rejects most copied values, because it treats their ballots as superseded. ``read_repair`` stores those values
+  instead.
+- Catch-up never blocks other work. It lets the member contribute to majorities again, and refreshes the member's view
+  of the leases.
+- Members periodically compare digests or sums of their accepted values. If these differ, the peer's latest changes are
+  fetched. If they keep differing, all its values are fetched again, with backoff.
+- Values are fetched in pages ordered by last change, so only new changes are fetched after a reconnect.
+- These pages cover the registers in memory, of every kind. ``differences`` covers the leases on disk.
+- A member's pings use the same connection as its Accepts and announcements. While they do not arrive, the changes are
+  fetched from the members that answer and can hear that member.
 """
 
 from collections import Counter
@@ -40,7 +40,7 @@ PAGE_TIMEOUT_MS: Final = 2_000
 PAGE_PATIENCE_MS: Final = 300
 """How long a client that waits for a page is content with a request that is already on its way."""
 PINGS_MISSED_MAX: Final = 2
-"""How many of its own pings this node sees answered without a ping from a member, before rule 6 applies."""
+"""How many of its own pings this node sees answered without a ping from a member, before it asks the others."""
 
 
 class CatchUp:
@@ -65,7 +65,7 @@ class CatchUp:
         """Clients wait for the changes that precede this request."""
         self._asked_ms: dict[str, int] = {}
         self._unheard: Counter[tuple[str, str]] = Counter()
-        """By member and peer, how many pings that peer has answered since the member's latest ping (rule 6)."""
+        """By member and peer, how many pings that peer has answered since the member's latest ping."""
         self.copied = 0
         driver.ports.call_later(DIGEST_PERIOD_MS, self._compare)
 
@@ -100,14 +100,14 @@ class CatchUp:
         return self._driver.quorum.is_met([self._driver.member, *members])
 
     def on_pinged(self, member: str) -> None:
-        """Record that a member's messages arrive. If they did not, fetch its changes once more (rule 6)."""
+        """Record that a member's messages arrive. If they did not, fetch its changes once more."""
         missed = [self._unheard.pop((member, peer), 0) for peer in self._driver.quorum.members]
         if max(missed) > PINGS_MISSED_MAX and member in self._driver.connected:
             self._complete.clear()
             self.fetch()
 
     def on_ping_answered(self, peer: str) -> None:
-        """Fetch a peer's changes if it hears a member that this node does not hear (rule 6)."""
+        """Fetch a peer's changes if it hears a member that this node does not hear."""
         driver = self._driver
         if not {peer, driver.member} <= driver.quorum.members:
             return

@@ -1,16 +1,16 @@
 """Validates, prepares and proposes requested membership changes, and reports their progress.
 
-Rule 1: a chosen configuration cannot be undone, so all checks run before it is proposed.
-Rule 2: requests are idempotent. If two different changes run concurrently, only one succeeds (K1).
-Rule 3: the progress of a change is not persisted. A client learns the outcome by repeating its request at any node.
-Rule 4: the new members may need to copy registers from removed members. A change is therefore reported as complete, and
-        removed nodes exit, only after a majority of the new configuration has entered the new epoch.
-Rule 5: a majority of the new configuration must be connected to each other. A node that does not report its connections
-        is assumed to be connected (F11).
-Rule 6: the floor of a compaction covers every term that was granted before the request. This node may not have stored
-        all of them, so it sets the floor after it has copied from a majority.
-Rule 7: members keep the leases in which they differ in memory while they copy. After a compaction, they therefore start
-        to copy only when none of them is still dropping leases.
+- A chosen configuration cannot be undone, so all checks run before it is proposed.
+- Requests are idempotent. If two different changes run concurrently, only one succeeds (K1).
+- The progress of a change is not persisted. A client learns the outcome by repeating its request at any node.
+- The new members may need to copy registers from removed members. A change is therefore reported as complete, and
+  removed nodes exit, only after a majority of the new configuration has entered the new epoch.
+- A majority of the new configuration must be connected to each other. A node that does not report its connections is
+  assumed to be connected (F11).
+- The floor of a compaction covers every term that was granted before the request. This node may not have stored all of
+  them, so it sets the floor after it has copied from a majority.
+- Members keep the leases in which they differ in memory while they copy. After a compaction, they therefore start to
+  copy only when none of them is still dropping leases.
 """
 
 import logging
@@ -48,7 +48,7 @@ CHOOSE_MAX_MS: Final = 10_000
 OPEN_MAX_MS: Final = 60_000
 """Timeout after which the client is notified that a majority has not yet entered the new epoch."""
 REPORT_MAX_MS: Final = 1_000
-"""How long a change waits for a member to say whether it is still dropping leases (rule 7)."""
+"""How long a change waits for a member to say whether it is still dropping leases."""
 STALL_MAX_MS: Final = 60_000
 """How long a compaction waits for members that make no progress, before it reports them as unfinished."""
 REMEMBER_MS: Final = 60_000
@@ -142,7 +142,7 @@ def next_compaction(known: Configuration, wanted: Wanted, term_max: int) -> Conf
 
 
 def why_divided(target: Configuration, alive: Collection[str], reaches: Mapping[str, Collection[str] | None]) -> str:
-    """Return an error message if ``target`` has no mutually connected majority, else an empty string (rule 5).
+    """Return an error message if ``target`` has no mutually connected majority, else an empty string.
 
     Args:
         alive: UUIDs of the nodes that are responding.
@@ -186,7 +186,7 @@ class _Change:
         self.wanted = wanted
         self.target = target
         self.last_copy_request = last_copy_request
-        """The node's last request for registers before this change began (rule 6)."""
+        """The node's last request for registers before this change began."""
         self.step: Literal["copying", "changing", "opening", "dropping"] = "copying"
         self.since_ms = now_ms
         self.divided_ms: int | None = None
@@ -269,7 +269,7 @@ class MemberChanges:
         driver.ports.call_later(WATCH_MS, self._watch)
 
     def _wait_until_dismissed(self) -> None:
-        """Poll the new members, and run ``on_dismissed`` once they no longer need this removed node's data (rule 4)."""
+        """Poll the new members, and run ``on_dismissed`` once they no longer need this removed node's data."""
         known = self._membership.known
         is_source = self._driver.epoch == known.epoch - 1
         opened = [member for member, epoch in self._opened.items() if epoch >= known.epoch]
@@ -418,7 +418,7 @@ class MemberChanges:
             wanted, target or self._membership.known, now_ms, self._membership.copying.last_request
         )
         if target is None:
-            # Rule 4: the members may not have opened yet, or this node may be out of date.
+            # The members may not have opened yet, or this node may be out of date.
             change.step = "opening"
         self._driver.ports.call_soon(self._step)
         return change
@@ -500,7 +500,7 @@ class MemberChanges:
         self._propose(change, now_ms + CHOOSE_MAX_MS)
 
     def _waits_for_drops(self, change: _Change, awaited: set[str], now_ms: int) -> bool:
-        """Return whether a member may still be dropping the leases of the last compaction (rule 7)."""
+        """Return whether a member may still be dropping the leases of the last compaction."""
         known = self._membership.known
         # The others might be waiting for the very member that is to be removed because it is stuck.
         if not known.is_compaction or not awaited.issuperset(self._driver.connected):
@@ -522,7 +522,7 @@ class MemberChanges:
             self._end(QuorumUnavailable(text))
 
     def _waits_for_connections(self, change: _Change, now_ms: int) -> bool:
-        """Return whether the target configuration still lacks a mutually connected majority (rule 5).
+        """Return whether the target configuration still lacks a mutually connected majority.
 
         If the connections are not established within the timeout, also fail the change.
         """

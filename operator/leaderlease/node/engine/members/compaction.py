@@ -2,6 +2,7 @@
 
 Keeping a register is always safe, so lease operations do not wait for the deletion. If a crash interrupts the deletion,
 the node drops the rest when it compares its leases with a member that has finished (V5), or in the next compaction.
+Dropping them during the copy would pause renewals for seconds.
 """
 
 from collections.abc import Callable

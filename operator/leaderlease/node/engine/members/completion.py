@@ -1,10 +1,10 @@
 """Completes the copy of a member's registers with the leases that are only on disk (V3, V4).
 
-Rule 1: a copy is complete when the sums confirm it. If they do not, twice in a row, the buckets that differ are read.
-        Steps of that comparison alternate with pages of changes, so an entry never replaces a newer one.
-Rule 2: the leases that differ stay in memory until the epoch opens. A node whose registers nobody needs avoids that for
-        vacant leases: it takes them over at once from one member, its *guide* (V4).
-Rule 3: such a node compares with the other members only when it equals its guide, so each lease is transferred once.
+- A copy is complete when the sums confirm it. If they do not, twice in a row, the buckets that differ are read. Steps
+  of that comparison alternate with pages of changes, so an entry never replaces a newer one.
+- The leases that differ stay in memory until the epoch opens. A node whose registers nobody needs avoids that for
+  vacant leases: it takes them over at once from one member, its *guide* (V4).
+- Such a node compares with the other members only when it equals its guide, so each lease is transferred once.
 """
 
 from collections.abc import Callable, Sequence
@@ -71,7 +71,7 @@ def _is_missing(copy: Copy, key: str) -> bool:
 
 
 def take_over(driver: Driver, entries: Sequence[Copied]) -> None:
-    """Make the local vacant leases equal to the guide's ``entries`` (rule 2). None of them may be unloaded."""
+    """Make the local vacant leases equal to the guide's ``entries``. None of them may be unloaded."""
     own = driver.acceptor
     missing = []
     for entry in entries:

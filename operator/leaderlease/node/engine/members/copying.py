@@ -1,10 +1,10 @@
 """Keeps copies of the other members' registers, from which this node opens the next epoch (K3).
 
-Rule 1: copying is incremental, so copying in advance shortens the switch between epochs.
-Rule 2: when copying in advance, a node waits between pages of registers so that keepalives are answered in time. The
-        delay is longer on a busy node.
-Rule 3: news about a member does not repeat a request that it has yet to answer. Each answer may carry thousands of
-        timers, and nothing is renewed until they have all been read.
+- Copying is incremental, so copying in advance shortens the switch between epochs.
+- When copying in advance, a node waits between pages of registers so that keepalives are answered in time. The delay is
+  longer on a busy node.
+- News about a member does not repeat a request that it has yet to answer. Each answer may carry thousands of timers,
+  and nothing is renewed until they have all been read.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,7 +31,7 @@ CLOSE_MS: Final = 1_000
 """A node counts as caught up if it had a complete copy of the registers at most this long ago."""
 LEARNER_REST_FACTOR: Final = 20
 MEMBER_REST_FACTOR: Final = 2
-"""Delay after each page of registers, as a multiple of the time taken to fetch the page (rule 2).
+"""Delay after each page of registers, as a multiple of the time taken to fetch the page.
 
 Members copy registers only while a client is waiting for a membership change.
 """
@@ -124,7 +124,7 @@ class Copying:
             self._unfollow(member)
 
     def on_moved(self, member: str) -> None:
-        """Request the registers of a peer that may have closed its epoch, or opened the one that this node awaits (rule 3)."""
+        """Request the registers of a peer that may have closed its epoch, or opened the one that this node awaits."""
         followed = self._followed.get(member)
         if followed is not None and followed.awaited_epoch == self._node.known.epoch:
             followed.has_moved = True
@@ -281,7 +281,10 @@ class Copying:
         followed.completion.step(on_entries)
 
     def _guide(self) -> str | None:
-        """Return the member whose vacant leases this node takes over at once, or None if it must not (V4)."""
+        """Return the member whose vacant leases this node writes to its own disk as they arrive (V4).
+
+        Return None if all leases are in memory, or if this node's own values may still be needed.
+        """
         driver = self._driver
         copies = {member: one.copy for member, one in self._followed.items()}
         is_needed = driver.acceptor.is_partial or any(copy.is_partial for copy in copies.values())

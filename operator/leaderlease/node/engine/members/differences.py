@@ -1,13 +1,13 @@
 """Lets a voting member catch up on the leases that are only on disk, by comparing the sums of buckets (V3, V5).
 
-Rule 1: under load, some buckets differ at every moment. A bucket is read only if it has differed by the same amount in
-        two comparisons in a row.
-Rule 2: some differences are permanent, such as a value that was never chosen. The same difference is read again only
-        after ``ROUNDS_MAX`` comparisons.
-Rule 3: a member only takes over what it lacks. The other member does the same in the other direction.
-Rule 4: a member that starts in the epoch of a compaction may not have finished it. It compares sums even if all its
-        leases are in memory, and reads every differing bucket of each member once, without waiting as in rule 1. A
-        member that is still dropping sends no sums, so that this one reading finds all that it drops.
+- Under load, some buckets differ at every moment. A bucket is read only if it has differed by the same amount in two
+  comparisons in a row.
+- Some differences are permanent, such as a value that was never chosen. The same difference is read again only after
+  ``ROUNDS_MAX`` comparisons.
+- A member only takes over what it lacks. The other member does the same in the other direction.
+- A member that starts in the epoch of a compaction may not have finished it. It compares sums even if all its leases
+  are in memory, and reads every differing bucket of each member once, without waiting for a second comparison. A member
+  that is still dropping sends no sums, so that this one reading finds all that it drops.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,7 +26,7 @@ ROUNDS_MAX: Final = 256
 BUSY_MS: Final = 100
 """How long the next step waits while many of the values that were found are still being stored."""
 ASK_AGAIN_MS: Final = 1_000
-"""How often a restarted member asks for the sums that it still lacks (rule 4)."""
+"""How often a restarted member asks for the sums that it still lacks."""
 
 
 class _Peer:
@@ -65,7 +65,7 @@ class Differences:
         self._reading: _Peer | None = None
         self._is_restarted = driver.acceptor.epoch > 0 and driver.configuration.is_compaction
         self._unread = set(driver.quorum.members - {driver.member}) if self._is_restarted else set()
-        """The members with which this one has yet to compare after its restart (rule 4)."""
+        """The members with which this one has yet to compare after its restart."""
         if self._unread:
             driver.ports.call_later(ASK_AGAIN_MS, self._ask_unread)
 
@@ -75,7 +75,7 @@ class Differences:
         return self._driver.acceptor.is_partial or self._is_restarted
 
     def is_comparing(self) -> bool:
-        """Return whether this member has yet to drop what a connected member dropped in the compaction (rule 4)."""
+        """Return whether this member has yet to drop what a connected member dropped in the compaction."""
         return not self._unread.isdisjoint(self._driver.connected)
 
     def _ask_unread(self) -> None:

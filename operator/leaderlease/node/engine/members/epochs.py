@@ -3,12 +3,12 @@
 The node stops voting in the old epoch ("closes" it), copies the registers from its peers (``copying``), and then starts
 voting in the new epoch ("opens" it).
 
-Rule 1: an epoch ends only when a new configuration is chosen. A node learns of the new configuration from the proposer,
-        from a majority read, or from a former member.
-Rule 2: no member waits indefinitely. A lagging member copies from the members that have already opened the epoch.
-Rule 3: any message about a change may be lost, so connected nodes compare their epochs regularly.
-Rule 4: if the source members disagree about a lease's remaining time, the node waits briefly for the other members,
-        which may report a shorter time.
+- An epoch ends only when a new configuration is chosen. A node learns of the new configuration from the proposer, from
+  a majority read, or from a former member.
+- No member waits indefinitely. A lagging member copies from the members that have already opened the epoch.
+- Any message about a change may be lost, so connected nodes compare their epochs regularly.
+- If the source members disagree about a lease's remaining time, the node waits briefly for the other members, which may
+  report a shorter time.
 """
 
 from collections.abc import Callable
@@ -68,7 +68,7 @@ class Membership:
         self._told: dict[str, int] = {}
         self.opening: Configuration | None = None
         self._disputed: tuple[int, int] = (0, 0)
-        """The epoch for which this node has waited for more sources, and until when (rule 4)."""
+        """The epoch for which this node has waited for more sources, and until when."""
         driver.ports.call_later(CHECK_MS, self._check)
         if self.is_behind or self.is_learner:
             driver.ports.call_soon(self.copying.follow)
@@ -154,7 +154,7 @@ class Membership:
         driver.ports.call_later(CHECK_MS, self._check)
 
     def _compare_epochs(self) -> None:
-        """Send the configuration to nodes in an earlier epoch, and query nodes in a later one (rule 3)."""
+        """Send the configuration to nodes in an earlier epoch, and query nodes in a later one."""
         self._told.clear()
         for node, epoch in self._driver.epochs.items():
             if epoch > self.known.epoch:
@@ -275,7 +275,7 @@ class Membership:
         driver.storage.configure(target, lambda: self._open(target, planned), dropped)
 
     def _waits_for_more(self, chosen: tuple[str, ...]) -> bool:
-        """Return whether to delay entering the new epoch until another member has sent its registers (rule 4).
+        """Return whether to delay entering the new epoch until another member has sent its registers.
 
         ``chosen`` lists the members already selected as sources. The node waits only if another member of the previous
         epoch is reachable, and for at most ``DISPUTE_MS``.

@@ -1,13 +1,15 @@
 """Repairs this member's registers by reading and storing chosen values whose Accept it had to reject (F8).
 
-Rule 1: a restarted member rejects every ballot up to its stored ballot ceiling (R5), including resent Accepts for
-        values written while it was down. Only a renewal would move such a value to a higher ballot. Declarations, keys,
-        leases whose holder has left, and released permanent locks are never renewed.
-Rule 2: the member reads each affected register from a majority. If the majority agrees on a value, the member stores
-        that value even though it has promised a higher ballot.
-Rule 3: only a few registers are read at a time, starting with values that never expire.
-Rule 4: a permanent lock is also repaired if a later value is announced whose Accept does not arrive. The outdated lock
-        would never expire, and would delay this node's candidates.
+- A restarted member rejects every ballot up to its stored ballot ceiling (R5), including resent Accepts for values
+  written while it was down. Only a renewal would move such a value to a higher ballot. Declarations, keys, leases whose
+  holder has left, and released permanent locks are never renewed.
+- The member reads each affected register from a majority. If the majority agrees on a value, the member stores that
+  value even though it has promised a higher ballot.
+- Only a few registers are read at a time, starting with values that never expire.
+- A permanent lock is also repaired if a later value is announced whose Accept does not arrive. The outdated lock would
+  never expire, and would delay this node's candidates.
+
+A recovery may depend on this one disk. A new ballot for each missed value would compete with holders and releases.
 """
 
 from collections import deque
@@ -70,7 +72,7 @@ class ReadRepair:
         return len(self._missed) >= MISSED_MAX
 
     def on_missed(self, message: Accept | Chosen) -> None:
-        """Schedule a repair read for a value that the local acceptor has rejected, or has not received (rule 4)."""
+        """Schedule a repair read for a value that the local acceptor has rejected, or has not received."""
         missed = self._missed.get(message.key)
         if missed is None:
             missed = self._missed[message.key] = _Missed(message)

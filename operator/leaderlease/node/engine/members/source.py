@@ -1,10 +1,10 @@
 """Answers the nodes that copy this member's registers (K3).
 
-Rule 1: a lease stays in memory until every current reader has been sent its last change. Unloading it would remove it
-        from the change log.
-Rule 2: a reader below protocol level 7 compares no sums, so it is also sent every lease on disk. This member remembers
-        how far that has come, by the position in the change log that the reader repeats. A reader whose position is
-        unknown starts again.
+- A lease stays in memory until every current reader has been sent its last change. Unloading it would remove it from
+  the change log.
+- A reader below protocol level 7 compares no sums, so it is also sent every lease on disk. This member remembers how
+  far that has come, by the position in the change log that the reader repeats. A reader whose position is unknown
+  starts again.
 """
 
 from typing import Final
@@ -45,7 +45,7 @@ class CopySource:
         self._readers: dict[str, _Reader] = {}
 
     def needs(self, key: str) -> bool:
-        """Return whether a register has a change that a reader has not been sent yet (rule 1)."""
+        """Return whether a register has a change that a reader has not been sent yet."""
         if not self._readers:
             return False
         latest = self._driver.acceptor.changes.latest(key)

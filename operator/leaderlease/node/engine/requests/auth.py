@@ -1,18 +1,18 @@
 """Authenticates and authorizes clients by verifying projected ServiceAccount tokens offline (``--auth tokens``).
 
-Rule 1: a client whose certificate was issued by the members' CA, such as the operator, is an administrator.
-Rule 2: every other client needs a token with the expected audience. Nodes verify tokens with the cluster's public keys,
-        which the operator writes to a register. Nodes therefore do not need the API server, and a node that was
-        unavailable receives new keys through normal replication.
-Rule 3: a pod can use only leases in its own namespace, and only under its own identity (``permissions``). The lease
-        declaration specifies which service accounts and pods are eligible.
-Rule 4: every rejection is counted and includes a one-sentence reason.
-Rule 5: a client's nonce is hidden from other clients, because the nonce is the only proof of holding a lease (H19).
-Rule 6: when the issuer changes, pods keep their old tokens until the kubelet renews them. The previous issuer is
-        therefore accepted for ``ISSUER_OVERLAP_S``, but only with the current keys.
-Rule 7: a token that is not bound to a pod is accepted only from the viewer's and the administrator's service account.
-        Nodes cannot see that the right to request such a token was revoked. So the token must be short, and its session
-        ends when it expires.
+- A client whose certificate was issued by the members' CA, such as the operator, is an administrator.
+- Every other client needs a token with the expected audience. Nodes verify tokens with the cluster's public keys, which
+  the operator writes to a register. Nodes therefore do not need the API server, and a node that was unavailable
+  receives new keys through normal replication.
+- A pod can use only leases in its own namespace, and only under its own identity (``permissions``). The lease
+  declaration specifies which service accounts and pods are eligible.
+- Every rejection is counted and includes a one-sentence reason.
+- A client's nonce is hidden from other clients, because the nonce is the only proof of holding a lease (H19).
+- When the issuer changes, pods keep their old tokens until the kubelet renews them. The previous issuer is therefore
+  accepted for ``ISSUER_OVERLAP_S``, but only with the current keys.
+- A token that is not bound to a pod is accepted only from the viewer's and the administrator's service account. Nodes
+  cannot see that the right to request such a token was revoked. So the token must be short, and its session ends when
+  it expires.
 """
 
 from collections.abc import Callable
@@ -56,7 +56,7 @@ class Principal(msgspec.Struct, frozen=True):
         is_admin: Whether the client is allowed to send any request.
         namespace: The pod's namespace. Like the service account, pod name and pod UID, it is read from the token.
         is_viewer: Whether the client may read all leases, and change nothing.
-        expires_s: The wall-clock time at which the client's token expires, if that also ends its session (rule 7).
+        expires_s: The wall-clock time at which the client's token expires, if that also ends its session.
     """
 
     is_admin: bool
@@ -77,7 +77,7 @@ ADMIN: Final = Principal(True)
 
 
 class Accounts(msgspec.Struct, frozen=True, kw_only=True):
-    """The service accounts whose tokens need no pod (rule 7), each as ``namespace/name``, or empty for none."""
+    """The service accounts whose tokens need no pod, each as ``namespace/name``, or empty for none."""
 
     viewer: str = ""
     administrator: str = ""
@@ -159,7 +159,7 @@ class Authenticator:
         return self._verify_token(hello.token, self._keys)
 
     def has_expired(self, principal: Principal) -> bool:
-        """Return whether a session must end, because its token would no longer be accepted (rule 7)."""
+        """Return whether a session must end, because its token would no longer be accepted."""
         return principal.expires_s is not None and principal.expires_s + LEEWAY_S < self._wall_s()
 
     def _verify_token(self, token: str, keys: Keys) -> Principal | str:
@@ -206,7 +206,7 @@ class Authenticator:
             return _NO_POD
 
     def _identify_account(self, kubernetes: dict[str, Any], issued_s: float, ends_s: float) -> Principal | str:
-        """Return the viewer or administrator for a valid token without a pod, or the reason to reject it (rule 7)."""
+        """Return the viewer or administrator for a valid token without a pod, or the reason to reject it."""
         namespace = str(kubernetes["namespace"])
         name = str(kubernetes["serviceaccount"]["name"])
         account = f"{namespace}/{name}"
@@ -279,7 +279,7 @@ def encode_keys(issuer: str, audience: str, jwks: bytes) -> bytes:
 
 
 def with_previous_issuers(body: bytes, before: Value | None, now_s: float) -> bytes:
-    """Return the encoded key set ``body``, extended with the still-valid issuers from ``before`` (rule 6)."""
+    """Return the encoded key set ``body``, extended with the still-valid issuers from ``before``."""
     if before is None:
         return body
     keys = _decode(body)

@@ -1,9 +1,9 @@
 """Delays lists and new watches until this node's view is known to be current (S18).
 
-Rule 1: the view is current when the node has fetched the changes of a majority, with requests that were sent after the
-        client's, and has read the leases in doubt from a majority.
-Rule 2: all clients that wait share those requests, and none waits for longer than a bounded time.
-Rule 3: clients that become ready together are answered in separate turns of the event loop (S10).
+- The view is current when the node has fetched the changes of a majority, with requests that were sent after the
+  client's, and has read the leases in doubt from a majority.
+- All clients that wait share those requests, and none waits for longer than a bounded time.
+- Clients that become ready together are answered in separate turns of the event loop (S10).
 """
 
 from collections.abc import Callable

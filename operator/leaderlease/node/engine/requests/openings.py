@@ -1,11 +1,11 @@
 """Decides whether a declaration with ``replaces`` may be written, which opens the lease to Lease endpoints (L21).
 
-Rule 1: the field is introduced only if every member has reported a protocol level that keeps it (P3). The latest
-        report to this process counts, even if the member is down now.
-Rule 2: a declaration that keeps the current value of the field needs no reports, so a member that is down cannot block
-        changes to an open declaration.
-Rule 3: a declaration from an earlier era is not replaced by an open one. Its generation may be one that an operator
-        read before the recovery, while the write that closed the declaration afterwards was lost (F9).
+- The field is introduced only if every member has reported a protocol level that keeps it. The latest report to this
+  process counts, even if the member is down now.
+- A declaration that keeps the current value of the field needs no reports, so a member that is down cannot block
+  changes to an open declaration.
+- A declaration from an earlier era is not replaced by an open one. Its generation may be one that an operator read
+  before the recovery, while the write that closed the declaration afterwards was lost (F9).
 """
 
 from collections.abc import Callable
@@ -32,7 +32,7 @@ class Openings:
         self._declarations = declarations
 
     def declare(self, name: str, spec: Spec, on_end: OnEnd, after: int | None) -> None:
-        """Write an open declaration as ``Declarations.declare`` does, unless a rule forbids it."""
+        """Write an open declaration as ``Declarations.declare`` does, if the conditions above are met."""
 
         def on_read(current: Exact | None, text: str) -> None:
             if current is None:

@@ -52,7 +52,7 @@ def own_prefix(pod: Principal, message: wire.ListRequest | wire.WatchRequest) ->
 
 
 def own_declaration(pod: Principal, message: wire.SpecsRequest) -> str:
-    """Allow a pod to read one declaration of its own namespace from a majority, but not to list declarations (P2)."""
+    """Allow a pod to read one declaration of its own namespace from a majority, but not to list declarations."""
     return _check_namespace(pod, message.prefix) if message.is_exact else administrators(pod, message)
 
 

@@ -1,8 +1,8 @@
 """Sends the initial state of a prefix watch, from memory and from disk.
 
-Rule 1: new transitions are delivered immediately, even while the initial state is being sent.
-Rule 2: the client sets the pace. It cannot stop reading from its connection, which also brings its renewals, so it asks
-        for each page when its application has taken the previous one.
+- New transitions are delivered immediately, even while the initial state is being sent.
+- The client sets the pace. It cannot stop reading from its connection, which also brings its renewals, so it asks for
+  each page when its application has taken the previous one.
 """
 
 from collections.abc import Callable
@@ -74,7 +74,7 @@ class Replay:
             yield 0
 
     def _pauses(self, sent: list[str]) -> bool:
-        """Record the progress, and return whether the client must now ask for more (rule 2)."""
+        """Record the progress, and return whether the client must now ask for more."""
         self._after = sent[-1]
         self._sent += len(sent)
         is_full = 0 < self._request.pause_after <= self._sent

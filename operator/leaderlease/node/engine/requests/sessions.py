@@ -1,11 +1,11 @@
 """Manages client sessions, authorizes each request, and dispatches the request to its handler.
 
-Rule 1: every request gets exactly one response, which is the result, ``Denied``, or ``Failed`` with an error code and
-        message.
-Rule 2: invalid input is rejected before a ballot is started. The error message gives the field, its value and the
-        allowed values.
-Rule 3: the number of outstanding requests per session is limited. Excess requests are rejected rather than queued.
-Rule 4: requests are denied by default. A single table maps each request type to its handler and its permission checks.
+- Every request gets exactly one response, which is the result, ``Denied``, or ``Failed`` with an error code and
+  message.
+- Invalid input is rejected before a ballot is started. The error message gives the field, its value and the allowed
+  values.
+- The number of outstanding requests per session is limited. Excess requests are rejected rather than queued.
+- Requests are denied by default. A single table maps each request type to its handler and its permission checks.
 """
 
 from collections.abc import Callable
@@ -153,7 +153,7 @@ class Sessions:
             StatusRequest: Route(self._on_status, permissions.status_without_report, permissions.status_only),
             MembersRequest: Route(changes.on_request, permissions.administrators, permissions.list_only),
         }
-        """Every kind of request that a node answers (rule 4)."""
+        """Every kind of request that a node answers."""
 
     def open(
         self,

@@ -1,4 +1,4 @@
-"""Tests for gathering keepalives that were sent early (rule 8 of ``node/engine/grants/renewals.py``)."""
+"""Tests for gathering keepalives that were sent early (``node/engine/grants/renewals.py``)."""
 
 import pytest
 

@@ -219,7 +219,7 @@ def test_h23_holder_can_release_its_lease_while_its_node_is_reacquiring_it() -> 
 
 
 def test_named_successor_on_another_node_takes_precedence_over_local_candidate() -> None:
-    """The holder's node has its own candidate, but first gives the successor time to acquire the lease (rule 3)."""
+    """The holder's node has its own candidate, but first gives the successor time to acquire the lease."""
     cluster = Cluster()
     alice = holding(cluster)
     bob, charlie = cluster[2].client("bob"), cluster[1].client("charlie")
@@ -233,7 +233,7 @@ def test_named_successor_on_another_node_takes_precedence_over_local_candidate()
 
 
 def test_next_candidate_gets_the_lease_if_the_named_successor_does_not_claim_it_in_time() -> None:
-    """The lease is reserved for a named successor only for ``SUCCESSOR_GRACE_MS`` (rule 3)."""
+    """The lease is reserved for a named successor only for ``SUCCESSOR_GRACE_MS``."""
     cluster = Cluster()
     alice, charlie = holding(cluster), cluster[1].client("charlie")
     charlie.acquire(CHARLIE)

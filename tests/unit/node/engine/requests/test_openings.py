@@ -1,4 +1,4 @@
-"""Tests for declarations with ``replaces``: validation, the members' levels (P3), and new eras (L21)."""
+"""Tests for declarations with ``replaces``: validation, the members' levels, and new eras (L21)."""
 
 from typing import Any
 
