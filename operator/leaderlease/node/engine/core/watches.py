@@ -2,22 +2,21 @@
 
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from leaderlease.wire.session import Transition
 
 Subscriber = Callable[[Transition], None]
 
 
+@dataclass(eq=False, repr=False, slots=True)
 class Watch:
     """A client's subscription to changes in one lease, or in all leases with a name prefix."""
 
-    __slots__ = ("is_exact", "prefix", "push", "request")
-
-    def __init__(self, request: int, prefix: str, is_exact: bool, push: Subscriber) -> None:
-        self.request = request
-        self.prefix = prefix
-        self.is_exact = is_exact
-        self.push = push
+    request: int
+    prefix: str
+    is_exact: bool
+    push: Subscriber
 
 
 class Watches:

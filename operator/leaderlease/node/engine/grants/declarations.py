@@ -131,11 +131,10 @@ class Declarations:
         """
         spec = self.declared.get(name)
         until_ms = self._undeclared_until_ms.get(name, 0)
-        if is_sure or self.is_in_doubt(name):
-            self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
-        elif spec is not None:
+        may_use_cache = not (is_sure or self.is_in_doubt(name))
+        if may_use_cache and spec is not None:
             on_spec(spec, "")
-        elif until_ms > self._driver.ports.now_ms():
+        elif may_use_cache and until_ms > self._driver.ports.now_ms():
             on_spec(AUTOMATIC if self.is_automatic else None, "")
         else:
             self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))

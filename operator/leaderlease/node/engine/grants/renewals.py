@@ -26,6 +26,7 @@
 import math
 from collections import defaultdict
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import Final
 
 from leaderlease.errors import ConfigError
@@ -174,6 +175,7 @@ class PendingResume:
 Pending = PendingKeepAlive | PendingResume
 
 
+@dataclass(eq=False, repr=False, slots=True)
 class Round:
     """Tracks one Renew broadcast, including the members' replies and the keepalives waiting for the result.
 
@@ -185,31 +187,17 @@ class Round:
         is_divided: Whether a majority has replied but the result for some items is still undecided.
     """
 
-    __slots__ = (
-        "asks",
-        "boot",
-        "divided_ms",
-        "due_ms",
-        "is_counted",
-        "is_divided",
-        "items",
-        "nacked",
-        "on_count",
-        "refused",
-        "timer",
-    )
-
-    def __init__(self, boot: Boot) -> None:
-        self.boot = boot
-        self.items: list[RenewItem] = []
-        self.asks: list[tuple[Pending, int, int]] = []
-        self.refused: dict[str, frozenset[int]] = {}
-        self.nacked: set[int] = set()
-        self.on_count: OnCount | None = None
-        self.is_counted = self.is_divided = False
-        self.divided_ms = 0.0
-        self.due_ms = 0.0
-        self.timer: Timer | None = None
+    boot: Boot
+    items: list[RenewItem] = field(default_factory=list)
+    asks: list[tuple[Pending, int, int]] = field(default_factory=list)
+    refused: dict[str, frozenset[int]] = field(default_factory=dict)
+    nacked: set[int] = field(default_factory=set)
+    on_count: OnCount | None = None
+    is_counted: bool = False
+    is_divided: bool = False
+    divided_ms: float = 0.0
+    due_ms: float = 0.0
+    timer: Timer | None = None
 
 
 class Renewals:

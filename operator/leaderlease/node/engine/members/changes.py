@@ -15,6 +15,7 @@
 
 import logging
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from itertools import combinations
 from typing import Final, Literal
 
@@ -74,14 +75,12 @@ class Wanted(msgspec.Struct, frozen=True):
     """Lower bound for the minimum term (``Configuration.floor``) that the compaction sets."""
 
 
+@dataclass(eq=False, repr=False, slots=True)
 class Learner:
     """A node that is waiting to join the quorum, together with its latest progress report."""
 
-    __slots__ = ("member", "state")
-
-    def __init__(self, member: Member) -> None:
-        self.member = member
-        self.state: Following | None = None
+    member: Member
+    state: Following | None = None
 
 
 def next_members(known: Configuration, learners: dict[str, Member], wanted: Wanted) -> Configuration | None:
