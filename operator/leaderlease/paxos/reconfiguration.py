@@ -3,8 +3,7 @@
 A member is "open" in an epoch while it votes in that epoch, and "closed" once it has permanently stopped voting there.
 
 - A majority of the members of epoch e reports every value chosen in e, provided that each was open in e and is now
-  closed. A member that was never open in e may lack values. A member that is still open may still help to choose new
-  values.
+  closed. A member that was never open in e may lack values. An open member may still help to choose new values.
 - A member that is open in e + 1 has already copied the chosen values, so one such member is a sufficient source.
 - The copied registers replace the member's own. Otherwise values from older epochs could outrank chosen values.
 - Every majority includes a member that runs a timer for the current holder. A lease that is vacant at every member of a

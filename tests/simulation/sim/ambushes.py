@@ -25,7 +25,7 @@ BEGINNINGS: Final = {
     "stores a copy in silence": (0.2, 0.8),
 }
 """The steps at which a fault may begin, with its probability while no client is paused, and while one is."""
-ENDS: Final = ("learned", "sealed", "opened", "opened", "opened")
+ENDS: Final = ("learned", "closed", "opened", "opened", "opened")
 """The steps of a change of members for which the end of a fault may wait. See ``interruptions.STEPS``."""
 SENT: Final = {Prepare: "asks for promises", Accept: "proposes", Release: "announces a release"}
 WAIT_MAX_MS: Final = 500.0

@@ -15,7 +15,7 @@ STEPS = {
     "proposed": 2,
     "accepted": 1,
     "learned": 1,
-    "sealed": 1,
+    "closed": 1,
     "stored the copy": 3,
     "opened": 1,
     "dropped registers": 3,
@@ -39,7 +39,7 @@ class Interruptions:
         if kind is Following:
             self.reached(node, "followed")
         elif kind is CopyPage and message.is_sealed:
-            self.reached(node, "sealed")
+            self.reached(node, "closed")
         elif kind in (Accept, Accepted) and message.key == MEMBER_KEY:
             self.reached(node, "proposed" if kind is Accept else "accepted")
 

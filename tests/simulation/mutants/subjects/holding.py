@@ -192,7 +192,7 @@ MUTANTS = (
     Mutant("a successor is granted a value that was not chosen", "R6 H13", "finish_transferring",
            "if event.outcome is Outcome.CHOSEN and event.value is not None:", "if event.value is not None:",
            ("test_h13_successor_is_not_granted_the_lease_until_a_majority_accepts",)),
-    Mutant("a keepalive reply omits the mark of the renewed leases", "S1", "PendingKeepAlive.__init__",
+    Mutant("a keepalive reply omits the checksum of the renewed leases", "S1", "PendingKeepAlive.__init__",
            "= session.checksum", "= 0",
            ("test_s1_keepalive_reply_identifies_renewed_leases",)),
     Mutant("the late release of an earlier term ends the present holder", "S4", "Leases.on_chosen",

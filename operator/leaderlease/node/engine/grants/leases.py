@@ -393,8 +393,8 @@ class Leases:
             )
             self.take(key, ended)
 
-        # R3: a ballot proposes once.
         self.prepare_queue.discard(key)
+        # R3: a ballot proposes once.
         next_ballot = self.next_ballots.discard(key)
         if next_ballot is not None and next_ballot is effect.promises:
             driver.stats.ballots_started += 1

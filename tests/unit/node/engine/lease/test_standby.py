@@ -1,4 +1,4 @@
-"""Tests for the message count and latency of one-round-trip handovers (``node/engine/lease/standby.py``)."""
+"""Tests for the message count and latency of one-round-trip handovers (``node/engine/lease/advance.py``)."""
 
 from collections import Counter
 from typing import Any
