@@ -26,6 +26,7 @@ from leaderlease.version import __version__
 from leaderlease.wire.codec import CLIENT, NODE
 from leaderlease.wire.session import own_hello
 from leaderlease.wire.session.members import Endpoints, MemberEndpoint
+from support.bare import bare_server
 from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import CLUSTER, Cluster, Node, Ports, Timer
 from support.virtual_time import FIRST_PORT, VirtualTime
@@ -333,7 +334,7 @@ class ServedCluster(Cluster):
         boot = node.storage.identity.boot
         hello = partial(own_hello, "node", cluster=CLUSTER, origin=CLUSTER, member=member, name=member)
         hello = partial(hello, incarnation=boot.incarnation, boot_nonce=boot.boot_nonce, software=__version__)
-        self.servers[member] = Server(node.sessions, lambda: hello(epoch=node.driver.epoch), node.authenticator)
+        self.servers[member] = bare_server(node.sessions, lambda: hello(epoch=node.driver.epoch), node.authenticator)
         self.servers[member].announce(self._endpoints)
         node.ports.call_later(1000 * PING_PERIOD_S, partial(self._ping, node))
         self._dial(node)

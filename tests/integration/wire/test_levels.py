@@ -16,9 +16,9 @@ import pytest
 import leaderlease
 from leaderlease.local.quorum import LocalQuorum
 from leaderlease.node.peer_directory import Directory
-from leaderlease.node.server import Server
 from leaderlease.wire.codec import CLIENT, PEER, Codec
 from leaderlease.wire.session import LEVEL, Hello, own_hello
+from support.bare import bare_server
 from support.caller import call
 from support.nodes import Cluster
 from support.waiting import PATIENCE_S, until_async
@@ -70,7 +70,7 @@ def test_node_replies_to_hello_with_its_own_protocol_level(quorum: LocalQuorum, 
 
 async def test_node_and_client_learn_each_others_protocol_level() -> None:
     node = Cluster()[1]
-    server = Server(node.sessions, lambda: Hello("node", 1, 1, level=LEVEL + 1), node.authenticator)
+    server = bare_server(node.sessions, lambda: Hello("node", 1, 1, level=LEVEL + 1), node.authenticator)
     async with await asyncio.get_running_loop().create_server(server.accept, "127.0.0.1", 0) as listening:
         earlier = await call(listening, CLIENT)
         earlier.connection.push(Hello("client", 1, 1, name="earlier"))

@@ -11,7 +11,7 @@ from leaderlease.node.config import NodeConfig
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.lifecycle.facts import Disk
 from leaderlease.paxos.acceptor import Record
-from leaderlease.paxos.membership import MEMBER_KEY, SEAL_KEY, Configuration, configuration_value, read_configuration
+from leaderlease.paxos.membership import CLOSING_KEY, MEMBER_KEY, Configuration, configuration_value, read_configuration
 from leaderlease.storage.base import Loaded, Storage
 from leaderlease.storage.proof import unslewed_s
 from leaderlease.storage.sqlite import SqliteStorage, open_storage
@@ -61,11 +61,11 @@ def describe(storage: SqliteStorage, era: int) -> Disk:
 
 
 def source_of_copy(storage: SqliteStorage) -> Configuration | None:
-    """Return the configuration from the disk's end-of-epoch record (``SEAL_KEY``), or None if there is no record.
+    """Return the configuration from the disk's end-of-epoch record (``CLOSING_KEY``), or None if there is no record.
 
     If an older version wrote the disk, this is the only record of which cluster a learner copied its registers from.
     """
-    seals = [one.value for one in storage.look().records if one.key == SEAL_KEY and one.value is not None]
+    seals = [one.value for one in storage.look().records if one.key == CLOSING_KEY and one.value is not None]
     return read_configuration(seals[0]) if seals else None
 
 

@@ -334,7 +334,7 @@ MUTANTS = (
     Mutant("the order of copies decides a merge", "F9", "_order",
            "_encode(one.value)", 'b""',
            ("test_merge_of_conflicting_values_with_same_ballot_is_order_independent",)),
-    Mutant("a declaration stays carried", "F9", "Declarations._store_declaration",
+    Mutant("a declaration stays carried", "F9", "Declarations._cache",
            "self.carried.discard(name)", "pass",
            ("test_declaration_is_marked_as_recovered_until_the_lease_is_declared_again",)),
     Mutant("a client returns to an earlier era", "", "why_unusable",
