@@ -1,4 +1,4 @@
-"""Declarations with ``replaces`` in a quorum that is upgraded from an earlier release and rolled back (P3, L21)."""
+"""Declarations with ``replaces`` in a quorum that is upgraded from an earlier release and rolled back (L21)."""
 
 import asyncio
 from pathlib import Path
@@ -30,7 +30,7 @@ async def read(endpoints: list[str], level: int = 0) -> Spec | None:
         return (await client.declaration(NAME)).spec
 
 
-def test_p3_replaces_waits_for_the_last_member_and_survives_its_rollback(tmp_path: Path) -> None:
+def test_replaces_waits_for_the_last_member_and_survives_its_rollback(tmp_path: Path) -> None:
     earlier = unpack(V0_1_1)
     with mixed_quorum(tmp_path, (earlier, CURRENT, CURRENT)) as quorum:
         old, new, third = quorum.nodes

@@ -52,7 +52,7 @@ class Tenures:
 
     def kept(self, keepalive: wire.KeepAlive, *failed: str) -> wire.KeptAlive:
         """Return the response to a keepalive, based on the session's current leases."""
-        marks = [wire.lease_mark(nonce) for nonce in self.nonces]
+        marks = [wire.nonce_hash(nonce) for nonce in self.nonces]
         listed = b"".join(mark.to_bytes(8) for mark in marks) if keepalive.wants_list else None
         return wire.KeptAlive(keepalive.seq, self.ordinal, failed, reduce(xor, marks, 0), listed)
 

@@ -1,10 +1,10 @@
 """A deterministic in-memory storage, for tests and the simulator.
 
-Rule 1: ``MemoryDisk`` is the state that survives a crash, and ``MemoryStorage`` is one incarnation that uses it.
-        Nothing happens on its own: there is no thread, clock or randomness.
-Rule 2: a batch is atomic, as in ``sqlite``. After a crash, either all of it is present or none of it.
-Rule 3: ``commit`` and ``deliver`` are separate steps, because a process can crash after a write is durable but before
-        its callback runs.
+- ``MemoryDisk`` is the state that survives a crash, and ``MemoryStorage`` is one incarnation that uses it. Nothing
+  happens on its own: there is no thread, clock or randomness.
+- A batch is atomic, as in ``sqlite``. After a crash, either all of it is present or none of it.
+- ``commit`` and ``deliver`` are separate steps, because a process can crash after a write is durable but before its
+  callback runs.
 """
 
 from collections import deque
@@ -213,7 +213,7 @@ class MemoryStorage:
             self._ask()
 
     def commit(self, entries: int = BATCH_MAX) -> None:
-        """Persist the next batch of up to ``entries`` entries, deferring its callbacks until ``deliver`` (rule 3)."""
+        """Persist the next batch of up to ``entries`` entries, deferring its callbacks until ``deliver``."""
         if self._is_over:
             return
         if not self._queue:

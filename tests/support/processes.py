@@ -3,8 +3,8 @@
 Use ``Quorum`` if a test controls single nodes: their flags, peers, disks, versions or machines. A test that only needs
 a working quorum uses ``leaderlease.local.quorum.LocalQuorum``.
 
-Rule 1: no process or namespace outlives the test, whatever its outcome.
-Rule 2: every wait is for a condition and has a timeout. The timeout only stops a test that has already failed.
+- No process or namespace outlives the test, whatever its outcome.
+- Every wait is for a condition and has a timeout. The timeout only stops a test that has already failed.
 """
 
 import asyncio

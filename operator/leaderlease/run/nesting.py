@@ -15,7 +15,7 @@ from typing import Final
 
 from leaderlease.paxos.lease import Holder
 from leaderlease.run import processes
-from leaderlease.wire.session import lease_mark
+from leaderlease.wire.session import nonce_hash
 
 VARIABLE: Final = "LEASE_MARKS"
 """The environment variable that gives CMD the nonce hashes of all enclosing wrappers, separated by spaces."""
@@ -31,7 +31,7 @@ def default_identity(pid: int) -> str:
 
 
 def _hash(nonce: str) -> str:
-    return f"{lease_mark(nonce):016x}"
+    return f"{nonce_hash(nonce):016x}"
 
 
 def hashes_with(nonce: str) -> str:

@@ -1,4 +1,4 @@
-"""After all disks are lost, nodes wait for an administrator regardless of their flags (bootstrap, rule 4)."""
+"""After all disks are lost, nodes wait for an administrator regardless of their flags."""
 
 import http.client
 import shutil

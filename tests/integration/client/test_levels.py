@@ -1,4 +1,4 @@
-"""Tests that a client keeps a new feature away from nodes of a lower protocol level (P3)."""
+"""Tests that a client keeps a new feature away from nodes of a lower protocol level."""
 
 import pytest
 from msgspec.structs import replace
@@ -24,14 +24,14 @@ def demanding(*nodes: FakeNode) -> leaderlease.Client:
     return client
 
 
-async def test_p3_client_skips_a_node_below_the_required_level(quorum: FakeQuorum) -> None:
+async def test_client_skips_a_node_below_the_required_level(quorum: FakeQuorum) -> None:
     old, new = await quorum.node(), await quorum.node()
     old.hello = LOWER
     async with demanding(old, new) as client:
         assert client.endpoint == new.endpoint
 
 
-async def test_p3_error_names_the_feature_and_both_levels_if_no_node_is_left(node: FakeNode) -> None:
+async def test_error_names_the_feature_and_both_levels_if_no_node_is_left(node: FakeNode) -> None:
     node.hello = LOWER
     client = demanding(node)
     require_level(client, 1, "an older feature")
@@ -46,7 +46,7 @@ async def test_level_cannot_be_required_of_a_connected_client(node: FakeNode) ->
             require_level(client, wire.REPLACES_LEVEL, FEATURE)
 
 
-def test_p3_holder_neither_keeps_a_reserve_at_a_lower_node_nor_renews_there() -> None:
+def test_holder_neither_keeps_a_reserve_at_a_lower_node_nor_renews_there() -> None:
     mover = Mover(Cluster(), turns=DialSchedule())
     mover.core.required = Requirement(wire.REPLACES_LEVEL, FEATURE)
     mover.run(100)
@@ -64,7 +64,7 @@ def test_p3_holder_neither_keeps_a_reserve_at_a_lower_node_nor_renews_there() ->
 
 
 @pytest.mark.parametrize("after", [None, 0])
-async def test_p3_open_declaration_is_never_sent_to_a_lower_node(
+async def test_open_declaration_is_never_sent_to_a_lower_node(
     quorum: FakeQuorum, node: FakeNode, after: int | None
 ) -> None:
     node.hello = LOWER

@@ -13,7 +13,7 @@ WRITER = Path(__file__).parents[2] / "support" / "acknowledging_writer.py"
 
 
 def test_sigkill_during_writes_loses_no_acknowledged_record(owner: Owner, directory: Path) -> None:
-    """Rule 1: the writer is killed three times, and each time all records acknowledged so far must be on disk."""
+    """The writer is killed three times, and each time all records acknowledged so far must be on disk."""
     acknowledged: dict[str, int] = {}
     randomness = random.Random(3)
     first = 0

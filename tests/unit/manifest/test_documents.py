@@ -58,7 +58,7 @@ def changed(body: Any) -> Any:
 
 @pytest.mark.parametrize("scalar", [*SCALARS, *ESCAPES])
 def test_rewrite_preserves_exact_text_of_unchanged_values(scalar: str) -> None:
-    """Identical text guarantees that every YAML parser still reads the same value (rule 2)."""
+    """Identical text guarantees that every YAML parser still reads the same value."""
     text = POD.replace("{}", scalar)
     before = load(text, "the input")
     after = changed(before)
@@ -78,7 +78,7 @@ def test_written_values_survive_round_trip(values: dict[str, Any]) -> None:
 
 @pytest.mark.parametrize(("exact", "rounded"), [(INTEGER_MIN, INTEGER_MIN - 1), (INTEGER_MAX, INTEGER_MAX + 2)])
 def test_rewrite_rejects_integer_that_kubectl_would_round(exact: int, rounded: int) -> None:
-    """The test uses ``INTEGER_MAX + 2`` because a float can represent ``INTEGER_MAX + 1`` exactly (rule 4)."""
+    """The test uses ``INTEGER_MAX + 2`` because a float can represent ``INTEGER_MAX + 1`` exactly."""
     assert rewritten("a: 1\n", {"a": 1}, {"a": exact}) == f"a: {exact}\n"
     with raises(ConfigError, "JSON"):
         rewrite("a: 1\n", {"a": 1}, {"a": rounded})
@@ -122,7 +122,7 @@ def test_rewrite_preserves_json_format_and_indentation() -> None:
     ],
 )
 def test_malformed_yaml_and_alias_bombs_are_rejected(text: str, what: str) -> None:
-    """The input must be rejected quickly, no matter how large it would be when expanded (rule 3)."""
+    """The input must be rejected quickly, no matter how large it would be when expanded."""
     with raises(ConfigError, "the input", what):
         load(text, "the input")
 

@@ -26,7 +26,7 @@ TEXTS = st.text(st.characters(exclude_characters="\r\0", exclude_categories=["Cs
 
 @pytest.mark.parametrize("how", SAVED)
 def test_decoded_text_is_independent_of_encoding_and_line_endings(how: str) -> None:
-    """Byte order marks are stripped and line endings are normalized (rule 1)."""
+    """Byte order marks are stripped and line endings are normalized."""
 
     @given(TEXTS, st.sampled_from(["\n", "\r\n", "\r"]))
     def check(text: str, end: str) -> None:
@@ -37,7 +37,7 @@ def test_decoded_text_is_independent_of_encoding_and_line_endings(how: str) -> N
 
 @given(st.binary(max_size=64))
 def test_arbitrary_bytes_decode_or_raise_config_error(content: bytes) -> None:
-    """No other exception may escape from ``decode`` (rule 2)."""
+    """No other exception may escape from ``decode``."""
     try:
         assert "\r" not in decode(content, "a file", 64)
     except ConfigError:

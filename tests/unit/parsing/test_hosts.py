@@ -48,7 +48,7 @@ def test_parse_address_accepts_hostnames_ipv4_and_ipv6(text: str, found: tuple[s
 def test_malformed_address_is_rejected(text: str) -> None:
     """An address list with an invalid separator must not be parsed as a single host.
 
-    The error message includes the option and the value (rule 2).
+    The error message includes the option and the value.
     """
     with raises(ConfigError, "--listen-peer: ", repr(text), "127.0.0.1:7400"):
         parse_address(text, "--listen-peer")

@@ -27,7 +27,7 @@ ENDS = st.sampled_from([",", ", ", " ", ";", "\n", "\r\n", " ,\t", ",\n  "])
     ],
 )
 def test_split_list_accepts_commas_semicolons_whitespace_and_json(text: str) -> None:
-    """A list must parse the same way regardless of how it was typed, wrapped or saved (rule 1)."""
+    """A list must parse the same way regardless of how it was typed, wrapped or saved."""
     assert split_list(text) == ["a=h:1", "b=h:2", "c=h:3"]
 
 

@@ -25,7 +25,7 @@ from leaderlease.wire.session import (
     Lost,
     ReleaseRequest,
     Spec,
-    lease_mark,
+    nonce_hash,
 )
 from support.core import ALICE, BOB, CHARLIE
 from support.nodes import (
@@ -73,8 +73,8 @@ def test_s1_keepalive_reply_identifies_renewed_leases() -> None:
     alice.keepalive()
     cluster.run()
     first, second = alice.got(KeptAlive)
-    assert (first.ordinal, first.mark) == (2, lease_mark(ALICE.nonce) ^ lease_mark(BOB.nonce))
-    assert (second.ordinal, second.mark) == (3, lease_mark(ALICE.nonce))
+    assert (first.ordinal, first.mark) == (2, nonce_hash(ALICE.nonce) ^ nonce_hash(BOB.nonce))
+    assert (second.ordinal, second.mark) == (3, nonce_hash(ALICE.nonce))
     assert [lost.ordinal for lost in alice.got(Lost)] == [3]
 
 
@@ -84,7 +84,7 @@ def test_s1_keepalive_reply_lists_renewed_leases_on_request() -> None:
     alice = holding(cluster)
     alice.tell(KeepAlive(9, wants_list=True))
     cluster.run()
-    assert alice.got(KeptAlive)[-1].listed == lease_mark(ALICE.nonce).to_bytes(8)
+    assert alice.got(KeptAlive)[-1].listed == nonce_hash(ALICE.nonce).to_bytes(8)
 
 
 @pytest.mark.parametrize("member", [1, 2], ids=["its own node", "another node"])

@@ -24,7 +24,7 @@ from leaderlease.run import status_file, wrapper
 from leaderlease.run.watchdog import WatchdogProcess
 from leaderlease.run.wrapper import CommandNotFound, NotElected, RunConfig, WatchdogGone, Wrapper
 from leaderlease.wire import session as wire
-from leaderlease.wire.session import lease_mark
+from leaderlease.wire.session import nonce_hash
 from support.declining import ACTIVE, PASSING, Declining
 from support.fakenode import FakeQuorum
 from support.refusals import names, raises
@@ -122,7 +122,7 @@ async def test_h32_wrapper_schedules_sigterm_and_sigkill_ahead_of_lease_expiry(
     variables = (f"LEASE_NAME={NAME}", "LEASE_TERM=1", f"LEASE_DEADLINE={int(end_ms)}")
     holder = run.quorum.lease(NAME).holder
     assert holder is not None
-    hashes = f"LEASE_MARKS={lease_mark(holder.nonce):016x}"
+    hashes = f"LEASE_MARKS={nonce_hash(holder.nonce):016x}"
     assert run.orders == [("start", near(end_ms - soft_ms), near(end_ms - hard_ms), *variables, hashes)]
 
 

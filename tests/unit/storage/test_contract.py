@@ -97,7 +97,7 @@ def _reopen(bench: Bench, storage: Storage) -> Storage:
 
 
 def test_new_disk_is_empty_and_has_a_member_id(bench: Bench) -> None:
-    """A newly formatted disk has a member UUID, a restart counter of 1 and no promises (storage rule 3)."""
+    """A newly formatted disk has a member UUID, a restart counter of 1 and no promises."""
     storage = bench.open()
     assert storage.identity.member
     assert storage.identity.boot.boot_nonce
@@ -124,7 +124,7 @@ def test_reopening_a_disk_increments_its_restart_counter(bench: Bench) -> None:
 
 
 def test_callbacks_run_in_order_and_never_inside_append(bench: Bench) -> None:
-    """A callback confirms durability, so it cannot run before ``append`` returns (storage rule 1).
+    """A callback confirms durability, so it cannot run before ``append`` returns.
 
     The order is also preserved across batches.
     """
@@ -138,7 +138,7 @@ def test_callbacks_run_in_order_and_never_inside_append(bench: Bench) -> None:
 
 
 def test_acknowledged_write_is_durable(bench: Bench) -> None:
-    """Once the callback has run, ``load`` returns the record, even after a restart (storage rule 1)."""
+    """Once the callback has run, ``load`` returns the record, even after a restart."""
     storage = bench.open()
     done: list[int] = []
     storage.append(record("l/a", 1), lambda: done.append(1))
@@ -159,7 +159,7 @@ def test_acknowledged_write_is_durable(bench: Bench) -> None:
     ids=lambda sample: sample.key.split()[0],
 )
 def test_record_is_unchanged_after_reopening(bench: Bench, sample: Record) -> None:
-    """Every field must round-trip, including extreme values (storage rule 4)."""
+    """Every field must round-trip, including extreme values."""
     storage = bench.open()
     storage.append(sample, lambda: None)
     assert _reopen(bench, storage).load().records == (sample,)
@@ -243,7 +243,7 @@ def test_failed_batch_is_never_acknowledged(bench: Bench) -> None:
 
 
 def test_nothing_is_written_after_a_failure(bench: Bench) -> None:
-    """After a restart, the acknowledged records exist, but those appended after the failure do not (storage rule 2)."""
+    """After a restart, the acknowledged records exist, but those appended after the failure do not."""
     storage = bench.open()
     done: list[int] = []
     storage.append(record("l/before", 1), lambda: done.append(1))

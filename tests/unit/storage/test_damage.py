@@ -38,7 +38,7 @@ def _flip(path: Path, position: int, bit: int) -> None:
 
 
 def test_bit_flip_in_database_is_detected_or_harmless(filled: Path) -> None:
-    """Rule 4: if no problem is reported, the data read is exactly the data written."""
+    """If no problem is reported, the data read is exactly the data written."""
     whole = read_image(filled)
     path = filled / DATABASE
     randomness = random.Random(1)

@@ -36,7 +36,7 @@ def test_committed_record_survives_a_crash_before_it_is_acknowledged(disk: Memor
 
 
 def test_crash_keeps_only_whole_batches(disk: MemoryDisk) -> None:
-    """Rule 2: a batch is written atomically."""
+    """A batch is written atomically."""
     storage = MemoryStorage(disk)
     for number in range(2 * BATCH_MAX):
         storage.append(record(f"l/{number:05}", 1), lambda: None)

@@ -36,7 +36,7 @@ def _crashed(directory: Path, name: str = "crashed") -> Path:
 
 @pytest.mark.parametrize("is_first_life", [True, False])
 def test_deleted_wal_is_detected_after_crash(owner: Owner, directory: Path, is_first_life: bool) -> None:
-    """Rule 1, R9: without the WAL, the database lacks the promises made since its last checkpoint."""
+    """R9: without the WAL, the database lacks the promises made since its last checkpoint."""
     if not is_first_life:
         owner.open(directory).close()
     storage = owner.open(directory)

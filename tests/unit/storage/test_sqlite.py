@@ -134,7 +134,7 @@ def test_wal_without_database_is_rejected(owner: Owner, directory: Path) -> None
 def test_modified_or_missing_row_is_reported_as_corruption(
     owner: Owner, filled: Path, statement: str, problem: str
 ) -> None:
-    """Rule 4: opening the storage fails, and inspection reports the same problem."""
+    """Opening the storage fails, and inspection reports the same problem."""
     _edit(filled, statement)
     with pytest.raises(CorruptRecord, match=problem) as caught:
         owner.open(filled)

@@ -28,7 +28,7 @@ UPGRADE_NODE: Final = "upgrade the node"
 
 
 class Requirement(NamedTuple):
-    """The lowest protocol level that a session accepts from a node, and the feature that needs it (P3)."""
+    """The lowest protocol level that a session accepts from a node, and the feature that needs it."""
 
     level: int
     feature: str

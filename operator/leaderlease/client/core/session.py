@@ -137,7 +137,7 @@ class SessionCore(Exchange):
         self.idle_hello_timeout_ms = HELLO_TIMEOUT_MS
         """The handshake timeout while no lease is held. A client behind a slow tunnel raises it."""
         self.required = ANY_LEVEL
-        """The session treats nodes below this protocol level as unreachable (P3)."""
+        """The session treats nodes below this protocol level as unreachable."""
         self.trust = Trust()
         self._hello = wire.own_hello("client", name=name, token=token, software=software)
         self._known: wire.Hello | None = None

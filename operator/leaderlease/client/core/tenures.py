@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Collection
 from typing import Final
 
-from leaderlease.wire.session import lease_mark
+from leaderlease.wire.session import nonce_hash
 
 HASH_BYTES: Final = 8
 
@@ -45,7 +45,7 @@ class Tenures:
             self._change(nonce, ordinal)
 
     def _change(self, nonce: str, ordinal: int) -> None:
-        change = lease_mark(nonce)
+        change = nonce_hash(nonce)
         self._checksum ^= change
         self._changes.append((ordinal, change))
 
@@ -74,13 +74,13 @@ class Tenures:
         unknown to the client.
         """
         hashes = {int.from_bytes(listed[at : at + HASH_BYTES]) for at in range(0, len(listed), HASH_BYTES)}
-        known = {lease_mark(nonce): nonce for nonce in self._ordinals}
+        known = {nonce_hash(nonce): nonce for nonce in self._ordinals}
         if not hashes <= known.keys() | {change for _, change in self._changes}:
             return None
         missing = [nonce for one, nonce in known.items() if one not in hashes and self._ordinals[nonce] <= ordinal]
         for nonce in missing:
             del self._ordinals[nonce]
-            self._checksum ^= lease_mark(nonce)
+            self._checksum ^= nonce_hash(nonce)
         return missing
 
     def forget(self, nonce: str) -> None:

@@ -51,7 +51,7 @@ from leaderlease.wire.session.leases import (
     StepDownRequest,
     StepDownRequested,
     Waits,
-    lease_mark,
+    nonce_hash,
 )
 from leaderlease.wire.session.members import Endpoints, Members, MembersRequest
 from leaderlease.wire.session.queries import (
@@ -133,7 +133,7 @@ __all__ = [
     "Waits",
     "WatchPaused",
     "WatchRequest",
-    "lease_mark",
+    "nonce_hash",
     "own_hello",
 ]
 

@@ -9,7 +9,7 @@ RESUMED_MAX = 16_384
 """Maximum number of leases in one ``ResumeRequest``."""
 
 
-def lease_mark(nonce: str) -> int:
+def nonce_hash(nonce: str) -> int:
     """Return a 64-bit hash of a lease's nonce.
 
     The client and the node compare the XOR of these hashes to check that they agree on which leases were renewed.
@@ -166,7 +166,7 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
 
     Attributes:
         ordinal: The version of the session's lease set that the renewal covered. If 0, no lease was renewed.
-        mark: The XOR of the nonce hashes (``lease_mark``) of all leases in the renewal. Older nodes send None.
+        mark: The XOR of the nonce hashes (``nonce_hash``) of all leases in the renewal. Older nodes send None.
         listed: The individual nonce hashes, 8 bytes each, if the client requested them.
         asks: Whether the client should send a keepalive immediately, because it is about to be granted a lease.
         gather_ms: How early the node would like the next keepalive, in order to renew it together with others.

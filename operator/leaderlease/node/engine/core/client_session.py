@@ -8,7 +8,7 @@ from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE
-from leaderlease.wire.session import RESUME_LEVEL, GoAway, lease_mark
+from leaderlease.wire.session import RESUME_LEVEL, GoAway, nonce_hash
 
 SPEC = "s/"
 """Prefix of the registers that hold declarations."""
@@ -133,7 +133,7 @@ class Session:
         """
         before = self.tenures.get(key)
         if before is None or before.nonce != tenure.nonce:
-            self.checksum ^= lease_mark(tenure.nonce) ^ (lease_mark(before.nonce) if before is not None else 0)
+            self.checksum ^= nonce_hash(tenure.nonce) ^ (nonce_hash(before.nonce) if before is not None else 0)
         if before is not None:
             self.granted.pop(before.request, None)
         self.granted[tenure.request] = key
@@ -156,7 +156,7 @@ class Session:
         if before is not None:
             self.granted.pop(before.request, None)
             self.shortest_ms = None
-            self.checksum ^= lease_mark(before.nonce)
+            self.checksum ^= nonce_hash(before.nonce)
             self.ordinal += 1
 
     def answer_ms(self) -> int:

@@ -42,7 +42,7 @@ from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed, RenewItem
 from leaderlease.paxos.register import Register
-from leaderlease.wire.session import RESUMED_MAX, KeepAlive, KeptAlive, Resumed, ResumeRequest, lease_mark
+from leaderlease.wire.session import RESUMED_MAX, KeepAlive, KeptAlive, Resumed, ResumeRequest, nonce_hash
 
 RENEW_ITEMS_MAX: Final = 4_096
 """Maximum number of leases in one Renew, so that its frame stays within the size limit."""
@@ -315,7 +315,7 @@ class Renewals:
         is_stalled = self._driver.is_disk_stalled()
         rounds: list[Round] = []
         for session, message in queue:
-            hashes = (lease_mark(tenure.nonce).to_bytes(8) for tenure in session.tenures.values())
+            hashes = (nonce_hash(tenure.nonce).to_bytes(8) for tenure in session.tenures.values())
             ask = PendingKeepAlive(
                 session=session,
                 seq=message.seq,

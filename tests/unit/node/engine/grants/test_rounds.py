@@ -122,7 +122,7 @@ def test_keepalive_reply_includes_lease_checksum_and_lists_leases_on_request() -
     cluster.let_through()
     alice.tell(wire.KeepAlive(9, wants_list=True))
     cluster.run()
-    first, second = wire.lease_mark(ALICE.nonce), wire.lease_mark(BOB.nonce)
+    first, second = wire.nonce_hash(ALICE.nonce), wire.nonce_hash(BOB.nonce)
     listed = first.to_bytes(8) + second.to_bytes(8)
     told = [(kept.mark, kept.listed) for kept in alice.got(wire.KeptAlive)]
     assert told == [(first ^ second, None), (first ^ second, listed)]
@@ -284,11 +284,11 @@ def test_s1_session_checksum_always_matches_the_leases_that_the_session_holds() 
     cluster = Cluster()
     session = holding(cluster).session
     tenure = session.tenures[KEY]
-    assert session.checksum == wire.lease_mark(ALICE.nonce)
+    assert session.checksum == wire.nonce_hash(ALICE.nonce)
     session.hold(KEY, tenure)
-    assert (session.ordinal, session.checksum) == (2, wire.lease_mark(ALICE.nonce))
+    assert (session.ordinal, session.checksum) == (2, wire.nonce_hash(ALICE.nonce))
     session.hold(KEY, replace(tenure, value=Value(2, BOB, None)))
-    assert (session.ordinal, session.checksum, session.items) == (3, wire.lease_mark(BOB.nonce), {})
+    assert (session.ordinal, session.checksum, session.items) == (3, wire.nonce_hash(BOB.nonce), {})
     for _ in range(2):
         session.drop(KEY)
         assert (session.ordinal, session.checksum) == (4, 0)

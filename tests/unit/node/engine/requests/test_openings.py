@@ -70,7 +70,7 @@ def test_closed_declaration_is_stored_with_the_bytes_of_earlier_versions() -> No
 
 
 @pytest.mark.parametrize("levels", [{"2": wire.LEVEL, "3": wire.REPLACES_LEVEL - 1}, {"2": wire.LEVEL}])
-def test_p3_replaces_is_refused_until_every_member_has_reported_its_level(levels: dict[str, int]) -> None:
+def test_replaces_is_refused_until_every_member_has_reported_its_level(levels: dict[str, int]) -> None:
     cluster = Cluster()
     report(cluster, levels)
     assert declare(cluster, CLOSED) == wire.Done(1, 1)
@@ -81,7 +81,7 @@ def test_p3_replaces_is_refused_until_every_member_has_reported_its_level(levels
     assert declare(cluster, OPEN) == wire.Done(1, 2)
 
 
-def test_p3_opening_waits_briefly_for_a_member_whose_hello_is_still_on_its_way() -> None:
+def test_opening_waits_briefly_for_a_member_whose_hello_is_still_on_its_way() -> None:
     cluster = Cluster()
     levels = {"2": wire.LEVEL}
     report(cluster, levels)
@@ -89,7 +89,7 @@ def test_p3_opening_waits_briefly_for_a_member_whose_hello_is_still_on_its_way()
     assert declare(cluster, OPEN) == wire.Done(1, 1)
 
 
-def test_p3_open_declaration_can_be_changed_without_reports_even_at_a_node_that_missed_it() -> None:
+def test_open_declaration_can_be_changed_without_reports_even_at_a_node_that_missed_it() -> None:
     cluster = Cluster()
     cluster.loses = between("12", "13")
     declare(cluster, OPEN, member=2)
