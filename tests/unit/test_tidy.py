@@ -1,8 +1,27 @@
 """Tests for project conventions that the linters do not enforce."""
 
-from support.manual import ROOT
+import re
+
+from support.manual import DOCS, ROOT
+
+SOURCE = ROOT / "operator" / "leaderlease"
 
 
 def test_source_root_is_not_a_package() -> None:
     """operator/__init__.py would shadow the stdlib module `operator` and break Python itself."""
     assert not (ROOT / "operator" / "__init__.py").exists()
+
+
+def test_source_cites_only_rules_that_the_protocol_has() -> None:
+    label = re.compile(r"(?<=[( ])[FHKLPRS]\d\d?(?=[),])|\b[Rr]ule \d")
+    known = set(re.findall(r"\w+", (DOCS / "protocol.md").read_text()))
+    cited = {(path.name, one) for path in SOURCE.rglob("*.py") for one in label.findall(path.read_text())}
+    assert cited
+    assert {(name, one) for name, one in cited if one not in known} == set()
+
+
+def test_files_that_the_manual_names_for_developers_exist() -> None:
+    text = "".join(page.read_text() for page in (DOCS / "design.md", DOCS / "protocol.md", ROOT / "CONTRIBUTING.md"))
+    named = set(re.findall(r"`(\w+/[\w/]+\.py)`", text)) - {"operator/__init__.py"}
+    assert named
+    assert {path for path in named if not (SOURCE / path).exists() and not (ROOT / path).exists()} == set()
