@@ -13,10 +13,8 @@ import msgspec
 
 from leaderlease.errors import RemoteProtocolError
 
-COUNTER_MAX = 2**63 - 1
 EPOCH_BITS = 44
 """A counter is ``(epoch - 1) << EPOCH_BITS | n``: in epoch 1 it is n."""
-EPOCH_MAX = 1 << 63 - EPOCH_BITS
 COUNTER_JUMP_MAX = 2**32
 """How far a counter may exceed the highest known one. A larger jump is an attack or a bug (R3, H12)."""
 

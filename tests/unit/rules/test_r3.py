@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.errors import InvariantViolated, RemoteProtocolError
 from leaderlease.paxos.acceptor import Acceptor, Halt, Persist, Respond
-from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, COUNTER_MAX, ZERO, Ballot, ceiling_ballot
+from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, ZERO, Ballot, ceiling_ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Accepted, Nack, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Outcome, Phase, Proposer
@@ -156,7 +156,7 @@ def test_h11_acceptor_halts_if_it_receives_two_lease_durations_for_the_same_ball
     "ballot",
     [
         Ballot(COUNTER_JUMP_MAX + 1, "3", 1),
-        Ballot(COUNTER_MAX + 1, "3", 1),
+        Ballot(2**63, "3", 1),
         Ballot(0, "3", 1),
         Ballot(-1, "3", 1),
         Ballot(1, "", 1),

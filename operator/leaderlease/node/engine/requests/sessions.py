@@ -9,6 +9,7 @@
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -76,65 +77,53 @@ class Route(NamedTuple):
     for_viewer: permissions.Permission
 
 
+@dataclass(eq=False, repr=False)
 class Sessions:
     """Manages this node's client sessions, and dispatches their requests."""
 
-    def __init__(
-        self,
-        driver: Driver,
-        reads: Reads,
-        leases: Leases,
-        renewals: Renewals,
-        declarations: Declarations,
-        locks: Locks,
-        readiness: Readiness,
-        preferences: Preferences,
-        releases: Releases,
-        transfers: Transfers,
-        freshness: Freshness,
-        changes: MemberChanges,
-        name: str,
-        version: str,
-    ) -> None:
-        self.driver = driver
-        self.reads = reads
-        self.leases = leases
-        self.renewals = renewals
-        self.declarations = declarations
-        self.locks = locks
-        self.readiness = readiness
-        self.changes = changes
-        self.releases = releases
-        self.transfers = transfers
-        self.name = name
-        self.version = version
+    driver: Driver
+    reads: Reads
+    leases: Leases
+    renewals: Renewals
+    declarations: Declarations
+    locks: Locks
+    readiness: Readiness
+    preferences: Preferences
+    releases: Releases
+    transfers: Transfers
+    freshness: Freshness
+    changes: MemberChanges
+    name: str
+    version: str
+
+    def __post_init__(self) -> None:
         self.open_sessions: dict[Session, Callable[[], bool]] = {}
         """The ``is_congested`` callback of each open session."""
         self._last_session = 0
         self.admission = Admission(
-            driver=driver,
-            reads=reads,
-            leases=leases,
-            declarations=declarations,
-            locks=locks,
-            readiness=readiness,
-            preferences=preferences,
-            views=freshness.views,
+            driver=self.driver,
+            reads=self.reads,
+            leases=self.leases,
+            declarations=self.declarations,
+            locks=self.locks,
+            readiness=self.readiness,
+            preferences=self.preferences,
+            views=self.freshness.views,
         )
-        self.openings = Openings(driver, declarations)
+        self.openings = Openings(self.driver, self.declarations)
         self.queries = Queries(
-            driver=driver,
-            reads=reads,
-            leases=leases,
-            declarations=declarations,
+            driver=self.driver,
+            reads=self.reads,
+            leases=self.leases,
+            declarations=self.declarations,
             refusals=self.admission.refusals,
-            freshness=freshness,
+            freshness=self.freshness,
             open_sessions=self.open_sessions,
         )
         self.routes: dict[type, Route] = {
             KeepAlive: Route(self._on_keepalive, permissions.own_session, permissions.allowed),
             AcquireRequest: Route(self._on_acquire, permissions.own_pod, denied("acquire a lease")),
-            ResumeRequest: Route(renewals.resume, permissions.own_leases, permissions.without_leases),
+            ResumeRequest: Route(self.renewals.resume, permissions.own_leases, permissions.without_leases),
             CancelRequest: Route(self._on_cancel, permissions.own_session, permissions.allowed),
             ReleaseRequest: Route(self._on_release, permissions.own_release, denied("release a lease")),
             StepDownRequest: Route(self._on_step_down, permissions.own_lease, denied("transfer a lease")),
@@ -151,7 +140,7 @@ class Sessions:
             KeysRequest: Route(self._on_keys, permissions.administrators, denied("distribute keys")),
             SpecsRequest: Route(self.queries.on_specs, permissions.own_declaration, permissions.allowed),
             StatusRequest: Route(self._on_status, permissions.status_without_report, permissions.status_only),
-            MembersRequest: Route(changes.on_request, permissions.administrators, permissions.list_only),
+            MembersRequest: Route(self.changes.on_request, permissions.administrators, permissions.list_only),
         }
         """Every kind of request that a node answers."""
 
