@@ -3,6 +3,7 @@
 #   switches:  flags without a value that users can set
 #   reserved:  flags that users cannot set, also not by their variables, and what to do instead
 #   variables: reserved variables that have no flag
+# Only listed flags pass. A list of forbidden ones would miss $(VAR), subcommands and new flags.
 node:
   options: [bootstrap-timeout, disk-timeout, log-format, log-level, replace-after]
   switches: [auto-declare, no-auto-declare, tls-client-auth, no-tls-client-auth]

@@ -44,7 +44,8 @@ Without additions, the text is unchanged and keeps its comments. (dict "root" $ 
   {{- $_ := set $main "args" (append $main.args (include "leaderlease.text" .)) -}}
 {{- end -}}
 {{- with $own.extraEnvFrom -}}
-  {{- /* A later source wins: first the user's, then the one that clears the reserved variables, then the chart's. */ -}}
+  {{- /* A later source wins: first the user's, then the one that clears the reserved variables, then the chart's.
+  Helm cannot read the user's sources, and `env` does not override them while an optional key is missing. */ -}}
   {{- $clearing := dict "configMapRef" (dict "name" (printf "%s-%s-reserved" (include "leaderlease.fullname" $.root) $.part)) -}}
   {{- $_ := set $main "envFrom" (concat . (list $clearing) ($main.envFrom | default list)) -}}
 {{- end -}}
