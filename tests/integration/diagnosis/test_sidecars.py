@@ -1,6 +1,7 @@
 """Each failure of a real sidecar has its own reason, whether it is read from the API or from the log."""
 
 import json
+import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -148,8 +149,10 @@ def test_new_quorum_at_the_old_address_is_another_cluster(sidecars: Sidecars, tm
         sidecar = sidecars.start("a", "x", *HASTY, "--duration", SHORT_LEASE)
         sidecar.until_leader()
     expect(sidecar, "CannotConnect")
+    until("the SDK warns", lambda: "keeps trying" in sidecar.output)
     with LocalQuorum(tmp_path / "new", 1, first_port=old.nodes[0].client_port):
         expect(sidecar, "OtherCluster", "belongs to cluster")
+        until("the SDK warns again", lambda: re.search("belongs to cluster.*keeps trying", sidecar.output))
     with old:
         expect(sidecar, "")
 

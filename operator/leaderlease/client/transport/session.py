@@ -128,7 +128,7 @@ class Session:
         """The log level for connect and disconnect messages."""
         self._search_began: Instant | None = None
         self._search_ended = clock()
-        self._is_search_logged = False
+        self._logged_causes: set[CauseCode] = set()
         self._released: asyncio.Future[None] | None = None
         self._first: asyncio.Future[bool] | None = None
         self._is_closed = True
@@ -469,7 +469,7 @@ class Session:
         return now
 
     def _log_long_search(self, now: Instant) -> None:
-        """Log a single warning with the reasons once the search for a node has lasted ``UNREACHABLE_S``.
+        """Log one warning for each cause once the search for a node has lasted ``UNREACHABLE_S``.
 
         Without the warning, the client would appear to hang.
         """
@@ -482,9 +482,9 @@ class Session:
             self._search_began = now
             # A new connection interrupts the search until its node turns out to be no better.
             if elapsed_ms(self._search_ended, now) >= UNREACHABLE_S * 1000:
-                self._is_search_logged = False
-        elif self._is_search_logged or elapsed_ms(self._search_began, now) < UNREACHABLE_S * 1000:
+                self._logged_causes.clear()
+        elif elapsed_ms(self._search_began, now) < UNREACHABLE_S * 1000 or self._cause() in self._logged_causes:
             return
         elif (self.core.is_ready or self._reasons) and (why := self.why_waiting()):
-            self._is_search_logged = True
+            self._logged_causes.add(self._cause())
             logger.warning("%s (the client keeps trying)", why)
