@@ -52,7 +52,10 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
     confirmed = [one for one in answers if one.details is not None]
     statuses = {one.status.member: one.status for one in confirmed if one.status is not None}
     if len({status.cluster for status in statuses.values()}) != 1:
-        standings = await ask_standings(connection, connection.timeout_s)
+        standings = [
+            one and msgspec.structs.replace(one, reason=connection.advise(one.reason))
+            for one in await ask_standings(connection, connection.timeout_s)
+        ]
         pairs = zip(answers, standings, strict=True)
         return Facts(
             name=name, nodes=tuple(NodeFacts(a.endpoint, a.status, standing, a.failure) for a, standing in pairs)

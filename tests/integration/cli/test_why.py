@@ -1,5 +1,6 @@
 """``leaderlease why`` at real nodes: each cause that needs no Kubernetes, and the command that it recommends."""
 
+import asyncio
 import json
 import shlex
 import shutil
@@ -16,8 +17,12 @@ import trustme
 
 from integration.node.test_auth import Secured
 from leaderlease import LeaseRefused, blocking
+from leaderlease.cli.connection import Connection
+from leaderlease.cli.why import explain_lease
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.plugin.advice import Adviser
+from leaderlease.plugin.kubectl import Kubectl
 from leaderlease.wire.spec import Spec
 from support.certificates import issue_files
 from support.commands import Candidate, Cli
@@ -254,6 +259,8 @@ def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
             quorum.start_node(node)
         answer = until_reason(cli, "why/x", everybody, "DisksLost")
         assert (answer["code"], "quorum recover" in answer["message"]) == (75, True)
+        of_plugin = Connection(tuple(quorum.endpoints), tls=None, timeout_s=10, advise=Adviser(Kubectl(), "default"))
+        assert "`kubectl describe leaderquorum default`" in asyncio.run(explain_lease(of_plugin, "why/x")).message
 
 
 @pytest.mark.slow
