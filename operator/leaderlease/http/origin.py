@@ -1,12 +1,11 @@
 """Checks the origin of HTTP requests to prevent cross-site request forgery.
 
 The sidecar uses ``check_origin``, which accepts all non-browser clients and pages served from this machine. Nodes apply
-a stricter check to membership changes, requiring both ``is_addressed_to_loopback`` and ``is_json``. The page and the
-Lease endpoint build their own policies on ``names_loopback``.
+a stricter check to membership changes, requiring both ``is_addressed_to_loopback`` and ``is_json``.
 """
 
-import re
 from typing import Final
+from urllib.parse import urlsplit
 
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request
 from leaderlease.parsing import hosts
@@ -16,7 +15,6 @@ BROWSER_HEADERS: Final = ("origin", "referer", "sec-fetch-site")
 
 Browsers send Origin with every POST, and a page cannot remove it. Other clients send none of these headers.
 """
-_AUTHORITY: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([^\[\]:/@]+))(?::[0-9]{1,5})?")
 
 
 def check_origin(request: Request, listens_at: str) -> None:
@@ -51,19 +49,11 @@ def is_json(request: Request) -> bool:
     return request.headers.get("content-type", "").partition(";")[0].strip() == "application/json"
 
 
-def names_loopback(authority: str) -> bool:
-    """Return whether ``host`` or ``host:port`` is ``localhost`` or a loopback address."""
-    return hosts.is_loopback(f"{_host_in(authority)}:0")
-
-
-def _host_in(authority: str) -> str:
-    found = _AUTHORITY.fullmatch(authority.lower())
-    return (found[1] or found[2]) if found else ""
-
-
 def _host(url: str) -> str:
-    authority = re.split("[/?#]", url.partition("//")[2])[0].rpartition("@")[2]
-    return _host_in(authority) or authority
+    try:
+        return urlsplit(url).hostname or ""
+    except ValueError:
+        return ""
 
 
 def _is_loopback(host: str) -> bool:

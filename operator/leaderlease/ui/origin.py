@@ -9,7 +9,7 @@
 from typing import Final
 
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Request
-from leaderlease.http.origin import names_loopback
+from leaderlease.parsing.hosts import is_loopback
 
 POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
@@ -32,7 +32,8 @@ def check_request(request: Request) -> None:
         HttpError: With status 403.
     """
     host = request.headers.get("host", "").lower()
-    if not names_loopback(host):
+    has_port = host.rpartition(":")[2].isdigit()
+    if not is_loopback(host if has_port else f"{host}:80"):
         raise HttpError(403, f"Host: {host[:QUOTED_CHARS_MAX]!r} is not allowed; use localhost or a loopback address")
     is_own_site = request.headers.get("sec-fetch-site", "none") in ("none", "same-origin")
     is_own_origin = request.headers.get("origin", f"http://{host}") == f"http://{host}"
