@@ -19,7 +19,9 @@ from leaderlease.parsing.values import (
 )
 
 NAME_CHARS_MAX: Final = 63
-"""Maximum length of each part of ``namespace/name``."""
+"""Maximum length of the namespace, and of the name, in ``namespace/name``."""
+KEY_CHARS_MAX: Final = 128
+KEY_FORM: Final = f"1 to {KEY_CHARS_MAX} ASCII letters, digits, '.', '_', ':' and '-', beginning with a letter or digit"
 NAMES_KEPT: Final = 1_024
 """Size of the cache of valid lease names. Clients and nodes validate the name in every request."""
 IDENTITY_CHARS_MAX: Final = TEXT_CHARS_MAX
@@ -29,6 +31,7 @@ LABEL_FORM: Final = (
 UUID_HINT: Final = "this command prints a new one: cat /proc/sys/kernel/random/uuid"
 
 _LABEL: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\Z")
+_KEY: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._:-]{{0,{KEY_CHARS_MAX - 1}}}\Z")
 _NONCE: Final = re.compile(rf"[0-9a-f]{{{NONCE_HEX}}}\Z")
 
 
@@ -39,15 +42,32 @@ def is_label(name: str) -> bool:
 
 @lru_cache(maxsize=NAMES_KEPT)
 def parse_name(name: str) -> tuple[str, str]:
-    """Validate a lease name of the form ``namespace/name`` and return its two parts. The name is not normalized.
+    """Validate ``namespace/name`` or ``namespace/name/part`` (P1), and return the namespace and the rest.
 
     Raises:
-        ConfigError: The name is not two labels joined by a slash. All parsers in this module raise this error type.
+        ConfigError: The name has neither form. All parsers in this module raise this error type.
     """
     namespace, _, short = name.partition("/")
-    if not _LABEL.match(namespace) or not _LABEL.match(short):
+    label, slash, key = short.partition("/")
+    if not _LABEL.match(namespace) or not _LABEL.match(label):
         refuse("lease name", name, f"namespace/name, where each part has {LABEL_FORM} (for example shop/billing)")
+    if slash and not _KEY.match(key):
+        refuse("lease name", name, f"namespace/name, or namespace/name/key with a key of {KEY_FORM}")
     return namespace, short
+
+
+def parse_declarable_name(name: str, field: str = "lease name") -> tuple[str, str]:
+    """Like :func:`parse_name`, where a key or shard is not allowed."""
+    namespace, short = parse_name(name)
+    if "/" in short:
+        refuse(field, name, f"namespace/name, without a key or shard (for example {split_part(name)[0]})")
+    return namespace, short
+
+
+def split_part(name: str) -> tuple[str, str]:
+    """Return the name whose declaration covers a lease, and its part, which is empty outside a set."""
+    parent, _, part = name.rpartition("/")
+    return (parent, part) if "/" in parent else (name, "")
 
 
 def parse_lease(text: str, namespace: str = "") -> str:

@@ -9,10 +9,12 @@ import msgspec
 
 from leaderlease.bounds import DURATION_MAX_MS, DURATION_MIN_MS
 from leaderlease.conventions.endpoint import parse_kubernetes_lease
+from leaderlease.conventions.sets import SHARDS_MAX
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.fields import ChoiceField, Field, TimeField
 from leaderlease.parsing.names import plain_identity
 from leaderlease.parsing.times import format_duration, format_range
+from leaderlease.parsing.values import refuse
 from leaderlease.paxos.lease import LOCK_DELAY_MAX_MS, Value, check_value
 
 IDENTITIES_MAX: Final = 256
@@ -89,6 +91,8 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
         replaces: ``NAMESPACE/NAME`` of the Kubernetes Lease that the operator has sealed for this lease, or empty. If
             it is set, the declaration is *open*: Lease endpoints may elect here (L21). Only the operator sets it, so
             any other declaration closes the lease to them.
+        keys: Whether this is a set of locks, with a lease ``namespace/name/KEY`` for any key.
+        shards: The number of shards if this is a set of shards, or else 0.
     """
 
     duration_ms: int | None
@@ -103,6 +107,13 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
     preference: str = PREFERENCE.default
     no_failback_ms: int = 0
     replaces: str = ""
+    keys: bool = False
+    shards: int = 0
+
+    @property
+    def is_set(self) -> bool:
+        """Whether the declaration covers the leases below its name, instead of that name itself."""
+        return self.keys or self.shards > 0
 
 
 def check_spec(spec: Spec) -> None:
@@ -127,6 +138,7 @@ def check_spec(spec: Spec) -> None:
             f"'{PREFERENCE.default}', because it would have no effect"
         )
     _check_replaces(spec)
+    _check_set(spec)
 
 
 def closed(spec: Spec) -> Spec:
@@ -152,6 +164,25 @@ def _check_replaces(spec: Spec) -> None:
     for conflict, is_set in conflicts.items():
         if is_set:
             raise ConfigError(f"replaces: invalid value {spec.replaces!r}: must be unset for a lease with {conflict}")
+
+
+def _check_set(spec: Spec) -> None:
+    """Check the count, and the fields that a set excludes (P4)."""
+    if not 0 <= spec.shards <= SHARDS_MAX:
+        refuse("shards", spec.shards, f"from 1 to {SHARDS_MAX}")
+    if not spec.is_set:
+        return
+    field, value = ("shards", spec.shards) if spec.shards else ("keys", "true")
+    conflicts = {
+        "keys": spec.keys and spec.shards > 0,
+        "the duration 'never'": spec.duration_ms is None,
+        f"the preference '{spec.preference}'": spec.preference != PREFERENCE.default,
+        f"replaces '{spec.replaces}'": bool(spec.replaces),
+        f"a lock_delay of {format_duration(spec.lock_delay_ms)}": spec.keys and spec.lock_delay_ms != 0,
+    }
+    for conflict, is_given in conflicts.items():
+        if is_given:
+            raise ConfigError(f"{field}: invalid value {value}: cannot be combined with {conflict}")
 
 
 def _check_renewal(spec: Spec) -> None:

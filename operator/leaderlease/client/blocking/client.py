@@ -329,6 +329,8 @@ class Client:
         retry_period: str | int | float = 0,
         preference: str = PREFERENCE.default,
         no_failback: str | int | float = 0,
+        keys: bool = False,
+        shards: int = 0,
         after: int | None = None,
     ) -> int:
         """Create or replace a lease declaration. See ``leaderlease.Client.declare``."""
@@ -345,6 +347,8 @@ class Client:
             retry_period=retry_period,
             preference=preference,
             no_failback=no_failback,
+            keys=keys,
+            shards=shards,
             after=after,
         )
         return self._call(work)

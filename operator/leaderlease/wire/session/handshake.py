@@ -10,7 +10,7 @@ from leaderlease.wire.standing import CarriedPart, Inquiry, Standing
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """The range of session and peer protocol versions that this release supports."""
-LEVEL = 8
+LEVEL = 9
 """This release's protocol feature level. Increment it whenever a message changes (see ``docs/protocol.md``)."""
 LOCKS_LEVEL = 3
 """The first protocol level that supports ``ConfirmLocksRequest`` and ``Waits``."""
@@ -26,6 +26,8 @@ UNDECLARED_LEVEL = 7
 """The first protocol level at which a member checks ``Prepare.if_undeclared``."""
 MAJORITY_LEVEL = 8
 """The first protocol level at which a client asks whether its node reaches a majority, and leaves it otherwise."""
+SETS_LEVEL = 9
+"""The first protocol level that keeps ``Spec.keys`` and ``Spec.shards``, and grants the parts of a set."""
 
 
 class Hello(SessionMessage, frozen=True, tag="hello"):

@@ -371,12 +371,15 @@ def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None
 
 
 def _encode_spec(spec: Spec) -> bytes:
-    """Encode a declaration, without ``replaces`` if that is empty.
+    """Encode a declaration, without the trailing fields from ``replaces`` on that have their defaults.
 
     The bytes then equal those of earlier versions, so a retry at a node of another version finds its write.
     """
     fields = msgspec.structs.astuple(spec)
-    return _encoder.encode(fields if spec.replaces else fields[:-1])
+    always = Spec.__struct_fields__.index("replaces")
+    while len(fields) > always and not fields[-1]:
+        fields = fields[:-1]
+    return _encoder.encode(fields)
 
 
 def _decode_spec(name: str, value: Value) -> Spec:
