@@ -176,7 +176,7 @@ MUTANTS = (
            ("test_s16_excluded_client_leaves_nothing_at_members_that_have_the_declaration",
             "test_s16_excluded_client_does_not_preempt_a_grant")),
     Mutant("an early ballot starts although declarations are required", "S16", "Declarations.is_presumed_automatic",
-           "self.is_automatic and", "",
+           "self.needs_none(name) and", "",
            ("test_s16_phase_1_waits_for_the_declaration",)),
     Mutant("an early ballot goes to an earlier version", "S16", "Admission._do_all_check_declarations",
            ">= UNDECLARED_LEVEL", ">= 0",

@@ -1,6 +1,7 @@
 """Lease declarations. Each is stored in a separate register, written by the operator or the CLI.
 
 - Clients cannot acquire an undeclared lease unless ``auto_declare`` is enabled on the node.
+- The parts of a set have no declarations. Every lookup answers with that of the set, which is never automatic (P1, P2).
 - A node normally uses its local copy of a declaration. If the copy is missing or would cause a client to be rejected,
   the node reads from a majority, in case it missed an update while it was down. Values that the local acceptor may not
   store (R5) are learned through ``read_repair``.
@@ -27,6 +28,7 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import OnRead, Reading, Reads, ReadState
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
 from leaderlease.node.engine.members.catchup import CatchUp
+from leaderlease.parsing.names import split_part
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, Value
@@ -124,24 +126,36 @@ class Declarations:
             if key.startswith(SPEC) and register.value is not None:
                 self._cache(key[len(SPEC) :], register.accepted, register.value)
 
+    def covering(self, name: str) -> Spec | None:
+        """Return the local copy of the declaration of a lease, or of its set if the lease is a part."""
+        return self.declared.get(split_part(name)[0])
+
+    def needs_none(self, name: str) -> bool:
+        """Return whether a lease can be acquired without a declaration."""
+        return self.is_automatic and not split_part(name)[1]
+
+    def effective(self, name: str) -> Spec | None:
+        """Return what ``covering`` does, or else the default if the lease needs no declaration."""
+        return self.covering(name) or (AUTOMATIC if self.needs_none(name) else None)
+
     def look_up(self, name: str, on_spec: OnSpec, *, is_sure: bool = False) -> None:
         """Look up a lease's declaration and pass it to ``on_spec``.
 
         The declaration is read from a majority if it is not cached locally, is in doubt, or ``is_sure`` is true.
         """
-        spec = self.declared.get(name)
-        until_ms = self._undeclared_until_ms.get(name, 0)
+        parent, _ = split_part(name)
         may_use_cache = not (is_sure or self.is_in_doubt(name))
-        if may_use_cache and spec is not None:
-            on_spec(spec, "")
-        elif may_use_cache and until_ms > self._driver.ports.now_ms():
-            on_spec(AUTOMATIC if self.is_automatic else None, "")
+        if may_use_cache and self._is_cached(parent):
+            on_spec(self.effective(name), "")
         else:
-            self._reads.read(SPEC + name, lambda reading: self._finish_lookup(name, reading, on_spec))
+            self._reads.read(SPEC + parent, lambda reading: self._finish_lookup(name, reading, on_spec))
+
+    def _is_cached(self, name: str) -> bool:
+        return name in self.declared or self._undeclared_until_ms.get(name, 0) > self._driver.ports.now_ms()
 
     def is_in_doubt(self, name: str) -> bool:
         """Return whether the local copy of a declaration may be outdated, while a majority can be asked."""
-        register = self._driver.acceptor.registers.get(SPEC + name)
+        register = self._driver.acceptor.registers.get(SPEC + split_part(name)[0])
         is_being_written = register is not None and register.pending is not None
         return (is_being_written or self._catchup.may_have_missed()) and self._driver.is_quorum_connected()
 
@@ -152,11 +166,11 @@ class Declarations:
 
     def is_presumed_automatic(self, name: str) -> bool:
         """Return whether ``look_up`` has to read from a majority, and admits everybody if it finds no declaration."""
-        is_cached = name in self.declared or self._undeclared_until_ms.get(name, 0) > self._driver.ports.now_ms()
-        return self.is_automatic and not is_cached
+        return self.needs_none(name) and not self._is_cached(name)
 
     def read_exact(self, name: str, on_read: Callable[[Exact | None, str], None]) -> None:
         """Read the chosen declaration. If the read fails, ``on_read`` gets None and the reason."""
+        name, _ = split_part(name)
 
         def on_reading(reading: Reading) -> None:
             value = reading.value
@@ -276,15 +290,14 @@ class Declarations:
         if reading.state is ReadState.UNAVAILABLE:
             on_spec(None, self._driver.quorum.missing(reading.answered))
             return
+        parent, _ = split_part(name)
         if reading.value is not None:
-            self._store_declaration(SPEC + name, reading.ballot, reading.value)
-        spec = self.declared.get(name)
-        if spec is None:
+            self._store_declaration(SPEC + parent, reading.ballot, reading.value)
+        if parent not in self.declared:
             if len(self._undeclared_until_ms) >= UNDECLARED_MAX:
                 self._undeclared_until_ms.clear()
-            self._undeclared_until_ms[name] = self._driver.ports.now_ms() + UNDECLARED_TTL_MS
-            spec = AUTOMATIC if self.is_automatic else None
-        on_spec(spec, "")
+            self._undeclared_until_ms[parent] = self._driver.ports.now_ms() + UNDECLARED_TTL_MS
+        on_spec(self.effective(name), "")
 
     def begin(self) -> None:
         """Discard cached declarations that are missing from the registers after an epoch change.

@@ -23,6 +23,7 @@ from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesChanged
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
+from leaderlease.node.engine.requests.parts import name_refusal
 from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.parsing.names import parse_identity, parse_name
 from leaderlease.parsing.values import TEXT_CHARS_MAX, UID_CHARS_MAX, plain_line, refuse
@@ -97,7 +98,7 @@ class Admission:
         session.waits[message.request] = LEASE + message.name
         if message.term:
             # A current holder continues regardless of the declaration, or learns that its term has ended.
-            self._add_candidate(session, message, self._declarations.declared.get(message.name, AUTOMATIC))
+            self._add_candidate(session, message, self._declarations.covering(message.name) or AUTOMATIC)
             return
         # A candidate that is not ready first lets the others go, so its ballot must not disturb theirs.
         if (
@@ -125,9 +126,7 @@ class Admission:
         # A refusal is final for the client, and this node's copies may be stale. Read the declaration from a majority,
         # and also the lease, because a holder continues regardless of the declaration.
         def on_read(reading: Reading) -> None:
-            spec = self._declarations.declared.get(message.name) or (
-                AUTOMATIC if self._declarations.is_automatic else None
-            )
+            spec = self._declarations.effective(message.name)
             if reading.value is not None and reading.value.nonce == message.holder.nonce:
                 self._add_candidate(session, message, spec or AUTOMATIC)
             elif reading.state is ReadState.UNAVAILABLE:
@@ -155,7 +154,7 @@ class Admission:
         if message.request not in session.waits:
             return
         self.refusals.discard(message.name, message.holder)
-        is_declared = message.name in self._declarations.declared
+        is_declared = self._declarations.covering(message.name) is not None
         duration_ms = message.duration_ms
         if is_declared or duration_ms == 0:
             duration_ms = spec.duration_ms if is_declared else DURATION_DEFAULT_MS
@@ -201,8 +200,8 @@ class Admission:
     def admit_again(self, name: str) -> None:
         """Recheck a lease's candidates after its declaration changes, and reject any that are no longer eligible."""
         lease = self._leases.states.get(LEASE + name)
-        spec = self._declarations.declared.get(name)
-        if lease is None or (spec is None and self._declarations.is_automatic):
+        spec = self._declarations.covering(name)
+        if lease is None or (spec is None and self._declarations.needs_none(name)):
             return
         waiting = {request_key(who): who for who in lease.queue}
         if isinstance(lease.attempt, CandidateAttempt):
@@ -236,7 +235,7 @@ class Admission:
 
     def _apply_declaration(self, name: str, candidates: list[Candidate]) -> tuple[Candidate, ...]:
         """Return copies of the candidates, updated with the timing settings from the current lease declaration."""
-        spec = self._declarations.declared.get(name)
+        spec = self._declarations.covering(name)
         if spec is None:
             return ()
         changed = []
@@ -262,6 +261,8 @@ class Admission:
 
 def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec | None) -> str:
     """Return the reason why the candidate may not acquire the lease, or an empty string if it is eligible."""
+    if why_not := name_refusal(name, spec, is_pod=bool(principal.pod_uid)):
+        return why_not
     if spec is None:
         how = "create its LeaderLease" if principal.pod_uid else f"leaderlease declare {name} --duration 3s"
         return f"{name} {NOT_DECLARED}; declare it first: {how}"

@@ -264,8 +264,8 @@ class Queries:
             queued = (Applicant(who.holder.name, who.holder.pod_uid, who.info.is_unready) for who in self._queue(name))
             details = Details(
                 request=message.request,
-                spec=self.declarations.declared.get(name),
-                is_automatic=self.declarations.is_automatic,
+                spec=self.declarations.covering(name),
+                is_automatic=self.declarations.needs_none(name),
                 transitions=tuple(_hide_nonce(session, one) for one in self.driver.chosen.history(name)),
                 applicants=(*queued, *self.refusals.of(name)),
                 endpoint_refusals=self.refusals.of_endpoints(name),

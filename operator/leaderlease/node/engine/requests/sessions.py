@@ -37,7 +37,7 @@ from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.openings import Openings
 from leaderlease.node.engine.requests.permissions import denied
 from leaderlease.node.engine.requests.queries import Queries
-from leaderlease.parsing.names import parse_name
+from leaderlease.parsing.names import parse_declarable_name, parse_name
 from leaderlease.wire.session import (
     AcquireRequest,
     CancelRequest,
@@ -301,7 +301,7 @@ class Sessions:
     # --- administration --------------------------------------------------------------------------------------
 
     def _on_declare(self, session: Session, message: DeclareRequest) -> None:
-        parse_name(message.name)
+        parse_declarable_name(message.name)
         spec = message.spec
         on_end = _reply_callback(session, message.request)
         if spec is not None:
