@@ -13,8 +13,10 @@ from leaderlease.cli import warn
 from leaderlease.cli.connection import Connection, connection_options
 from leaderlease.cli.output import Table, output_option, plain, show
 from leaderlease.client import arguments
+from leaderlease.diagnosis.sets import kind_of
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.parsing.files import decode, read_text
+from leaderlease.parsing.names import parse_declarable_name
 from leaderlease.parsing.times import format_duration
 from leaderlease.wire.spec import Spec, check_spec, closed
 
@@ -82,9 +84,10 @@ def _export_document(specs: dict[str, Spec], carried: set[str]) -> dict[str, Any
 
 def _export_item(name: str, spec: Spec, is_carried: bool) -> dict[str, Any]:
     item = {"name": name, **plain(spec), "is_carried": is_carried}
-    if not spec.replaces:
-        # Earlier versions refuse a backup with a field that they do not know.
-        del item["replaces"]
+    for field in ("replaces", "keys", "shards"):
+        if not item[field]:
+            # Earlier versions refuse a backup with a field that they do not know.
+            del item[field]
     return item
 
 
@@ -94,6 +97,9 @@ def _table(specs: dict[str, Spec], carried: set[str]) -> Table:
     if any(spec.replaces for spec in specs.values()):
         columns = (*columns, "REPLACES")
         rows = [(*row, spec.replaces or "-") for row, spec in zip(rows, specs.values(), strict=True)]
+    if any(spec.is_set for spec in specs.values()):
+        columns = (*columns, "SET")
+        rows = [(*row, kind_of(spec) if spec.is_set else "-") for row, spec in zip(rows, specs.values(), strict=True)]
     return Table(columns, rows, shrinking=("IDENTITIES",), together=3)
 
 
@@ -202,4 +208,6 @@ def _read_item(item: object) -> tuple[str, Spec]:
     spec = Spec(**fields)
     check_spec(spec)
     normalize_spec(spec)
-    return arguments.lease_name(item["name"]), spec
+    name = arguments.lease_name(item["name"])
+    parse_declarable_name(name)
+    return name, spec

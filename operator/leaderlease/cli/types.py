@@ -103,15 +103,16 @@ def seconds(least_s: float, most_s: float = math.inf) -> Parsed:
     return Parsed("time", lambda value, field: parse_seconds(value, field, least_s, most_s))
 
 
-def _term(value: Any, field: str) -> int:
-    """Parse a lease term, which may be any positive integer that the wire protocol can encode.
+def positive(name: str, most: int) -> Parsed:
+    """Return an option type that parses an integer from 1 to ``most``."""
 
-    Only the nodes can check whether the term is current.
-    """
-    with contextlib.suppress(ValueError):
-        if 1 <= (term := int(value)) <= WIRE_INTEGER_MAX:
-            return term
-    refuse(field, value, f"an integer from 1 to {WIRE_INTEGER_MAX}")
+    def read(value: Any, field: str) -> int:
+        with contextlib.suppress(ValueError):
+            if 1 <= (number := int(value)) <= most:
+                return number
+        refuse(field, value, f"an integer from 1 to {most}")
+
+    return Parsed(name, read)
 
 
 def restriction(item: str) -> Parsed:
@@ -127,8 +128,8 @@ DURATION = Parsed("duration", lambda value, field: format_duration(parse_duratio
 """The option type for a lease duration. The command receives it as a string."""
 LEASE = Parsed("lease", lambda value, field: parse_lease(value))
 """The option type for a full lease name."""
-TERM = Parsed("term", _term)
-"""The option type for a lease term (fencing token)."""
+TERM = positive("term", WIRE_INTEGER_MAX)
+"""The option type for a lease term (fencing token). Only the nodes can check whether it is current."""
 IDENTITY = Parsed("text", lambda value, field: value and plain_identity(value, field))
 """The option type for a holder's name. If it is empty, the command chooses a default."""
 LOG_LEVEL = click.Choice(["debug", "info", "warning", "error"], case_sensitive=False)
