@@ -17,7 +17,7 @@ import msgspec
 
 from leaderlease.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
 from leaderlease.parsing.fields import ChoiceField, TimeField
-from leaderlease.parsing.names import NAME_CHARS_MAX, parse_name, parse_nonce, plain_identity
+from leaderlease.parsing.names import KEY_CHARS_MAX, NAME_CHARS_MAX, parse_name, parse_nonce, plain_identity
 from leaderlease.parsing.times import parse_duration, parse_seconds
 from leaderlease.parsing.values import (
     TEXT_CHARS_MAX,
@@ -33,8 +33,8 @@ from leaderlease.parsing.values import (
 )
 from leaderlease.paxos.lease import TERM_MAX
 
-LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + 1
-"""The maximum length of a ``namespace/name`` lease name."""
+LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + KEY_CHARS_MAX + 2
+"""The maximum length of a ``namespace/name/key`` lease name."""
 ARGUMENT_CHARS_MAX: Final = 128 << 10
 """The length limit for strings with no server-side limit. It ensures that even multibyte text fits in one frame."""
 KEYS_BYTES_MAX: Final = 256 << 10
@@ -113,7 +113,7 @@ def choice(value: object, field: ChoiceField) -> str:
 
 @_remembered
 def lease_name(value: object) -> str:
-    """Validate and return a lease name of the form ``namespace/name``."""
+    """Validate and return a lease name of the form ``namespace/name`` or ``namespace/name/part``."""
     name = parse_text(value, "lease name", LEASE_CHARS_MAX)
     parse_name(name)
     return name

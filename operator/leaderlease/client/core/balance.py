@@ -56,9 +56,18 @@ def vacant_seats(view: ShardView) -> list[int]:
     return [seat for seat in range(SEATS_MAX) if seat not in view.seats]
 
 
+def counts_seat(view: ShardView, seat: int, term: int) -> bool:
+    """Return whether a term of a seat still has a quota. Its former holder takes no second seat until that ends."""
+    info = view.seats.get(seat)
+    return info is not None and info.term == term and not info.is_in_lock_delay
+
+
 def quota(view: ShardView, seat: int) -> int:
-    """Return how many shards the holder of ``seat`` should own (P14). The view may be older than that seat."""
-    seats = sorted({*view.seats, seat})
+    """Return how many shards the holder of ``seat`` should own (P14). The view may be older than that seat.
+
+    A seat in its lock delay has no quota, because nobody would take those shards.
+    """
+    seats = sorted({seat, *(number for number, info in view.seats.items() if not info.is_in_lock_delay)})
     each, extra = divmod(view.total, len(seats))
     return each + (seats.index(seat) < extra)
 

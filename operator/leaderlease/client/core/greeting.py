@@ -11,6 +11,7 @@ from leaderlease.wire.session import (
     PROTOCOL_MAX,
     PROTOCOL_MIN,
     REPLACES_LEVEL,
+    SETS_LEVEL,
     ConfirmLocksRequest,
     DeclareRequest,
     DetailsRequest,
@@ -98,6 +99,13 @@ def frees_at_every_release(hello: Hello | None) -> bool:
     missing ``origin`` in its hello message.
     """
     return hello is not None and hello.level == 0 and not hello.origin
+
+
+def lacks_sets(name: str, hello: Hello | None) -> str:
+    """Return an error message if the node is too old for the set or part ``name`` (P3), or else an empty string."""
+    if hello is None or hello.level >= SETS_LEVEL:
+        return ""
+    return f"{name}: the connected node runs 0.10 or earlier, which is too old for keys and shards; upgrade it first"
 
 
 def unsendable(message: object, hello: Hello | None) -> str:
