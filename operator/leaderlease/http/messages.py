@@ -1,6 +1,6 @@
 """The request, response and error types used by HTTP handlers."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Generator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -41,6 +41,19 @@ class Stream:
 
     start: Callable[[Callable[[bytes], None]], None]
     stop: Callable[[], None]
+
+
+@dataclass(slots=True)
+class WhileConnected:
+    """A response that may take long, and is cancelled if the client disconnects.
+
+    Meanwhile its connection does not count toward the server's limit, so the handler must limit these responses.
+    """
+
+    response: Awaitable[Response]
+
+    def __await__(self) -> Generator[Any, None, Response]:
+        return self.response.__await__()
 
 
 Answer = Response | Stream

@@ -49,14 +49,22 @@ class Router(Generic[Result]):
 
     Args:
         split: Splits a path into segments. A server whose segments can contain a slash passes its own function.
+        conceal: Removes secrets from a path before an error quotes it.
 
     Attributes:
         patterns: The pattern of each route, without duplicates.
     """
 
-    def __init__(self, routes: Sequence[Route[Result]], *, split: Callable[[str], list[str]] = split_path) -> None:
+    def __init__(
+        self,
+        routes: Sequence[Route[Result]],
+        *,
+        split: Callable[[str], list[str]] = split_path,
+        conceal: Callable[[str], str] = str,
+    ) -> None:
         self._routes = routes
         self._split = split
+        self._conceal = conceal
         self.patterns = list(dict.fromkeys(route.pattern for route in routes))
 
     def handle(self, request: Request) -> Result:
@@ -74,7 +82,7 @@ class Router(Generic[Result]):
             if request.method in route.methods:
                 return route.handler(request, **arguments)
             methods.extend(route.methods)
-        path = request.path[:QUOTED_CHARS_MAX]
+        path = self._conceal(request.path)[:QUOTED_CHARS_MAX]
         if not methods:
             raise HttpError(404, f"path {path!r} does not exist; valid paths are {', '.join(self.patterns)}")
         allowed = ", ".join(dict.fromkeys(methods))

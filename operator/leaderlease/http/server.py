@@ -2,7 +2,7 @@
 
 - An invalid request receives one error response, and its connection is closed. Other connections are unaffected.
 - A request that needs the quorum runs as a task. A connection runs at most one task at a time, and stops reading until
-  that task finishes.
+  that task finishes. For a ``WhileConnected`` response, it reads on, to notice a client that disconnects.
 - A streaming response continues until the client disconnects or reads too slowly.
 - At most one request is handled per event loop iteration, so that requests cannot starve other work.
 - The next request on a connection is not handled until the client has read the previous response.
@@ -15,6 +15,7 @@ time to start.
 import asyncio
 import logging
 import re
+import socket
 from collections import deque
 from collections.abc import Awaitable
 from http import HTTPStatus
@@ -31,6 +32,7 @@ from leaderlease.http.messages import (
     Request,
     Response,
     Stream,
+    WhileConnected,
     error_response,
 )
 from leaderlease.net.listening import bind_address
@@ -44,6 +46,8 @@ READ_BYTES_MAX: Final = 16 << 10
 BODY_BYTES_MAX: Final = 4 << 10
 CONNECTIONS_MAX: Final = 128
 """Maximum number of open connections. Further ones get a 503 response and are closed."""
+CROWDED_CONNECTIONS: Final = CONNECTIONS_MAX // 2
+"""Above this number, a ``WhileConnected`` response closes its connection, so that those that waited leave room."""
 STREAMS_MAX: Final = 32
 """Maximum number of open streams. They also count toward ``CONNECTIONS_MAX``."""
 STREAM_BUFFER_BYTES_MAX: Final = 64 << 10
@@ -59,6 +63,7 @@ STREAM_COMMENT_S: Final = 15.0
 The comments prevent proxies from closing the stream, and let the server detect disconnected clients.
 """
 QUERY_FIELDS_MAX: Final = 16
+RESPONSE_START: Final = b"HTTP/1.1 "
 BUG: Final = "internal error; see the log of this server"
 
 _QUOTED_BYTES: Final = re.compile(r""":? (bytearray\(|b['"]).*""", re.DOTALL)
@@ -73,6 +78,7 @@ class Server:
     Attributes:
         counts: The number of responses sent, by status code.
         streams: The number of open streaming responses.
+        waiting: The connections that wait for a ``WhileConnected`` response.
     """
 
     def __init__(self, handler: Handler) -> None:
@@ -80,10 +86,16 @@ class Server:
         self.counts: dict[int, int] = {}
         self.streams = 0
         self.connections: set[_Connection] = set()
+        self.waiting: set[_Connection] = set()
         self.buffer = bytearray(READ_BYTES_MAX)
         self._ready: deque[_Connection] = deque()
         self._servers: list[asyncio.Server] = []
         self._sweeper: asyncio.TimerHandle | None = None
+
+    @property
+    def load(self) -> int:
+        """The number of connections that count toward ``CONNECTIONS_MAX``."""
+        return len(self.connections) - len(self.waiting)
 
     async def listen(self, host: str, port: int) -> int:
         """Start listening, and return the port. An empty host or ``::`` means all addresses.
@@ -153,6 +165,7 @@ class _Connection(asyncio.BufferedProtocol):
         self._is_unread = False
         self._is_leaving = False
         self._has_eof = False
+        self._sent_ahead = b""
 
     @property
     def _is_open(self) -> bool:
@@ -170,7 +183,7 @@ class _Connection(asyncio.BufferedProtocol):
         # A cast: uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(0)
-        if len(self._server.connections) >= CONNECTIONS_MAX:
+        if self._server.load >= CONNECTIONS_MAX:
             self._refuse(HttpError(503, f"too many open connections (limit {CONNECTIONS_MAX})"))
             return
         self._server.connections.add(self)
@@ -197,6 +210,7 @@ class _Connection(asyncio.BufferedProtocol):
         self._http.receive_data(b"")
         if self._is_free:
             self._take_turn()
+        self._cancel_if_gone()
         return True
 
     def pause_writing(self) -> None:
@@ -212,12 +226,14 @@ class _Connection(asyncio.BufferedProtocol):
         """Unregister the connection, and stop its streaming response or running request handler."""
         self._transport = None
         self._server.connections.discard(self)
+        self._server.waiting.discard(self)
         self._end_stream()
         if self.task is not None:
             self.task.cancel()
 
     def sweep(self, now: float) -> None:
         """Close the connection if it has timed out, or send a keepalive comment if its event stream is idle."""
+        self._cancel_if_gone()
         if self._transport is None or self.task is not None or self._is_in_turn or now < self._deadline:
             return
         if self._stream is not None:
@@ -323,15 +339,42 @@ class _Connection(asyncio.BufferedProtocol):
         if isinstance(answer, Response | Stream):
             self._respond(answer)
             return
-        self._pause()
         self.task = self._loop.create_task(self._finish(answer))
+        if isinstance(answer, WhileConnected):
+            self._server.waiting.add(self)
+            if not self._http.trailing_data[0]:
+                self._resume()
+        else:
+            self._pause()
+
+    def _cancel_if_gone(self) -> None:
+        """Cancel a ``WhileConnected`` response if the client has closed its socket, and not only finished sending.
+
+        Both look alike until the server sends something, which a closed socket answers with a reset. So the bytes
+        with which every response begins are sent ahead. If the reset is not immediate, the next sweep finds it.
+        """
+        if not (self._has_eof and self._is_open and self in self._server.waiting):
+            return
+        assert self._transport is not None
+        assert self.task is not None
+        if not self._sent_ahead:
+            self._sent_ahead = RESPONSE_START
+            self._transport.write(RESPONSE_START)
+        if self._transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.task.cancel()
+            self._transport.abort()
 
     async def _finish(self, answering: Awaitable[Answer]) -> None:
+        self._cancel_if_gone()
         try:
             answer = await answering
         except Exception as error:  # noqa: BLE001
             answer = _response_to(error)
         self.task = None
+        if self in self._server.waiting:
+            self._server.waiting.remove(self)
+            if isinstance(answer, Response) and self._server.load > CROWDED_CONNECTIONS:
+                answer.headers.append((b"connection", b"close"))
         if self._is_open:
             self._respond(answer)
 
@@ -413,7 +456,8 @@ class _Connection(asyncio.BufferedProtocol):
         if self._transport is None or not self._is_open:
             return
         parts = [data for event in events if (data := self._http.send(event))]
-        self._transport.write(b"".join(parts))
+        self._transport.write(b"".join(parts).removeprefix(self._sent_ahead))
+        self._sent_ahead = b""
 
 
 def _response_to(error: Exception) -> Response:
