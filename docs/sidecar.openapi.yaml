@@ -161,6 +161,104 @@ paths:
         "503": {$ref: "#/components/responses/NoHandover"}
         default: {$ref: "#/components/responses/Error"}
 
+  /v1/locks:
+    post:
+      operationId: acquireLock
+      summary: Lock a key of a lease that `--locks` names
+      description: >-
+        Every request is its own candidate. A caller that disconnects before the answer is cancelled. After the answer,
+        the connection does not matter.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              additionalProperties: false
+              properties:
+                name: {type: string, examples: [jobs/report-42, shop/jobs/report-42]}
+                wait:
+                  type: [string, number, "null"]
+                  default: 0
+                  description: How long to wait for the key, as `5s` or in seconds. At most 60 s.
+      responses:
+        "200":
+          description: The caller holds the lock. After a long wait, refresh it before you begin.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, term, remaining_ms]
+                properties:
+                  id: {type: string, description: The secret for refreshing and releasing this lock.}
+                  term: {$ref: "#/components/schemas/Term", description: The fencing token of this key.}
+                  remaining_ms: {$ref: "#/components/schemas/LockTime"}
+        "400": {$ref: "#/components/responses/Error", description: "The body, the key or `wait` is invalid."}
+        "403":
+          $ref: "#/components/responses/Forbidden"
+          description: >-
+            The lease is not declared with keys, is paused, or does not admit this pod. Or the port is read-only, or a
+            browser sent the request from another site.
+        "404": {$ref: "#/components/responses/Error", description: "`--locks` does not name that lease."}
+        "423":
+          description: Another caller held the key until the end of `wait`.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [holder, error, status]
+                properties:
+                  holder: {type: string, description: The holder's identity. Empty if it has just released the key.}
+                  error: {type: string}
+                  status: {type: integer, const: 423}
+        "429":
+          $ref: "#/components/responses/Error"
+          description: The sidecar has 1,000 locks, 64 requests that wait for a key, or 256 unanswered ones.
+        "503":
+          $ref: "#/components/responses/Error"
+          description: No majority answered, the nodes are too old, or the application fails its health check.
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/locks/{id}/refresh:
+    post:
+      operationId: refreshLock
+      summary: Keep a lock
+      parameters:
+        - $ref: "#/components/parameters/LockId"
+      responses:
+        "200":
+          description: The caller still holds the lock.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [remaining_ms]
+                properties:
+                  remaining_ms: {$ref: "#/components/schemas/LockTime"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/Error", description: This sidecar has no `--locks`.}
+        "410":
+          $ref: "#/components/responses/Error"
+          description: The lock is ending or has ended, or the id is unknown. Stop by your last deadline, then release.
+        default: {$ref: "#/components/responses/Error"}
+
+  /v1/locks/{id}/release:
+    post:
+      operationId: releaseLock
+      summary: Report that the work under a lock has ended
+      parameters:
+        - $ref: "#/components/parameters/LockId"
+      responses:
+        "200": {$ref: "#/components/responses/LockRelease", description: The lock is released.}
+        "202":
+          $ref: "#/components/responses/LockRelease"
+          description: The release is unconfirmed. The sidecar repeats it, but the lock may have to expire.
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/Error", description: This sidecar has no `--locks`.}
+        "410": {$ref: "#/components/responses/Error", description: "The lock had already ended, or the id is unknown."}
+        default: {$ref: "#/components/responses/Error"}
+
   /v1/events:
     get:
       operationId: streamEvents
@@ -231,6 +329,7 @@ components:
       in: query
       description: The identity that should lead next, unless the body names one.
       schema: {type: string}
+    LockId: {name: id, in: path, required: true, description: The `id` of a lock., schema: {type: string}}
 
   requestBodies:
     Successor:
@@ -279,6 +378,15 @@ components:
               released: {type: boolean, description: Whether a majority has confirmed the release.}
               term: {$ref: "#/components/schemas/Term"}
               reason: {type: string, description: Why the release is unconfirmed.}
+    LockRelease:
+      description: The outcome of the release of a lock.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [released]
+            properties:
+              released: {type: boolean, description: Whether the release is confirmed.}
     SteppingDown:
       description: The holder of this term was asked. It may still be working.
       content:
@@ -326,6 +434,13 @@ components:
   schemas:
     LeaseName: {type: string, description: Namespace and name., examples: [shop/billing]}
     Term: {type: integer, format: int64, minimum: 0}
+    LockTime:
+      type: integer
+      format: int64
+      minimum: 1
+      description: >-
+        Time until the work must have stopped. Count it from before you sent the request. The sidecar then releases the
+        lock, unless you have refreshed it.
     Lease:
       type: object
       required:

@@ -93,15 +93,18 @@ def test_every_route_and_method_is_documented(sidecars: Sidecars) -> None:
     """The sidecar lists its routes in a 404, and a route's methods in a 405."""
     sidecar = sidecars.start("pod", "billing")
     routes = sidecar.ask("GET", "/unknown").json["error"].partition("valid paths are ")[2].split(", ")
-    assert {re.sub(r"\?.*", "", route).replace("NAME", "{name}") for route in routes} == METHODS.keys()
+    paths = {re.sub(r"\?.*", "", route).replace("NAME", "{name}").replace("LOCK", "{id}") for route in routes}
+    assert paths == METHODS.keys()
     for path, method in METHODS.items():
-        reply = sidecar.ask("TRACE", path.format(name="billing"))
+        reply = sidecar.ask("TRACE", path.format(name="billing", id="0"))
         assert reply.headers["allow"] == {"get": "GET, HEAD, OPTIONS", "post": "POST"}[method]
         check(reply, responses(path)["default"])
 
 
 def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: Sidecars) -> None:
-    unseen = {(path, int(status)) for path in METHODS for status in responses(path) if status != "default"}
+    # sidecar/api/test_locks.py compares the answers about locks with the document.
+    paths = [path for path in METHODS if not path.startswith("/v1/locks")]
+    unseen = {(path, int(status)) for path in paths for status in responses(path) if status != "default"}
 
     def expect(
         status: int, port: int, path: str, query: str = "", *, name: str = "billing", body: str = "", **headers: str

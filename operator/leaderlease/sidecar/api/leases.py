@@ -1,6 +1,7 @@
 """The sidecar's HTTP API for applications, load balancers, probes and Prometheus.
 
-- Requests are served from memory. Only ``verify``, ``step-down``, ``transfer`` and ``release`` contact the quorum.
+- Requests are served from memory. Only ``verify``, ``step-down``, ``transfer``, ``release`` and a request for a lock
+  contact the quorum.
 - The readiness probe checks only that the API responds. It does not require leadership, because a standby is a healthy
   pod.
 - The address that is reachable from outside the pod is read-only.
@@ -9,13 +10,14 @@
 
 import asyncio
 import logging
+import re
 from collections.abc import Awaitable, Callable
-from typing import Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 import msgspec
 
 from leaderlease.client.sdk import Client
-from leaderlease.errors import ConfigError, LeaderLeaseError, NotHolder
+from leaderlease.errors import HIDDEN, ConfigError, LeaderLeaseError, NotHolder
 from leaderlease.http import probes
 from leaderlease.http.messages import (
     QUOTED_CHARS_MAX,
@@ -24,6 +26,7 @@ from leaderlease.http.messages import (
     Request,
     Response,
     Stream,
+    WhileConnected,
     error_response,
     json_response,
 )
@@ -36,11 +39,13 @@ from leaderlease.pod import exposition
 from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
 from leaderlease.sidecar.candidate import Candidate
+from leaderlease.sidecar.config import QUORUM_TIMEOUT_S
 from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.view import View
 
-QUORUM_TIMEOUT_S: Final = 3.0
-"""Timeout for requests to the quorum. On timeout, the API responds with status 503."""
+if TYPE_CHECKING:
+    from leaderlease.sidecar.api.locks import LocksApi
+
 MODE_TIMEOUT_S: Final = 2.0
 """How long the holder tries to read the lease's mode before it steps down on request."""
 ACTIONS: Final = ("verify", "release", "step-down", "transfer")
@@ -57,6 +62,7 @@ class Parts(Protocol):
     feed: Feed
     candidates: dict[str, Candidate]
     servers: list[Server]
+    locks: "LocksApi | None"
 
 
 log = logging.getLogger("leaderlease.sidecar.api")
@@ -80,7 +86,7 @@ class Api:
         self._parts = parts
         self._host = host
         self._is_local = is_local
-        self._first = next(iter(parts.candidates))
+        self._first = next(iter(parts.candidates), "")
         routes: list[Route[Answer | Awaitable[Answer]]] = [
             Route(READ, "/", self._index),
             Route(READ, "/leader", self._leader),
@@ -90,12 +96,15 @@ class Api:
             Route(POST, "/v1/leases/NAME/release", self._on_release),
             Route(POST, "/v1/leases/NAME/step-down", self._on_step_down),
             Route(POST, "/v1/leases/NAME/transfer", self._on_transfer),
+            Route(POST, "/v1/locks", self._on_lock),
+            Route(POST, "/v1/locks/LOCK/refresh", self._on_lock_refresh),
+            Route(POST, "/v1/locks/LOCK/release", self._on_lock_release),
             Route(READ, "/v1/events", self._events),
             Route(READ, "/livez", probes.ok_as_json),
             Route(READ, "/readyz", probes.ok_as_json),
             Route(READ, "/metrics", self._metrics),
         ]
-        self._router = Router(routes, split=self._split)
+        self._router = Router(routes, split=self._split, conceal=_without_lock_id)
 
     def handle(self, request: Request) -> Answer | Awaitable[Answer]:
         """Route an HTTP request to its handler and return the response.
@@ -129,6 +138,8 @@ class Api:
     def _named(self, name: str) -> Candidate:
         """Return the candidate for a lease, given its short or fully qualified name."""
         candidates = self._parts.candidates
+        if not candidates:
+            raise HttpError(404, "this sidecar elects no single leader, because it has only --locks or --shards")
         candidate = candidates.get(name) or next((one for one in candidates.values() if one.view.name == name), None)
         if candidate is None:
             known = ", ".join(self._parts.candidates)
@@ -167,6 +178,7 @@ class Api:
             is_connected=bool(parts.client.endpoint),
             responses=responses,
             streams=sum(server.streams for server in parts.servers),
+            sets=[] if parts.locks is None else [parts.locks.add_metrics],
         )
         return Response(200, body, exposition.CONTENT_TYPE)
 
@@ -231,6 +243,21 @@ class Api:
     def _on_transfer(self, request: Request, name: str) -> Awaitable[Answer]:
         self._check_sender(request, "transfer")
         return self._step_down(self._named(name), _successor(request, is_needed=True))
+
+    def _on_lock(self, request: Request) -> Awaitable[Answer]:
+        return WhileConnected(self._locks(request).acquire(request.body))
+
+    def _on_lock_refresh(self, request: Request, lock: str) -> Answer:
+        return self._locks(request).refresh(lock)
+
+    def _on_lock_release(self, request: Request, lock: str) -> Awaitable[Answer]:
+        return self._locks(request).release(lock)
+
+    def _locks(self, request: Request) -> "LocksApi":
+        self._check_sender(request, "locking")
+        if self._parts.locks is None:
+            raise HttpError(404, "this sidecar has no locks; set --locks, or the annotation leaderlease.dev/locks")
+        return self._parts.locks
 
     def _check_sender(self, request: Request, action: str) -> None:
         """Reject a state-changing request that is cross-origin or sent to the read-only address."""
@@ -305,6 +332,11 @@ async def _ask(question: Awaitable[Result]) -> Result:
         raise HttpError(409, str(error)) from None
     except LeaderLeaseError as error:
         raise HttpError(503, str(error)) from None
+
+
+def _without_lock_id(path: str) -> str:
+    """Hide the id of a lock, because applications log the errors that they get (P8)."""
+    return re.sub("[0-9a-f]{32}", HIDDEN, path)
 
 
 def _term(request: Request) -> int:

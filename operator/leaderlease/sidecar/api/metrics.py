@@ -1,6 +1,6 @@
 """The sidecar's Prometheus metrics."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from leaderlease.pod.exposition import Page, lease_labels
 from leaderlease.sidecar.health import HealthMonitor
@@ -8,9 +8,15 @@ from leaderlease.sidecar.view import View
 
 
 def render(
-    views: Iterable[View], health: HealthMonitor, *, is_connected: bool, responses: Mapping[int, int], streams: int
+    views: Iterable[View],
+    health: HealthMonitor,
+    *,
+    is_connected: bool,
+    responses: Mapping[int, int],
+    streams: int,
+    sets: Iterable[Callable[[Page], None]] = (),
 ) -> bytes:
-    """Return the current values of all metrics in the Prometheus text format."""
+    """Return the current values of all metrics in the Prometheus text format. Each of ``sets`` adds its own."""
     named = [(lease_labels(view.name), view) for view in views]
     page = Page()
     page.add_leases(
@@ -45,6 +51,8 @@ def render(
             "Health checks of the application.",
             (({"result": result}, count) for result, count in health.checks.items()),
         )
+    for add_metrics in sets:
+        add_metrics(page)
     codes = (({"code": str(code)}, count) for code, count in sorted(responses.items()))
     page.add("http_responses_total", "counter", "Responses of the HTTP API.", codes)
     page.add("event_streams", "gauge", "Open event streams.", [({}, streams)])

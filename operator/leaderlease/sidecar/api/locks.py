@@ -1,0 +1,187 @@
+"""The routes below ``/v1/locks`` (P8 to P10).
+
+A request first tries its key once, and joins the queue only if that fails. So a free key takes one exchange with a
+node, is granted however short ``wait`` is, and does not count as waiting.
+"""
+
+import asyncio
+import contextlib
+from collections import Counter
+from typing import Final
+
+import msgspec
+
+from leaderlease.client.lease import Lease
+from leaderlease.client.sdk import Client
+from leaderlease.errors import (
+    ConfigError,
+    ConnectionFailed,
+    LeaderLeaseError,
+    LeaseRefused,
+    OutcomeUnknown,
+    QuorumUnavailable,
+)
+from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Response, error_response, json_response
+from leaderlease.parsing.names import KEY_FORM, parse_name, split_part
+from leaderlease.parsing.times import parse_seconds
+from leaderlease.parsing.values import refuse
+from leaderlease.pod.exposition import Page, lease_labels
+from leaderlease.sidecar.config import IDLE, QUORUM_TIMEOUT_S, SidecarConfig
+from leaderlease.sidecar.locks.promises import UNHEALTHY
+from leaderlease.sidecar.locks.table import ENDINGS, Ended, LockTable
+
+LOCKS_MAX: Final = 1_000
+"""Maximum number of locks that are held or requested."""
+WAITING_MAX: Final = 64
+"""Maximum number of requests that wait in the queue for a key."""
+REQUESTS_MAX: Final = 256
+"""Maximum number of unanswered requests for a lock. Each has a connection, outside the limit of the server."""
+WAIT_MAX_S: Final = 60.0
+RESULTS: Final = {200: "granted", 403: "refused", 423: "locked", 429: "too_many", 503: "unavailable"}
+"""The label of each status in the metrics."""
+
+
+class _Wanted(msgspec.Struct, forbid_unknown_fields=True):
+    """The body of a request for a lock."""
+
+    name: str
+    wait: str | int | float | None = None
+
+
+class LocksApi:
+    """Answers the requests for locks. The caller has checked their sender."""
+
+    def __init__(self, table: LockTable, client: Client, config: SidecarConfig) -> None:
+        self.table = table
+        self._client = client
+        self._config = config
+        self._sets = {alias: name for name in config.locks for alias in (name, parse_name(name)[1])}
+        self._requests = 0
+        self._waiting: Counter[str] = Counter()
+        self._answers: Counter[tuple[str, int]] = Counter()
+
+    @property
+    def is_unused(self) -> bool:
+        """Whether no lock is held or requested."""
+        return self.table.is_empty and not self._requests
+
+    async def acquire(self, body: bytes) -> Response:
+        """Answer a request for a lock. Cancelling this withdraws the request, and releases a late grant (S5)."""
+        name, wait_s = self._parse(body)
+        self._requests += 1
+        try:
+            self._check_admission()
+            lease = await self._request_lease(name, wait_s)
+            response = await self._deny(name) if lease is None else self._grant(lease)
+        except HttpError as error:
+            response = error.response()
+        except LeaderLeaseError as error:
+            response = error_response(403 if isinstance(error, LeaseRefused) else 503, str(error))
+        finally:
+            self._requests -= 1
+        self._answers[split_part(name)[0], response.status] += 1
+        return response
+
+    def refresh(self, lock_id: str) -> Response:
+        """Answer a refresh, from memory."""
+        outcome = self.table.refresh(lock_id)
+        if isinstance(outcome, Ended):
+            return error_response(410, outcome.reason)
+        return json_response(200, {"remaining_ms": outcome})
+
+    async def release(self, lock_id: str) -> Response:
+        """Answer a release."""
+        outcome = await self.table.release(lock_id)
+        if isinstance(outcome, Ended):
+            return error_response(410, outcome.reason)
+        return json_response(200 if outcome else 202, {"released": outcome})
+
+    def add_metrics(self, page: Page) -> None:
+        """Add the metrics of each set. A key is never a label (P5)."""
+        sets = [(name, lease_labels(name)) for name in self._config.locks]
+        held = ((labels, self.table.held[name]) for name, labels in sets)
+        page.add("locks_held", "gauge", "Locks by key that the application holds.", held)
+        waiting = ((labels, self._waiting[name]) for name, labels in sets)
+        page.add("locks_waiting", "gauge", "Requests that wait for a key.", waiting)
+        answers = (
+            (labels | {"result": result}, self._answers[name, status])
+            for name, labels in sets
+            for status, result in RESULTS.items()
+        )
+        page.add("lock_requests_total", "counter", "Answered requests for a lock by key.", answers)
+        ended = ((labels | {"reason": how}, self.table.ended[name, how]) for name, labels in sets for how in ENDINGS)
+        page.add("locks_ended_total", "counter", "Locks by key that have ended.", ended)
+
+    def _parse(self, body: bytes) -> tuple[str, float]:
+        """Return the full name and the seconds to wait. The content type is ignored, so that ``curl -d`` works."""
+        try:
+            wanted = msgspec.json.decode(body, type=_Wanted)
+            wait_s = 0.0 if wanted.wait is None else parse_seconds(wanted.wait, "wait", 0.0, WAIT_MAX_S)
+            return self._full_name(wanted.name), wait_s
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            example = '{"name": "jobs/report-42", "wait": "5s"}'
+            raise HttpError(400, f"invalid request body ({error}); expected JSON such as {example}") from None
+        except ConfigError as error:
+            raise HttpError(400, str(error)) from None
+
+    def _full_name(self, text: str) -> str:
+        alias, _, key = text.rpartition("/")
+        if alias in self._sets:
+            with contextlib.suppress(ConfigError):
+                return "/".join(parse_name(f"{self._sets[alias]}/{key}"))
+        elif alias and not any(f"{text}/".startswith(f"{known}/") for known in self._sets):
+            sets = ", ".join(self._config.locks)
+            raise HttpError(404, f"name: this sidecar has no locks {alias[:QUOTED_CHARS_MAX]!r}; --locks lists {sets}")
+        refuse("name", text, f"name/key or namespace/name/key, with a key of {KEY_FORM}")
+
+    def _check_admission(self) -> None:
+        if self._config.is_idle:
+            raise HttpError(403, IDLE)
+        if self.table.is_unhealthy:
+            raise HttpError(503, UNHEALTHY)
+        if self.table.held.total() + self._requests > LOCKS_MAX:
+            raise HttpError(429, f"too many locks are held or requested (limit {LOCKS_MAX})")
+        if self._requests > REQUESTS_MAX:
+            raise HttpError(429, f"too many requests for locks are in progress (limit {REQUESTS_MAX})")
+
+    async def _request_lease(self, name: str, wait_s: float) -> Lease | None:
+        """Return the lease, or None if it was not granted in time. The client gives each attempt a new nonce (P8)."""
+        loop = asyncio.get_running_loop()
+        give_up_at = loop.time() + wait_s
+        try:
+            if lease := await self._client.try_acquire(name, self._config.identity, timeout=QUORUM_TIMEOUT_S):
+                return lease
+        except (ConnectionFailed, OutcomeUnknown, QuorumUnavailable):
+            if loop.time() >= give_up_at:
+                raise
+        left_s = give_up_at - loop.time()
+        return await self._wait_in_queue(name, left_s) if left_s > 0 else None
+
+    async def _wait_in_queue(self, name: str, wait_s: float) -> Lease | None:
+        if self._waiting.total() >= WAITING_MAX:
+            raise HttpError(429, f"too many requests are waiting for locks (limit {WAITING_MAX})")
+        parent = split_part(name)[0]
+        self._waiting[parent] += 1
+        try:
+            return await self._client.acquire(name, self._config.identity, timeout=wait_s)
+        except TimeoutError:
+            return None
+        finally:
+            self._waiting[parent] -= 1
+
+    def _grant(self, lease: Lease) -> Response:
+        outcome = self.table.add(lease)
+        if isinstance(outcome, Ended):
+            return error_response(503, outcome.reason)
+        lock_id, remaining_ms = outcome
+        return json_response(200, {"id": lock_id, "term": lease.term, "remaining_ms": remaining_ms})
+
+    async def _deny(self, name: str) -> Response:
+        """Read the holder from a majority, because a denial and a long wait can also come from a node without one."""
+        try:
+            async with asyncio.timeout(QUORUM_TIMEOUT_S):
+                info = await self._client.get(name)
+        except TimeoutError:
+            return error_response(503, f"the quorum did not respond within {QUORUM_TIMEOUT_S:g} s")
+        holder = "" if info is None or info.holder is None else info.holder.name
+        return error_response(423, f"{name} is locked by {holder or 'another caller'}", details={"holder": holder})
