@@ -14,7 +14,7 @@ from leaderlease.conventions.sidecar import SECONDS_MAX
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.hosts import is_loopback, refuse_address
-from leaderlease.parsing.names import parse_identity, parse_leases
+from leaderlease.parsing.names import parse_declarable_name, parse_identity, parse_leases
 from leaderlease.parsing.values import plain_line
 from leaderlease.sidecar.config import parse_listen
 
@@ -100,6 +100,7 @@ def lease_endpoint(
     names = parse_leases(leases, namespace)
     if len(names) != 1:
         raise ConfigError(f"--lease: specify exactly one lease, for example --lease shop/billing; got {len(names)}")
+    parse_declarable_name(names[0], "--lease")
     config = EndpointConfig(
         lease=names[0],
         serve_as=serve_as or names[0],

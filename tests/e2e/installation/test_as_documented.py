@@ -129,7 +129,7 @@ def test_new_leader_is_elected_after_leader_pod_is_deleted(first_steps: int) -> 
     table = kube.kubectl("get", "ll", "-A")
     print(table)
     heading, row = table.splitlines()[0], next(row for row in table.splitlines() if row.startswith(SPACE))
-    assert heading.split() == ["NAMESPACE", "NAME", "HOLDER", "TERM", "READY", "SINCE", "AGE", "CAUSE"]
+    assert heading.split() == ["NAMESPACE", "NAME", "HOLDER", "TERM", "READY", "SINCE", "AGE", "CAUSE", "SHARDS"]
     assert row.split()[:5] == [SPACE, "billing", after["holder"]["podName"], str(after["term"]), "True"]
     answer = ask_sidecar()
     assert (answer["leader"], answer["term"]) == (after["holder"]["podName"], after["term"])

@@ -293,6 +293,7 @@ def run(*options: str) -> subprocess.CompletedProcess[str]:
             (("--lease", "a/b", "--serve-as", "controller"), ("--serve-as", "'controller'", "NAMESPACE/NAME")),
             (("--lease", "a/b", "--lease", "a/c"), ("--lease", "exactly one")),
             ((), ("--lease", "exactly one")),
+            (("--lease", "a/b/c"), ("--lease", "'a/b/c'")),
         ]
     ),
 )

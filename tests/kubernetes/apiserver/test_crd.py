@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from leaderlease.conventions.sets import SHARDS_MAX
 from support.apiserver import TABLE, ApiError, ApiServer, binary
 from support.prerequisites import require
 from support.refusals import refused
@@ -128,6 +129,15 @@ BAD_LEASES: list[tuple[Any, str | tuple[str, ...]]] = [
     ({"replaces": "shop/a", "leaseDuration": "62s", "renewDeadline": "2s"}, ("renewDeadline 2s", "half", "62s")),
     ({"replaces": "shop/a", "lockDelay": "1s"}, ("lockDelay 1s", "replaces")),
     ({"replaces": "shop/a", "preference": {"policy": "Ordinal"}}, ("preference", "replaces")),
+    ({"shards": 0}, ("spec.shards", "greater than or equal to 1")),
+    ({"shards": SHARDS_MAX + 1}, ("spec.shards", f"less than or equal to {SHARDS_MAX}")),
+    ({"shards": 4, "keys": True}, ("keys", "shards")),
+    ({"keys": True, "lockDelay": "1s"}, ("lockDelay 1s", "keys")),
+    *(
+        ({**kind, **excluded}, (*kind, *excluded))
+        for kind in ({"keys": True}, {"shards": 4})
+        for excluded in ({"preference": {"policy": "Ordinal"}}, {"leaderService": SERVICE}, {"replaces": "shop/a"})
+    ),
 ]  # fmt: skip
 
 BAD_NAMES = [
@@ -250,6 +260,10 @@ def test_label_without_a_value_stays_in_the_selector(api: ApiServer, namespace: 
 
 
 GOOD = [
+    {"keys": True, "lockDelay": "0ms"},
+    {"keys": False, "leaderService": SERVICE},
+    {"shards": 1, "keys": False},
+    {"shards": SHARDS_MAX, "lockDelay": "5s"},
     {"leaseDuration": "100ms"},
     {"leaseDuration": "30s", "retryPeriod": "16s"},
     {"leaseDuration": "100ms", "renewDeadline": "66ms", "retryPeriod": "16ms"},
@@ -310,7 +324,7 @@ def test_both_crds_have_the_expected_printer_columns(api: ApiServer, namespace: 
     """Columns with priority 1 appear only with `kubectl get -o wide`."""
     assert columns(api, f"{GROUP}/namespaces/{namespace}/leaderleases") == [
         *(("Name", 0), ("Holder", 0), ("Term", 0), ("Ready", 0), ("Since", 0), ("Age", 0)),
-        *(("Reason", 1), ("Quorum", 1), ("Cause", 0)),
+        *(("Reason", 1), ("Quorum", 1), ("Cause", 0), ("Shards", 0)),
     ]
     assert columns(api, QUORUMS) == [
         *(("Name", 0), ("Healthy", 0), ("Can Lose", 0), ("Available", 0), ("Epoch", 0), ("Age", 0)),
@@ -416,3 +430,25 @@ def test_l24_replaces_is_immutable(api: ApiServer, namespace: str, before: Any, 
     refused(caught.value, 422, ("replaces cannot be added, changed or removed", "create it again"))
     changed = api.request("PUT", f"{path}/billing", {**stored, "spec": {**before, "leaseDuration": "20s"}})
     assert changed["spec"]["leaseDuration"] == "20s"
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({}, {"shards": 4}),
+        ({"shards": 4}, {"shards": 8}),
+        ({"shards": 4}, None),
+        ({}, {"keys": True}),
+        ({"keys": True}, {"keys": False}),
+        ({"keys": True}, None),
+    ],
+    ids=str,
+)
+def test_p4_keys_and_shards_are_immutable(api: ApiServer, namespace: str, before: Any, after: Any) -> None:
+    path = f"{GROUP}/namespaces/{namespace}/leaderleases"
+    stored = api.request("POST", path, lease(before))
+    with pytest.raises(ApiError) as caught:
+        api.request("PUT", f"{path}/billing", {**stored, "spec": after})
+    refused(caught.value, 422, (*(before or after), "another name"))
+    paused = api.request("PUT", f"{path}/billing", {**stored, "spec": {"keys": False, **before, "mode": "Paused"}})
+    assert paused["spec"]["mode"] == "Paused"

@@ -111,7 +111,7 @@ class Readers:
         """Wait until the operator names a cause, and check that both users get it too."""
         until(f"the condition says {reason}", lambda: self.written()[0] == reason or print(self.written()))
         table = self.app.api.request("GET", f"{GROUP}/namespaces/{self.app.world.namespace}/leaderleases", accept=TABLE)
-        assert table["rows"][0]["cells"][-1] == (None if reason == "Held" else reason), "the column CAUSE"
+        assert table["rows"][0]["cells"][8] == (None if reason == "Held" else reason), "the column CAUSE"
         assert words in self.written()[1]
         for answer in self.answers():
             assert (answer["reason"], words in answer["message"]) == (reason, True), answer

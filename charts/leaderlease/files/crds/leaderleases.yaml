@@ -30,6 +30,7 @@ spec:
         - {name: Reason, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Ready")].reason', description: 'Why it is ready or not.'}
         - {name: Quorum, type: string, priority: 1, jsonPath: .status.quorum.summary, description: 'Healthy nodes and all nodes of the quorum, for example 3/3.'}
         - {name: Cause, type: string, jsonPath: .status.cause, description: 'Why nobody leads.'}
+        - {name: Shards, type: string, jsonPath: .status.held, description: 'Shards that have an owner and all shards, for example 15/16.'}
       schema:
         openAPIV3Schema:
           type: object
@@ -105,6 +106,27 @@ spec:
                   messageExpression: >-
                     'renewDeadline ' + self.renewDeadline + ' must be at least half of leaseDuration ' + self.leaseDuration +
                     ' with replaces, or a short outage would end a leader that could continue: remove renewDeadline, because the program has its own'
+                - rule: "(has(self.shards) ? self.shards : 0) == (has(oldSelf.shards) ? oldSelf.shards : 0)"
+                  message: >-
+                    shards cannot be added, changed or removed, because the same work could then have two owners:
+                    stop the pods, and create a LeaderLease with another name
+                - rule: "(has(self.keys) && self.keys) == (has(oldSelf.keys) && oldSelf.keys)"
+                  message: >-
+                    keys cannot be added, changed or removed, because a single lease and the lock on a key do not exclude each other:
+                    create a LeaderLease with another name
+                - rule: "!(has(self.shards) && has(self.keys) && self.keys)"
+                  message: 'keys cannot be used with shards: create one LeaderLease for each'
+                - rule: "!(has(self.shards) || (has(self.keys) && self.keys)) || self.preference.policy == 'None'"
+                  message: 'preference cannot be used with keys or shards, because they have no single leader: remove preference'
+                - rule: "!(has(self.shards) || (has(self.keys) && self.keys)) || !has(self.leaderService)"
+                  message: 'leaderService cannot be used with keys or shards, because they have no single leader: remove leaderService'
+                - rule: "!(has(self.shards) || (has(self.keys) && self.keys)) || !has(self.replaces)"
+                  message: 'replaces cannot be used with keys or shards, because they have no single leader: remove replaces'
+                - rule: >-
+                    !(has(self.keys) && self.keys) || !self.lockDelay.matches('^([0-9]+h)?([0-9]+m)?([0-9]+([.][0-9]+)?s)?([0-9]+ms)?$') ||
+                    self.lockDelay == '' || duration(self.lockDelay) == duration('0s')
+                  messageExpression: >-
+                    'lockDelay ' + self.lockDelay + ' cannot be used with keys: remove lockDelay, and fence by term'
               properties:
                 quorum:
                   type: string
@@ -198,10 +220,19 @@ spec:
                     - rule: "!self.startsWith('kube-node-lease/')"
                       messageExpression: >-
                         'replaces "' + self + '" is the heartbeat of a host, not an election: name the Lease on which your program elects its leader'
+                keys:
+                  type: boolean
+                  description: If true, declares a lock NAME/KEY for any key, instead of one lease. Excludes shards, preference, leaderService, replaces and lockDelay. Cannot be added, changed or removed.
+                shards:
+                  type: integer
+                  format: int32
+                  minimum: 1
+                  maximum: 256
+                  description: Number of shards to spread over the candidates, instead of one lease. Excludes keys, preference, leaderService and replaces. Cannot be added, changed or removed. The name keeps this number even after the LeaderLease is deleted.
                 readyWhen:
                   type: string
                   enum: [LeaderElected, Declared]
-                  description: When the Ready condition is true. LeaderElected (default) needs a leader. Declared does not; use it if Helm or Flux waits for a lease that may have no candidates.
+                  description: When the Ready condition is true. LeaderElected (default) needs a leader. Declared does not; use it if Helm or Flux waits for a lease that may have no candidates. With keys or shards, Declared always applies.
                 candidates:
                   type: object
                   default: {}
@@ -355,6 +386,18 @@ spec:
                 term: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Term of the latest grant, which is the fencing token. It never falls.'}
                 acquireTime: {type: string, format: date-time, description: 'Time of the grant. Absent while there is no holder.'}
                 transitions: {type: integer, format: int64, minimum: 0, description: 'Number of grants since this object was created.'}
+                held: {type: string, description: 'Shards that have an owner and all shards, for example 15/16. Read every 10 seconds, like the condition FullyOwned. Absent while unknown.'}
+                owners:
+                  type: array
+                  maxItems: 256
+                  description: Candidates that own shards, sorted by identity.
+                  x-kubernetes-list-type: atomic
+                  items:
+                    type: object
+                    required: [identity, shards]
+                    properties:
+                      identity: {type: string, description: 'Identity of the owner. For injected sidecars, the name of the pod.'}
+                      shards: {type: integer, format: int32, description: 'Number of shards that it owns.'}
                 history:
                   type: array
                   maxItems: 10

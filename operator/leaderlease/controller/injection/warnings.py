@@ -8,14 +8,16 @@
 - Warnings that the webhook stored in the pod's annotation are posted as an Event.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from leaderlease.controller.actions import Post
 from leaderlease.controller.injection.parameters import PREFIX
+from leaderlease.controller.injection.sets import wrong_option
 from leaderlease.controller.kube.events import event
 from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import DIRECT, LABEL_INJECT, POD
+from leaderlease.controller.kube.specs import LeaseSpec
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
 
 GRACE_S: Final = 5.0
@@ -72,6 +74,19 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: st
             )
         )
     return found
+
+
+def plan_wrong_options(pod: Pod, specs: Mapping[str, LeaseSpec], now: str) -> list[Post]:
+    """Return a warning Event if an injected sidecar takes one of the LeaderLeases ``specs`` for another kind.
+
+    The webhook prevents that only for the LeaderLeases that exist before the pod.
+    """
+    names = sorted(pod.container.leases & specs.keys()) if pod.sidecar == "injected" else []
+    mistakes = [why for name in names if (why := wrong_option(name, specs[name], pod.container.sets.get(name, "")))]
+    if not mistakes:
+        return []
+    note = f"{mistakes[0]}, and replace the pod"
+    return [pod_event(pod, reason="InjectionWarning", action="Inject", note=note, key="kind", now=now)]
 
 
 def pod_event(pod: Pod, reason: str, action: str, note: str, key: str, now: str) -> Post:

@@ -96,6 +96,16 @@ class Cache:
         """Return the cache entry for a LeaderLease, or None if it is not in the cache."""
         return self._objects[LEADER_LEASE.name].get(key)
 
+    def spec(self, key: Key) -> LeaseSpec | None:
+        """Return the spec of a LeaderLease, or None if it is not in the cache or cannot be parsed."""
+        entry = self.lease(key)
+        return entry.spec if entry is not None else None
+
+    def is_set(self, key: Key) -> bool:
+        """Return whether a LeaderLease exists and has keys or shards."""
+        spec = self.spec(key)
+        return spec is not None and spec.is_set
+
     def keys(self, kind: Kind) -> list[Key]:
         """Return the keys of all cached objects of the given kind."""
         return list(self._objects[kind.name])
@@ -130,11 +140,13 @@ class Cache:
         """Return the name of the LeaderLease that manages the pod's role label, or an empty string if there is none.
 
         If several LeaderLeases match, the first by name is chosen, so that they do not overwrite each other's label.
+        A set has no role labels (P5).
         """
-        existing = self._names.get(pod.namespace, set())
         if pod.injected:
-            return min(pod.injected & existing, default="")
-        return min((name for name, spec in self._specs(pod.namespace) if _selects(spec, pod)), default="")
+            names = pod.injected & self._names.get(pod.namespace, set())
+        else:
+            names = frozenset(name for name, spec in self._specs(pod.namespace) if _selects(spec, pod))
+        return min((name for name in names if not self.is_set((pod.namespace, name))), default="")
 
     def is_orphan(self, pod: Pod) -> bool:
         """Return whether a watched pod has a role label that is no longer managed by any LeaderLease."""

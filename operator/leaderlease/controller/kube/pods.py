@@ -19,9 +19,11 @@ from leaderlease.controller.kube.resource import (
     ANNOTATION_STATUS,
     ANNOTATION_WARNING,
     DIRECT,
+    GROUP,
     INJECTED,
     LABEL_INJECT,
     LABEL_ROLE,
+    SET_OPTIONS,
     SIDECAR,
     VOLUME_IDENTITY,
     Json,
@@ -46,7 +48,7 @@ class Pod(msgspec.Struct, frozen=True):
 
     Attributes:
         is_over: Whether the pod is in the Succeeded or Failed phase.
-        injected: The leases listed in the pod's injection label and lease annotation.
+        injected: The leases and sets listed in the pod's injection label and annotations.
         sidecar: The injection state, as returned by :func:`sidecar_state`.
         warning: The warnings that were recorded during injection.
         ca_digest: A digest of the CA certificates that the pod trusts. Empty if TLS is disabled.
@@ -117,10 +119,11 @@ class Pod(msgspec.Struct, frozen=True):
 
 
 def lease_names(metadata: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the lease names from a pod's injection label and lease annotation, in order and without validation."""
+    """Return the leases and sets in a pod's injection label and annotations, in order and without validation."""
     label = (metadata.get("labels") or {}).get(LABEL_INJECT, "")
-    more = (metadata.get("annotations") or {}).get(ANNOTATION_LEASES, "")
-    found = [*(label.split(".") if label != "false" else ()), *split_list(more)]
+    keys = (ANNOTATION_LEASES, *(f"{GROUP}/{option}" for option in SET_OPTIONS))
+    more = [name for key in keys for name in split_list((metadata.get("annotations") or {}).get(key, ""))]
+    found = [*(label.split(".") if label != "false" else ()), *more]
     return tuple(dict.fromkeys(name for name in found if name))
 
 

@@ -22,6 +22,8 @@ LABEL_INJECT: Final = f"{GROUP}/inject"
 """The pod label that lists the sidecar's leases, separated by dots. The value ``false`` disables injection."""
 ANNOTATION_LEASES: Final = f"{GROUP}/lease"
 """The pod annotation for a comma-separated list of leases that do not fit in the 63-character injection label."""
+SET_OPTIONS: Final = ("locks", "shards")
+"""The options of the sidecar that name sets. Each has a pod annotation of the same name."""
 ANNOTATION_STATUS: Final = f"{GROUP}/status"
 INJECTED: Final = "injected"
 ANNOTATION_SIDECAR: Final = f"{GROUP}/sidecar"

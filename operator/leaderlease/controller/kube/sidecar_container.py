@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from leaderlease.controller.kube.resource import SET_OPTIONS
 from leaderlease.conventions.endpoint import COMMAND
 from leaderlease.parsing.hosts import is_port
 from leaderlease.parsing.values import split_list
@@ -16,11 +17,12 @@ class SidecarContainer(msgspec.Struct, frozen=True):
     """The sidecar of a pod. An attribute is empty if the pod does not show it, for example behind a shell.
 
     Attributes:
-        leases: The names of its leases, without a namespace.
+        leases: The names of its leases and sets, without a namespace.
         endpoints: The nodes that it connects to, as written.
         port: The port of its read-only API.
         not_running: Why it is not running.
         serves: If it is a Lease endpoint, the Lease that it serves, as written.
+        sets: The option that names each of its sets: ``locks`` or ``shards``.
     """
 
     leases: frozenset[str] = frozenset()
@@ -28,12 +30,14 @@ class SidecarContainer(msgspec.Struct, frozen=True):
     port: int = 0
     not_running: str = ""
     serves: str = ""
+    sets: dict[str, str] = {}
 
 
 def read_sidecar(container: Mapping[str, Any], status: Mapping[str, Any]) -> SidecarContainer:
     """Return the facts about a sidecar, given its container and the status of its pod."""
     port = "".join(_values(container, "listen-pod")[-1:]).rpartition(":")[2]
-    leases = [name.rpartition("/")[2] for value in _values(container, "lease") for name in split_list(value)]
+    sets = {name: option for option in SET_OPTIONS for name in _names(container, option)}
+    leases = [*_names(container, "lease"), *sets]
     return SidecarContainer(
         leases=frozenset() if any("$" in name for name in leases) else frozenset(leases),
         # All sidecars of an installation share this string.
@@ -41,7 +45,12 @@ def read_sidecar(container: Mapping[str, Any], status: Mapping[str, Any]) -> Sid
         port=int(port) if is_port(port) else 0,
         not_running=_why_not_running(container.get("name", ""), status),
         serves=_served_lease(container),
+        sets=sets,
     )
+
+
+def _names(container: Mapping[str, Any], option: str) -> list[str]:
+    return [name.rpartition("/")[2] for value in _values(container, option) for name in split_list(value)]
 
 
 def _served_lease(container: Mapping[str, Any]) -> str:

@@ -101,6 +101,13 @@ class LeaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     leader_service: LeaderService | None = None
     ready_when: str = "LeaderElected"
     replaces: str = ""
+    keys: bool = False
+    shards: int = 0
+
+    @property
+    def is_set(self) -> bool:
+        """Whether it declares keys or shards, and so has no single leader."""
+        return self.keys or self.shards > 0
 
 
 class QuorumSpec(msgspec.Struct, frozen=True, rename="camel"):
@@ -169,6 +176,8 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
         retry_period_ms=retry_ms,
         preference=preference.policy,
         no_failback_ms=NO_FAILBACK.parse(preference.no_failback or 0, "noFailback"),
+        keys=spec.keys,
+        shards=spec.shards,
     )
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from leaderlease.controller.actions import Evict, Label
 from leaderlease.controller.injection.eviction_plan import is_missed
-from leaderlease.controller.injection.warnings import GRACE_S, plan_pod
+from leaderlease.controller.injection.warnings import GRACE_S, plan_pod, plan_wrong_options
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache
 from leaderlease.controller.kube.pods import Pod, pod_of
@@ -76,7 +76,9 @@ class PodReconciler:
 
     async def _warn(self, pod: Pod, writes: Writes) -> None:
         existing = pod.injected & self.cache.lease_names(pod.namespace)
-        for post in plan_pod(pod, existing, is_injecting=self.settings.is_injecting, now=now_text()):
+        specs = {name: spec for name in existing if (spec := self.cache.spec((pod.namespace, name))) is not None}
+        posts = plan_pod(pod, existing, is_injecting=self.settings.is_injecting, now=now_text())
+        for post in (*posts, *plan_wrong_options(pod, specs, now_text())):
             told = post.body["metadata"]["name"]
             if told not in self._told:
                 await writes.apply([post])

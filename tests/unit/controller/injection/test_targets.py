@@ -118,3 +118,12 @@ def test_pod_without_sidecar_is_refused_for_a_lease_that_needs_an_endpoint(targe
     put(targets.cache, LEADER_LEASE, "replacing", "shop", replaces="shop/old")
     with pytest.raises(ConfigError, match=r"leaderlease\.dev/sidecar with leaderlease\.dev/lease-endpoint"):
         find(targets, "replacing", sidecar="false")
+
+
+def test_existing_set_needs_no_annotation_but_a_wrong_one_is_refused(targets: Targets) -> None:
+    put(targets.cache, LEADER_LEASE, "jobs", "shop", keys=True)
+    assert find(targets, "of-default.jobs", shards="later").sets == {"jobs": "locks", "later": "shards"}
+    for name, right in (("jobs", "locks"), ("of-default", "lease")):
+        with pytest.raises(ConfigError) as error:
+            find(targets, name, shards=name)
+        refused(error.value, "invalid", (repr(name), f"leaderlease.dev/{right}", "leaderlease.dev/shards"))
