@@ -17,7 +17,14 @@ import msgspec
 
 from leaderlease.bounds import WIRE_INTEGER_MAX, WIRE_INTEGER_MIN
 from leaderlease.parsing.fields import ChoiceField, TimeField
-from leaderlease.parsing.names import KEY_CHARS_MAX, NAME_CHARS_MAX, parse_name, parse_nonce, plain_identity
+from leaderlease.parsing.names import (
+    KEY_CHARS_MAX,
+    NAME_CHARS_MAX,
+    parse_declarable_name,
+    parse_name,
+    parse_nonce,
+    plain_identity,
+)
 from leaderlease.parsing.times import parse_duration, parse_seconds
 from leaderlease.parsing.values import (
     TEXT_CHARS_MAX,
@@ -117,6 +124,20 @@ def lease_name(value: object) -> str:
     name = parse_text(value, "lease name", LEASE_CHARS_MAX)
     parse_name(name)
     return name
+
+
+def declarable_name(value: object) -> str:
+    """Like :func:`lease_name`, where a key or shard is not allowed."""
+    name = lease_name(value)
+    parse_declarable_name(name)
+    return name
+
+
+def switch(value: object, field: str) -> bool:
+    """Validate a boolean. A string or a list is refused, because ``"false"`` would count as true."""
+    if not isinstance(value, int) or value not in (0, 1):
+        refuse(field, value, "True or False")
+    return bool(value)
 
 
 def integer(value: object, field: str, most: int = TERM_MAX, least: int = 0) -> int:

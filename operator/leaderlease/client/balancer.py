@@ -14,21 +14,19 @@ import contextlib
 import logging
 import math
 import random
-import time
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from leaderlease.client.core.balance import Holdings, Moves, ShardView, counts_seat, step, vacant_seats, view_of
 from leaderlease.client.core.greeting import lacks_sets
-from leaderlease.client.lease import Lease
+from leaderlease.client.core.session import SessionCore
+from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.queries import Declaration
 from leaderlease.conventions.sets import SEATS_MAX, seat_name, shard_name
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused, OutcomeUnknown
 from leaderlease.log_fields import about
 from leaderlease.net.reasons import NOT_DECLARED
-
-if TYPE_CHECKING:
-    from leaderlease.client.sdk import Client
+from leaderlease.wire.session import LeaseInfo
 
 LIST_PERIOD_S: Final = 1.0
 LIST_GAP_S: Final = 0.1
@@ -38,6 +36,24 @@ STEP_TIMEOUT_S: Final = 15.0
 """The limit for all requests of one step, because a client may have no timeout."""
 
 logger = logging.getLogger("leaderlease.lease")
+
+
+class BalancerClient(Protocol):
+    """The part of ``Client`` that a ``Balancer`` uses."""
+
+    _core: SessionCore
+
+    async def declaration(self, name: str) -> Declaration:
+        """Read a declaration from a majority."""
+
+    async def list(self, prefix: str = "", *, recent: bool = False) -> Sequence[LeaseInfo]:
+        """Return one node's view of the leases with this prefix."""
+
+    async def try_acquire(self, name: str, identity: str) -> Lease | Denied:
+        """Try to acquire a lease without waiting in the queue."""
+
+    def _abandon(self, lease: Lease) -> None:
+        """Give up a lease without waiting."""
 
 
 class Owner(Protocol):
@@ -78,7 +94,7 @@ class Balancer:
             or count (P12). All shards are then drained.
     """
 
-    def __init__(self, client: "Client", name: str, identity: str, owner: Owner) -> None:
+    def __init__(self, client: BalancerClient, name: str, identity: str, owner: Owner) -> None:
         self._client = client
         self._name = name
         self._identity = identity
@@ -139,7 +155,8 @@ class Balancer:
 
     async def _step(self) -> None:
         self._check_seat()
-        is_due = self.trouble is not None or time.monotonic() - self._read_at_s >= DECLARATION_PERIOD_S
+        age_s = asyncio.get_running_loop().time() - self._read_at_s
+        is_due = self.trouble is not None or age_s >= DECLARATION_PERIOD_S
         if is_due:
             await self._read_declaration()
         self.view = view = view_of(self.count, await self._client.list(f"{self._name}/", recent=True))
@@ -165,6 +182,7 @@ class Balancer:
 
     async def _take_shard(self, shard: int) -> None:
         if lease := await self._client.try_acquire(shard_name(self._name, shard), self._identity):
+            lease.shard_count = self.count
             if self._seat is not None and self._is_usable(lease):
                 self._owner.take(shard, lease)
             else:
@@ -191,7 +209,7 @@ class Balancer:
         if too_old := lacks_sets(name, asked) or lacks_sets(name, core.hello):
             raise LeaseRefused(too_old)
         self.declaration = declaration
-        self._read_at_s = time.monotonic()
+        self._read_at_s = asyncio.get_running_loop().time()
         spec = declaration.spec
         if spec is not None and spec.shards and self.count in (0, spec.shards):
             self.count = spec.shards

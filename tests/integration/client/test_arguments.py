@@ -30,6 +30,7 @@ VALID: dict[str, Any] = {
     "identity": "alice",
     "issuer": "https://a",
     "jwks": b"{}",
+    "keys": False,
     "lease": NAME,
     "lock_delay": 0,
     "mode": "Active",
@@ -43,12 +44,14 @@ VALID: dict[str, Any] = {
     "renew_deadline": 0,
     "retry_period": 0,
     "service_accounts": [],
+    "shards": 0,
     "since": 0,
     "source": "",
     "successor": "",
     "term": 1,
     "timeout": 1.0,
     "unready": [],
+    "work": lambda shard, lease: asyncio.sleep(0),
     "ready": True,
     "remaining": lambda: 1.0,
 }
@@ -103,6 +106,9 @@ async def use(client: leaderlease.Client, call: str, arguments: dict[str, Any]) 
     if call == "lead":
         async with made:
             return
+    if call == "shards":
+        await asyncio.wait_for(made, 0.01)
+        return
     if call == "watch":
         try:
             async with asyncio.timeout(0.01):

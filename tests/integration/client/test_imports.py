@@ -6,8 +6,8 @@ import sys
 
 from support.fakenode import FakeNode
 
-HEAVY = "aiohttp click cryptography jwt kopf kubernetes prometheus_client rich sqlite3 yaml"
-"""Modules that only the nodes, the operator and the CLI need."""
+HEAVY = "aiohttp click cryptography jwt kopf kubernetes prometheus_client rich sqlite3 yaml leaderlease.client.balancer"
+"""Modules that only the nodes, the operator, the CLI and users of shards need."""
 
 
 async def test_importing_sdk_does_not_load_heavy_dependencies(node: FakeNode) -> None:

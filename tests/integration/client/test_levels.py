@@ -73,3 +73,13 @@ async def test_open_declaration_is_never_sent_to_a_lower_node(
             await declare_spec(client, "shop/open", wire.Spec(16_000, replaces="shop/controller"), after=after)
         await declare_spec(client, "shop/closed", wire.Spec(16_000), after=after)
     assert list(quorum.specs) == ["shop/closed"]
+
+
+@pytest.mark.parametrize("after", [None, 0])
+async def test_p3_set_is_never_declared_at_a_lower_node(quorum: FakeQuorum, node: FakeNode, after: int | None) -> None:
+    node.hello = replace(HELLO, level=wire.SETS_LEVEL - 1)
+    async with leaderlease.connect(node.endpoint) as client:
+        for kind in ({"keys": True}, {"shards": 4}):
+            with pytest.raises(LeaseRefused, match="too old"):
+                await client.declare("shop/jobs", after=after, **kind)
+    assert not quorum.specs

@@ -27,16 +27,20 @@ class Call(Generic[T]):
         self._loop = loop
         self._work = work
         self._task: asyncio.Task[T] | None = None
-        self._is_cancelled = False
+        self._is_cancelled = self._has_ended = False
         # Only the caller acquires this lock and only the loop releases it, so an interrupted caller blocks nothing.
         self._end = threading.Lock()
         self._end.acquire()
         loop.call_soon_threadsafe(self._begin)
 
+    def wait(self) -> None:
+        """Wait until the coroutine has ended. An interrupted caller may call this again."""
+        while not self._has_ended:
+            self._end.acquire(timeout=SIGNAL_CHECK_S)
+
     def result(self) -> T:
         """Wait for the coroutine, and return its result or raise its exception."""
-        while not self._end.acquire(timeout=SIGNAL_CHECK_S):
-            pass
+        self.wait()
         task, self._task = self._task, None
         if task is None or task.cancelled():
             raise CancelledError
@@ -54,10 +58,14 @@ class Call(Generic[T]):
     def _begin(self) -> None:
         if self._is_cancelled:
             self._work.close()
-            self._end.release()
+            self._finish()
             return
         self._task = self._loop.create_task(self._work)
-        self._task.add_done_callback(lambda _: self._end.release())
+        self._task.add_done_callback(lambda _: self._finish())
+
+    def _finish(self) -> None:
+        self._has_ended = True
+        self._end.release()
 
     def _stop(self) -> None:
         if self._task is not None:

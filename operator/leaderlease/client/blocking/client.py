@@ -8,6 +8,7 @@ cancels its request.
 
 import asyncio
 import builtins
+import inspect
 import os
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -60,6 +61,7 @@ class Client:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._process = os.getpid()
+        self._is_closing = False
 
     def __enter__(self) -> Self:
         if self._loop is not None:
@@ -68,6 +70,7 @@ class Client:
                 "the client is already in use; exit its `with` block first, or create another client with connect()"
             )
         self._process = os.getpid()
+        self._is_closing = False
         try:
             self._loop = asyncio.new_event_loop()
             self._thread = threading.Thread(target=_run_loop, args=(self._loop,), name="leaderlease", daemon=True)
@@ -87,11 +90,12 @@ class Client:
         """Disconnect from the quorum.
 
         First wait up to 2 s until a majority has every release. Unreleased leases are reported as lost and left to
-        expire. Permanent locks remain held.
+        expire. Permanent locks remain held. Before all that, calls of :meth:`shards` get up to 5 s to drain.
         """
         if self._loop is None or elsewhere(self._process):
             return
         try:
+            self._is_closing = True
             self._call(self._inner.close())
         finally:
             self._stop()
@@ -134,6 +138,24 @@ class Client:
             return lease
 
         return Lead(acquire)
+
+    def shards(self, name: str, identity: str, work: Callable[[int, Lease], object]) -> None:
+        """Run ``work(shard, lease)`` in a thread for each owned shard. See ``leaderlease.Client.shards``.
+
+        ``work`` is never interrupted. It must return promptly once ``lease.ending`` is set, because its shard is not
+        released before that. Ctrl-C and :meth:`close` drain all shards. A second Ctrl-C stops waiting for the threads,
+        and lets their shards expire.
+        """
+        from leaderlease.client.blocking.shards import ShardThreads
+
+        if inspect.iscoroutinefunction(work) or not callable(work):
+            refuse("work", work, "a function that is not async")
+        try:
+            ShardThreads(self, self._inner, work).run(self._check_caller(), name, identity)
+        finally:
+            if self._is_closing and self._thread is not None:
+                # Another thread is in ``close``. The end of the caller's ``with`` block would interrupt it.
+                self._thread.join(sdk.DRAIN_TIMEOUT_S + STOP_TIMEOUT_S)
 
     def acquire(
         self,

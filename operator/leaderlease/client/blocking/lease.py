@@ -97,6 +97,11 @@ class Lease:
         return self._inner.term
 
     @property
+    def shard_count(self) -> int:
+        """The number of shards in the set if ``Client.shards`` has acquired this lease, or else 0."""
+        return self._inner.shard_count
+
+    @property
     def duration(self) -> float | None:
         """The lease duration in seconds, or None for a permanent lock."""
         return self._inner.duration

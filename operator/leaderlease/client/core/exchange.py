@@ -15,11 +15,12 @@ from leaderlease.client.core.calls import Call, Calls
 from leaderlease.client.core.campaign import Campaign, pause_ms
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Event, Failure, Observed, Replied
-from leaderlease.client.core.greeting import unsendable
+from leaderlease.client.core.greeting import lacks_sets, unsendable
 from leaderlease.client.core.keepalive import KeepAlives
 from leaderlease.client.core.repeats import Repeat, could_act_twice, lacks_majority, repeat_of
 from leaderlease.client.core.requests import Request, Watch, error_of
-from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
+from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
+from leaderlease.parsing.names import split_part
 from leaderlease.wire import session as wire
 
 REQUESTS_MAX: Final = 65_536
@@ -151,7 +152,7 @@ class Exchange:
         if request is None:
             if isinstance(answer, wire.Failed) and (watch := self._watches.pop(answer.request, None)) is not None:
                 self.calls.end(watch)
-                self.events.append(Observed(watch, error_of(answer)))
+                self.events.append(Observed(watch, self._error_of(answer, watch.prefix)))
             return
         if lacks_majority(answer) and request.repeat is Repeat.ANYWHERE:
             self.calls.lacks_majority()
@@ -164,7 +165,9 @@ class Exchange:
         if request.has_next(answer):
             self._send(request, now)
             return
-        error = error_of(answer) if isinstance(answer, wire.Failed) else None
+        error = (
+            self._error_of(answer, getattr(request.message, "name", "")) if isinstance(answer, wire.Failed) else None
+        )
         if request.is_awaited:
             request.is_awaited = False
             self.events.append(Replied(request, answer) if error is None else Failure(request, error))
@@ -207,6 +210,15 @@ class Exchange:
         if waiting is not None:
             waiting.append(call)
         return waiting is not None
+
+    def _error_of(self, answer: wire.Failed, name: str) -> LeaderLeaseError:
+        """Return the error for a call about a lease. An older node takes the name of a part for a mistake (P3).
+
+        The session stays at that node: avoiding older nodes would cost it all its other leases in a rollback.
+        """
+        if answer.code == ConfigError.code and split_part(name)[1] and (text := lacks_sets(name, self.hello)):
+            return LeaseRefused(text)
+        return error_of(answer)
 
     def _outcome_unknown(self) -> OutcomeUnknown:
         return OutcomeUnknown(f"the connection was lost before a response was received ({self.reason})")

@@ -119,6 +119,8 @@ def unsendable(message: object, hello: Hello | None) -> str:
         return "the connected node runs a version that does not support raising terms; upgrade it first"
     if isinstance(message, DetailsRequest) and hello is not None and hello.level < DETAILS_LEVEL:
         return "the connected node runs a version before 0.8.0, which does not report the details of a lease"
+    if isinstance(message, DeclareRequest) and message.spec is not None and message.spec.is_set:
+        return lacks_sets(message.name, hello)
     is_open = isinstance(message, DeclareRequest) and message.spec is not None and message.spec.replaces
     if is_open and hello is not None and hello.level < REPLACES_LEVEL:
         return "replaces: the connected node runs a version before 0.9.0, which would drop this field; upgrade it first"

@@ -47,7 +47,7 @@ from leaderlease.client.core.exchange import Exchange
 from leaderlease.client.core.greeting import ANY_LEVEL, NO_HELLO, REFUSES, SILENT, remembered, why_unusable
 from leaderlease.client.core.keepalive import IDLE, Pace, Paces
 from leaderlease.client.core.repeats import lacks_majority
-from leaderlease.client.core.requests import Request, error_of
+from leaderlease.client.core.requests import Request
 from leaderlease.client.core.resumes import Resumes
 from leaderlease.client.core.tenures import Tenures
 from leaderlease.client.core.trust import Trust
@@ -678,7 +678,9 @@ class SessionCore(Exchange):
         self._take_refusal(campaign, answer, now)
 
     def _take_refusal(self, campaign: Campaign, answer: wire.Denied | wire.Failed, now: Instant) -> None:
-        denied, error = (answer, None) if isinstance(answer, wire.Denied) else (None, error_of(answer))
+        denied, error = (
+            (answer, None) if isinstance(answer, wire.Denied) else (None, self._error_of(answer, campaign.name))
+        )
         reason, code = ("another candidate holds it", "") if error is None else (str(error), error.code)
         if NOT_DECLARED in reason and campaign.is_waiting and campaign.phase is Phase.WANTED and self._is_era_new(now):
             code = "quorum"  # try again, as without a majority

@@ -1,0 +1,76 @@
+"""Implements the blocking client's ``shards``: the async call, with a thread for the work on each shard."""
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable
+
+from leaderlease.client import sdk
+from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
+from leaderlease.client.blocking.lease import Lease, LeaseClient
+from leaderlease.client.lease import Lease as AsyncLease
+
+
+class ShardThreads:
+    """One call of the blocking client's ``shards``."""
+
+    def __init__(self, client: LeaseClient, inner: sdk.Client, work: Callable[[int, Lease], object]) -> None:
+        self._client = client
+        self._inner = inner
+        self._work = work
+        self._threads: dict[int, threading.Thread] = {}
+        self._error: BaseException | None = None
+
+    def run(self, loop: asyncio.AbstractEventLoop, name: str, identity: str) -> None:
+        """Block until the call and all its threads have ended. Only a second interruption returns sooner."""
+        call = Call(loop, self._share(name, identity))
+        try:
+            call.wait()
+        except BaseException:
+            try:
+                call.cancel()
+                call.wait()
+            finally:
+                call.cancel()
+            if self._error is None:
+                raise
+        # Threads are left only if ``close`` has stopped waiting for them.
+        for thread in self._threads.values():
+            while thread.is_alive():
+                thread.join(SIGNAL_CHECK_S)
+        if self._error is not None:
+            raise self._error
+
+    async def _share(self, name: str, identity: str) -> None:
+        try:
+            with contextlib.suppress(asyncio.CancelledError):
+                await self._inner.shards(name, identity, self._work_in_thread)
+        except BaseException as error:  # noqa: BLE001  (SystemExit would end the thread that renews all leases)
+            self._error = error
+
+    async def _work_in_thread(self, shard: int, inner: AsyncLease) -> None:
+        loop = asyncio.get_running_loop()
+        outcome: asyncio.Future[BaseException | None] = loop.create_future()
+        lease = Lease(inner, self._client)
+        # Set the events instead of cancelling this task, which must last as long as the thread.
+        inner.on_change = lease._copy_events
+
+        def work() -> None:
+            failure = None
+            try:
+                self._work(shard, lease)
+            except BaseException as error:  # noqa: BLE001  (it is raised in the caller's thread)
+                failure = error
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(outcome.set_result, failure)
+
+        self._threads[shard] = threading.Thread(target=work, name=f"leaderlease {inner.name}", daemon=True)
+        self._threads[shard].start()
+        try:
+            failure = await asyncio.shield(outcome)
+        except asyncio.CancelledError:
+            # The thread may still work, so a release would let two owners overlap (H23).
+            self._inner.let_expire(inner)
+            raise
+        if failure is not None:
+            raise failure

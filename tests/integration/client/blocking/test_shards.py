@@ -1,0 +1,104 @@
+"""The blocking client's ``shards`` against real nodes."""
+
+import signal
+import sys
+import threading
+import uuid
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE
+from support.holder_fixtures import own_nodes
+from support.waiting import PATIENCE_S, until
+
+__all__ = ["own_nodes"]
+
+
+@pytest.fixture
+def client(own_nodes: LocalQuorum) -> Iterator[blocking.Client]:
+    with blocking.connect(own_nodes.endpoints) as made:
+        yield made
+
+
+def declare(client: blocking.Client, shards: int) -> str:
+    name = f"shop/{uuid.uuid4()}"
+    client.declare(name, shards=shards, duration=LONG_LEASE)
+    return name
+
+
+def is_held(client: blocking.Client, name: str) -> bool:
+    info = client.get(name)
+    return info is not None and info.holder is not None
+
+
+def test_candidates_share_shards_and_close_releases_them(own_nodes: LocalQuorum, client: blocking.Client) -> None:
+    name = declare(client, 4)
+    owners: dict[int, str] = {}
+    leases = []
+
+    def work(shard: int, lease: blocking.Lease) -> None:
+        assert (owners.setdefault(shard, lease.identity), lease.shard_count) == (lease.identity, 4)
+        leases.append(lease)
+        lease.ending.wait()
+        del owners[shard]
+
+    def share(own: blocking.Client, who: str) -> None:
+        with own:
+            own.shards(name, who, work)
+
+    clients = {who: blocking.connect(own_nodes.endpoints) for who in "ab"}
+    with ThreadPoolExecutor() as pool:
+        calls = [pool.submit(share, own, who) for who, own in clients.items()]
+        try:
+            until("both own two", lambda: sorted(owners.values()) == [*"aabb"])
+            clients["a"].close()
+            until("b owns all", lambda: sorted(owners.values()) == [*"bbbb"])
+        finally:
+            for own in clients.values():
+                own.close()
+    assert [call.result() for call in calls] == [None, None]
+    assert all(lease.is_released for lease in leases)
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_ctrl_c_never_releases_a_shard_before_its_work_has_returned(client: blocking.Client, is_repeated: bool) -> None:
+    name = declare(client, 1)
+    main = threading.get_ident()
+    seen = []
+
+    def work(shard: int, lease: blocking.Lease) -> None:
+        signal.pthread_kill(main, signal.SIGINT)
+        lease.ending.wait(PATIENCE_S)
+        until("the seat is free", lambda: not is_held(client, f"{name}/seat-0"))
+        if is_repeated:
+            signal.pthread_kill(main, signal.SIGINT)
+            lease.lost.wait(PATIENCE_S)
+        seen.append((lease, is_held(client, lease.name)))
+
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            client.shards(name, "a", work)
+    finally:
+        signal.signal(signal.SIGINT, previous)
+    [(lease, was_held)] = until("the work ends", lambda: seen) if is_repeated else seen
+    assert (was_held, lease.lost.is_set(), lease.is_released) == (True, is_repeated, not is_repeated)
+
+
+def test_exit_of_the_work_reaches_the_caller_and_spares_the_client(client: blocking.Client) -> None:
+    name = declare(client, 3)
+    with pytest.raises(SystemExit):
+        client.shards(name, "a", lambda shard, lease: sys.exit(3) if shard == 2 else lease.ending.wait())
+    assert client.acquire(f"{name}/2", "b", timeout=PATIENCE_S).release()
+
+
+def test_async_work_is_refused(client: blocking.Client) -> None:
+    async def work(shard: int, lease: blocking.Lease) -> None:
+        await lease.ending.wait()
+
+    with pytest.raises(blocking.ConfigError, match="work"):
+        client.shards("shop/queues", "a", work)

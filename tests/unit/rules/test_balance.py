@@ -1,0 +1,81 @@
+"""How one candidate decides on its seat and its shards (P13 to P15)."""
+
+import pytest
+
+from leaderlease.client.core.balance import Holdings, Moves, ShardView, counts_seat, quota, step, vacant_seats, view_of
+from leaderlease.conventions.sets import SEATS_MAX
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire.session import LeaseInfo
+
+ALICE = Holder("alice", "", "a" * 32)
+TERM = 7
+
+
+def info(part: object, holder: Holder | None = ALICE, lock_delay_ms: int = 0) -> LeaseInfo:
+    state = "held" if holder else "vacant"
+    return LeaseInfo(f"shop/queues/{part}", state, holder, TERM, 3_000, 2_000, 0, lock_delay_ms=lock_delay_ms)
+
+
+def view(total: int, *held: object) -> ShardView:
+    return view_of(total, map(info, held))
+
+
+def moves(seen: ShardView, own: Holdings, seed: float = 0.5) -> Moves:
+    return step(seen, own, is_paused=False, seed=seed)
+
+
+def test_p13_lowest_vacant_seat_is_tried_first() -> None:
+    assert vacant_seats(view(4, "seat-0", "seat-2"))[:3] == [1, 3, 4]
+    assert vacant_seats(view(4, *(f"seat-{seat}" for seat in range(SEATS_MAX)))) == []
+
+
+def test_p13_candidate_without_a_seat_neither_takes_nor_drains() -> None:
+    assert moves(view(4, "seat-0", "seat-1", 0, 1, 2), Holdings(None, (0, 1, 2))) == Moves()
+
+
+def test_p13_former_seat_counts_only_in_its_own_term() -> None:
+    seen = view(4, "seat-0")
+    assert counts_seat(seen, 0, TERM)
+    assert not counts_seat(seen, 0, TERM - 1)
+    assert not counts_seat(seen, 1, TERM)
+
+
+@pytest.mark.parametrize(("total", "quotas"), [(1, [1, 0, 0]), (6, [2, 2, 2]), (8, [3, 3, 2]), (256, [86, 85, 85])])
+def test_p14_lowest_seats_get_the_remainder(total: int, quotas: list[int]) -> None:
+    seen = view(total, "seat-10", "seat-127", "seat-2")
+    assert [quota(seen, seat) for seat in (2, 10, 127)] == quotas
+
+
+def test_p14_own_seat_counts_before_the_view_shows_it() -> None:
+    assert quota(view(8, "seat-0"), 1) == 4
+
+
+def test_p14_seat_in_its_lock_delay_has_no_quota_and_is_not_tried() -> None:
+    seen = view_of(8, [info("seat-0", lock_delay_ms=5_000)])
+    assert (quota(seen, 1), vacant_seats(seen)[0], counts_seat(seen, 0, TERM)) == (8, 1, False)
+
+
+def test_p14_view_omits_vacant_and_unknown_parts() -> None:
+    assert view_of(4, [info(0, None), info("seat-0", None), info(4), info("01"), info("key")]) == ShardView(4, {}, {})
+
+
+def test_p15_candidate_tries_as_many_vacant_shards_as_it_lacks_at_random() -> None:
+    tries = [moves(view(8, "seat-1", 0, 1, 2), Holdings(0, (0, 1)), seed / 50).take for seed in range(50)]
+    assert {len(set(shards)) for shards in tries} == {2}
+    assert set().union(*tries) == {3, 4, 5, 6, 7}
+
+
+def test_p15_excess_is_drained_longest_held_first() -> None:
+    assert moves(view(4, "seat-1"), Holdings(0, (3, 0, 2, 1))) == Moves(drain=(3, 0))
+
+
+def test_p15_attempts_count_as_owned() -> None:
+    assert moves(view(4, "seat-1"), Holdings(0, (0,), asked=frozenset({1}))) == Moves()
+
+
+def test_p15_draining_shards_do_not_count_and_are_not_tried() -> None:
+    assert moves(view(4, "seat-1"), Holdings(0, (0,), draining=frozenset({1, 2}))) == Moves(take=(3,))
+
+
+def test_p17_nobody_drains_while_the_set_is_paused() -> None:
+    assert step(view(4, "seat-1"), Holdings(0, (0, 1, 2, 3)), is_paused=True, seed=0.5) == Moves()
