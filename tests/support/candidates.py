@@ -13,8 +13,9 @@ import msgspec
 import leaderlease
 from leaderlease.client.core.clock import Instant
 from leaderlease.pod.state_dir import SavedLease, StateDir
-from leaderlease.sidecar.candidate import Candidate, with_observations
+from leaderlease.sidecar.candidate import Candidate
 from leaderlease.sidecar.config import HealthCheck, SidecarConfig
+from leaderlease.sidecar.driver import with_observations
 from leaderlease.sidecar.lease.events import HealthChanged
 from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View

@@ -17,7 +17,8 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.errors import ConfigError
 from leaderlease.pod import state_dir
 from leaderlease.pod.state_dir import SavedLease, StateDir
-from leaderlease.sidecar.candidate import inherited, with_observations
+from leaderlease.sidecar.candidate import inherited
+from leaderlease.sidecar.driver import with_observations
 from leaderlease.sidecar.file import LeaderFile
 from leaderlease.sidecar.lease.state import Application, Term
 from leaderlease.sidecar.view import View
