@@ -96,19 +96,33 @@ paths:
     post:
       operationId: release
       summary: Report that the work has ended, so that the next leader begins at once
-      description: The sidecar then competes again. An invalid successor is logged and ignored.
+      description: >-
+        The sidecar then competes again. An invalid successor is logged and ignored. For a set of shards, the body or
+        the query must name `shard` and `term`, and any successor is ignored.
       parameters:
         - $ref: "#/components/parameters/Name"
         - $ref: "#/components/parameters/Successor"
-      requestBody: {$ref: "#/components/requestBodies/Successor"}
+        - {name: shard, in: query, description: Only for a set of shards., schema: {$ref: "#/components/schemas/Shard"}}
+        - {name: term, in: query, description: Only for a set of shards., schema: {$ref: "#/components/schemas/Term"}}
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                successor: {type: string, description: The identity that should lead next., examples: [billing-1]}
+                shard: {$ref: "#/components/schemas/Shard", description: Only for a set of shards.}
+                term: {$ref: "#/components/schemas/Term", description: Only for a set of shards.}
       responses:
         "200": {$ref: "#/components/responses/Release", description: A majority has released the lease.}
         "202":
           $ref: "#/components/responses/Release"
           description: This process no longer leads, but the release is unconfirmed. The lease may have to expire.
+        "400": {$ref: "#/components/responses/Error", description: The shard or its term is missing or invalid.}
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/UnknownLease"}
-        "409": {$ref: "#/components/responses/Error", description: This sidecar does not hold the lease.}
+        "409": {$ref: "#/components/responses/Error", description: This sidecar does not hold the lease or that term of the shard.}
         "504":
           description: The release of a permanent lock is unconfirmed. The error says how to revoke the lock.
           content:
@@ -259,6 +273,21 @@ paths:
         "410": {$ref: "#/components/responses/Error", description: "The lock had already ended, or the id is unknown."}
         default: {$ref: "#/components/responses/Error"}
 
+  /v1/shards/{name}:
+    get:
+      operationId: getShards
+      summary: The shards that this process may work on, and the owners of all shards
+      parameters:
+        - $ref: "#/components/parameters/Name"
+      responses:
+        "200":
+          description: The status of the set.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Shards"}
+        "404": {$ref: "#/components/responses/Error", description: The name is not in `--shards`.}
+        default: {$ref: "#/components/responses/Error"}
+
   /v1/events:
     get:
       operationId: streamEvents
@@ -267,7 +296,7 @@ paths:
       parameters:
         - name: lease
           in: query
-          description: Selects one lease. The default is all leases of this sidecar.
+          description: Selects one lease or set of shards. The default is all those of this sidecar.
           schema: {type: string}
         - name: Last-Event-ID
           in: header
@@ -275,7 +304,7 @@ paths:
           schema: {type: string}
       responses:
         "200":
-          description: Server-sent events with the fields of the schema Event. An idle stream gets a comment every 15 s.
+          description: Server-sent events of the schema Event or ShardEvent. An idle stream gets a comment every 15 s.
           content:
             text/event-stream:
               schema: {type: string}
@@ -375,6 +404,7 @@ components:
             required: [lease, released, term]
             properties:
               lease: {$ref: "#/components/schemas/LeaseName"}
+              shard: {$ref: "#/components/schemas/Shard", description: Only for a set of shards.}
               released: {type: boolean, description: Whether a majority has confirmed the release.}
               term: {$ref: "#/components/schemas/Term"}
               reason: {type: string, description: Why the release is unconfirmed.}
@@ -514,6 +544,59 @@ components:
               lease is left to expire).
             - Any leader: `acquired`, `released`, `transferred`, `revoked`, and `observed` (a read showed the change).
         data: {$ref: "#/components/schemas/Lease"}
+    Shard: {type: integer, minimum: 0, maximum: 255}
+    Shards:
+      type: object
+      required: [lease, identity, count, mine, owners, reason, cause]
+      properties:
+        lease: {$ref: "#/components/schemas/LeaseName"}
+        identity: {type: string, description: The identity of this candidate.}
+        count: {type: integer, description: The number of shards. It is 0 until the declaration has been read.}
+        mine:
+          type: array
+          description: When a shard leaves this list or gets another term, end its work and call `release`.
+          items:
+            type: object
+            required: [shard, term, remaining_ms]
+            properties:
+              shard: {$ref: "#/components/schemas/Shard"}
+              term: {$ref: "#/components/schemas/Term", description: The fencing token of this shard only.}
+              remaining_ms:
+                type: integer
+                format: int64
+                description: Time until the work must have stopped. Count it from before you sent the request.
+        owners:
+          type: array
+          description: One node's view of the held shards, for routing only. Empty after `--stale-after` without a view.
+          items:
+            type: object
+            required: [shard, term, name]
+            properties:
+              shard: {$ref: "#/components/schemas/Shard"}
+              term: {$ref: "#/components/schemas/Term"}
+              name: {type: string, description: The owner's identity.}
+        reason: {type: string, description: Why this candidate takes no shards. It may be empty.}
+        cause: {type: string, description: The code for `reason`. The schema Lease lists the codes.}
+    ShardEvent:
+      type: object
+      description: It has no `id`, and is not replayed. Each stream begins with `state`, which has the whole set.
+      required: [event, data]
+      properties:
+        event:
+          type: string
+          enum: [state, elected, stopping, released, lost, stopped]
+          description: As in the schema Event, for the shards of this process.
+        data:
+          oneOf:
+            - $ref: "#/components/schemas/Shards"
+            - type: object
+              required: [lease, shard, term, remaining_ms, reason]
+              properties:
+                lease: {$ref: "#/components/schemas/LeaseName"}
+                shard: {$ref: "#/components/schemas/Shard"}
+                term: {$ref: "#/components/schemas/Term"}
+                remaining_ms: {type: integer, format: int64, description: It is 0 unless this term is in `mine`.}
+                reason: {type: string}
     Error:
       type: object
       required: [error, status]

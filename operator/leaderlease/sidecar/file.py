@@ -15,17 +15,18 @@ import math
 import threading
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
 from leaderlease.atomic_write import write_atomically
 from leaderlease.background.worker import Worker
 from leaderlease.client.core.clock import Clock
+from leaderlease.conventions.sets import shard_name
 from leaderlease.pod.state_dir import boot_id
 from leaderlease.sidecar.view import View
 
-FILE_BYTES_MAX: Final = 1 << 20
+FILE_BYTES_MAX: Final = 16 << 20
 """Maximum number of bytes to read from a ``leader.json`` left by the previous sidecar process."""
 
 log = logging.getLogger(__name__)
@@ -40,6 +41,23 @@ class Claim(msgspec.Struct, frozen=True):
     valid_until_boottime_ms: int | None = None
 
 
+Claims = dict[str, Claim]
+"""The leases and shards that one version of the file reports as held, by name."""
+
+
+class ShardSource(Protocol):
+    """A set of shards, as the file needs it."""
+
+    name: str
+
+    @property
+    def views(self) -> Sequence[View]:
+        """The view of each shard that this process has ever owned."""
+
+    def document(self) -> dict[str, Any]:
+        """Return the answer to ``GET /v1/shards/NAME``."""
+
+
 class _Change(NamedTuple):
     """A pending update to ``leader.json``.
 
@@ -49,7 +67,7 @@ class _Change(NamedTuple):
     """
 
     content: bytes | None
-    claims: list[Claim]
+    claims: Claims
     allowed: dict[str, int | None]
 
 
@@ -64,9 +82,18 @@ class LeaderFile:
         worker: The background thread that performs the writes. If None, writes are synchronous.
     """
 
-    def __init__(self, path: Path | None, views: Sequence[View], clock: Clock, worker: Worker | None = None) -> None:
+    def __init__(
+        self,
+        path: Path | None,
+        views: Sequence[View],
+        clock: Clock,
+        worker: Worker | None = None,
+        *,
+        sets: Sequence[ShardSource] = (),
+    ) -> None:
         self._path = path
         self._views = views
+        self._sets = sets
         self._clock = clock
         self._worker = worker
         self._boot_id = boot_id()
@@ -74,16 +101,16 @@ class LeaderFile:
         self._lock = threading.Lock()
         """Protects ``_next`` and ``_claims``. The lock is never held during a system call."""
         self._next: _Change | None = None
-        self._claims = [] if path is None else _read_claims(path)
+        self._claims = [] if path is None else [_read_claims(path)]
         """The leadership claims in the file on disk, and in any write in progress."""
 
     def reports(self, view: View) -> bool:
         """Return whether ``leader.json``, or a pending write to it, reports this sidecar as the leader."""
-        return any(claim.lease == view.name for claim in self._possible_claims())
+        return any(view.name in claims for claims in self._possible_claims())
 
     def deadline_ms(self, view: View) -> float:
         """Return the lease's latest deadline in ``leader.json`` or in a pending write, or 0 if there is none."""
-        claims = [claim for claim in self._possible_claims() if claim.lease == view.name]
+        claims = [version[view.name] for version in self._possible_claims() if view.name in version]
         return max((claim.valid_until_boottime_ms or math.inf for claim in claims), default=0.0)
 
     def write(self) -> None:
@@ -92,12 +119,17 @@ class LeaderFile:
             return
         is_starting = any(view.state == "starting" for view in self._views)
         allowed = {view.name: _allowed_term(view) for view in self._views}
+        allowed |= {view.name: _allowed_term(view) for one in self._sets for view in one.views}
         if is_starting and not _is_wrong(self._possible_claims(), allowed):
             return
         leases = {view.name.partition("/")[2]: self._describe(view) for view in self._views}
-        content = msgspec.json.encode({**next(iter(leases.values())), "leases": leases})
-        claims = [msgspec.convert(one, Claim) for one in leases.values() if one["is_leader"]]
-        self._submit(_Change(content + b"\n", claims, allowed))
+        content = {**next(iter(leases.values()), {}), "leases": leases}
+        claims = {one["lease"]: msgspec.convert(one, Claim) for one in leases.values() if one["is_leader"]}
+        for source in self._sets:
+            document, owned = self._describe_set(source)
+            content.setdefault("shards", {})[source.name.partition("/")[2]] = document
+            claims |= owned
+        self._submit(_Change(msgspec.json.encode(content) + b"\n", claims, allowed))
 
     def retry(self) -> None:
         """Write ``leader.json`` again if the previous write failed."""
@@ -107,11 +139,11 @@ class LeaderFile:
     def remove(self) -> None:
         """Remove ``leader.json`` when the sidecar stops updating it."""
         if self._path is not None:
-            self._submit(_Change(None, [], {}))
+            self._submit(_Change(None, {}, {}))
 
-    def _possible_claims(self) -> list[Claim]:
+    def _possible_claims(self) -> list[Claims]:
         with self._lock:
-            return self._claims + ([] if self._next is None else self._next.claims)
+            return self._claims + ([] if self._next is None else [self._next.claims])
 
     def _submit(self, change: _Change) -> None:
         with self._lock:
@@ -129,7 +161,7 @@ class LeaderFile:
             before = self._claims
             if change is None:
                 return
-            self._claims = before + change.claims
+            self._claims = [*before, change.claims]
         if change.content is None:
             after = [] if self._unlink(self._path) else before
         else:
@@ -138,11 +170,11 @@ class LeaderFile:
             except OSError as error:
                 if not self._is_failing:
                     log.warning("--file %s cannot be written: %s", self._path, error)
-                is_useless = not before or _is_wrong(before, change.allowed)
+                is_useless = not any(before) or _is_wrong(before, change.allowed)
                 after = [] if is_useless and self._unlink(self._path) else before
                 self._is_failing = True
             else:
-                after = change.claims
+                after = [change.claims]
                 self._is_failing = False
         with self._lock:
             self._claims = after
@@ -164,6 +196,16 @@ class LeaderFile:
         until_ms = None if remaining_ms is None or not document["is_leader"] else int(boot_ms + remaining_ms)
         return {**document, "valid_until_boottime_ms": until_ms, "boot_id": self._boot_id}
 
+    def _describe_set(self, source: ShardSource) -> tuple[dict[str, Any], Claims]:
+        boot_ms = self._clock().boot_ms
+        document = source.document()
+        claims = {}
+        for one in document["mine"]:
+            until_ms = one["valid_until_boottime_ms"] = int(boot_ms + one["remaining_ms"])
+            name = shard_name(source.name, one["shard"])
+            claims[name] = Claim(name, is_leader=True, term=one["term"], valid_until_boottime_ms=until_ms)
+        return {**document, "boot_id": self._boot_id}, claims
+
 
 def _allowed_term(view: View) -> int | None:
     """Return the term in which ``leader.json`` may report this sidecar as the leader.
@@ -175,17 +217,18 @@ def _allowed_term(view: View) -> int | None:
     return view.term if view.is_leader() else 0
 
 
-def _is_wrong(claims: list[Claim], allowed: dict[str, int | None]) -> bool:
+def _is_wrong(versions: list[Claims], allowed: dict[str, int | None]) -> bool:
     """Return whether any of the ``leader.json`` entries reports a term in which this sidecar no longer leads."""
-    return any(allowed.get(claim.lease) not in (None, claim.term) for claim in claims)
+    return any(allowed.get(claim.lease) not in (None, claim.term) for claims in versions for claim in claims.values())
 
 
-def _read_claims(path: Path) -> list[Claim]:
+def _read_claims(path: Path) -> Claims:
+    """Read the leases in the previous process's file. Its shards do not matter, because nobody releases them."""
     try:
         if not path.is_file():
-            return []
+            return {}
         with path.open("rb") as file:
             content = msgspec.json.decode(file.read(FILE_BYTES_MAX), type=_Content)
     except (OSError, ValueError, RecursionError):
-        return []
-    return [claim for claim in content.leases.values() if claim.is_leader]
+        return {}
+    return {claim.lease: claim for claim in content.leases.values() if claim.is_leader}

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection, HTTPResponse
@@ -14,7 +14,9 @@ import openapi_spec_validator
 import pytest
 import yaml
 
+from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
+from support.durations import LONG_LEASE
 from support.manual import DOCS, block
 from support.program import free_ports
 from support.sidecars import Reply, Sidecar, Sidecars, ask
@@ -25,6 +27,7 @@ SCHEMAS = API["components"]["schemas"]
 METHODS = {path: method for path, (method,) in API["paths"].items()}
 LEASE = "/v1/leases/{name}"
 VERIFY, RELEASE, STEP_DOWN, TRANSFER = (f"{LEASE}/{word}" for word in ("verify", "release", "step-down", "transfer"))
+SHARDS = "/v1/shards/{name}"
 SUCCESSOR = '{"successor": "standby"}'
 
 
@@ -51,7 +54,7 @@ def check(reply: Reply, response: dict[str, Any]) -> None:
     jsonschema.validate(body, response["content"][kind]["schema"])
 
 
-def check_events(stream: HTTPResponse, last: str) -> None:
+def check_events(stream: HTTPResponse, last: str, schema: str = "Event") -> None:
     """Check each event of a stream, up to the first one of the kind ``last``."""
     fields: dict[str, str] = {}
     for line in stream:
@@ -59,7 +62,7 @@ def check_events(stream: HTTPResponse, last: str) -> None:
         if key:
             fields[key] = value.strip()
         elif fields:
-            jsonschema.validate({**fields, "data": json.loads(fields["data"])}, strict(SCHEMAS["Event"]))
+            jsonschema.validate({**fields, "data": json.loads(fields["data"])}, strict(SCHEMAS[schema]))
             if fields["event"] == last:
                 return
             fields = {}
@@ -99,6 +102,21 @@ def test_every_route_and_method_is_documented(sidecars: Sidecars) -> None:
         reply = sidecar.ask("TRACE", path.format(name="billing", id="0"))
         assert reply.headers["allow"] == {"get": "GET, HEAD, OPTIONS", "post": "POST"}[method]
         check(reply, responses(path)["default"])
+
+
+def check_shards(quorum: LocalQuorum, sidecars: Sidecars, expect: Callable[..., Any]) -> None:
+    with blocking.connect(quorum.endpoints) as client:
+        client.declare("test/queues", duration=LONG_LEASE, shards=1)
+    owner = sidecars.start("owner", "queues", "--shards", "queues")
+    (held,) = until("the shard has an owner", lambda: owner.ask("GET", "/v1/shards/queues").json["owners"])
+    expect(200, owner.port, SHARDS, name="test/queues")
+    expect(404, owner.port, SHARDS)
+    expect(400, owner.port, RELEASE, name="queues")
+    with closing(HTTPConnection("127.0.0.1", owner.port, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", "/v1/events?lease=queues")
+        with connection.getresponse() as stream:
+            expect(200, owner.port, RELEASE, f"?shard=0&term={held['term']}", name="test/queues")
+            check_events(stream, last="released", schema="ShardEvent")
 
 
 def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: Sidecars) -> None:
@@ -147,6 +165,7 @@ def test_sidecars_give_every_documented_response(quorum: LocalQuorum, sidecars: 
             expect(200, leader.port, RELEASE)
             check_events(stream, last="released")
     holder = until("a sidecar leads again", lambda: next(filter(Sidecar.is_leader, (standby, leader)), None))
+    check_shards(quorum, sidecars, expect)
 
     quorum.kill(quorum.nodes[0])
     with ThreadPoolExecutor() as pool:  # Each of these waits for a timeout.

@@ -123,7 +123,9 @@ def not_begun() -> Scrapes:
 def sidecar(*, is_connected: bool = True) -> Scrapes:
     """A sidecar that does not lead."""
     view = View(NAME, "web-0", float("inf") if is_connected else 0, system_clock()[0])
-    page = sidecar_metrics.render([view], HealthMonitor(None), is_connected=is_connected, responses={}, streams=0)
+    page = sidecar_metrics.render(
+        [view], HealthMonitor(None), is_connected=is_connected, responses={}, streams=0, shards={}
+    )
     return {'pod="web-0"': page.decode()}
 
 

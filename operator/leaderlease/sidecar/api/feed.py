@@ -5,6 +5,8 @@
 - A client that sends the last ID it received gets all later events. Events for that last term are sent again, except
   for the event that started the term. If some events are no longer buffered, a ``resync`` event is sent first.
 - After replaying missed events, the stream sends a ``state`` event that contains the current lease status.
+- The events of shards have no ID and are not replayed, because the terms of different shards cannot be compared (P6).
+  The ``state`` event of their set has all that a client has missed.
 """
 
 from collections import deque
@@ -51,6 +53,10 @@ class Feed:
         if len(self._history) > HISTORY_MAX:
             gone = self._history.popleft()
             self._known_from[gone.lease] = gone.term
+        self.send(entry)
+
+    def send(self, entry: Entry) -> None:
+        """Send an event to all listeners, without keeping it for replay."""
         for listener in list(self._listeners):
             listener(entry)
 
@@ -108,5 +114,6 @@ def parse_event_id(text: str, leases: Iterable[str]) -> dict[str, int]:
 
 
 def frame(kind: str, identity: str, data: bytes) -> bytes:
-    """Encode one server-sent event."""
-    return b"id: %s\nevent: %s\ndata: %s\n\n" % (identity.encode(), kind.encode(), data)
+    """Encode one server-sent event. If ``identity`` is empty, the client keeps the ID of the previous event."""
+    head = b"id: %s\n" % identity.encode() if identity else b""
+    return b"%sevent: %s\ndata: %s\n\n" % (head, kind.encode(), data)

@@ -38,13 +38,16 @@ from leaderlease.parsing.names import parse_identity, parse_term
 from leaderlease.pod import exposition
 from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
+from leaderlease.sidecar.api.shards import shard_and_term
 from leaderlease.sidecar.candidate import Candidate
 from leaderlease.sidecar.config import QUORUM_TIMEOUT_S
 from leaderlease.sidecar.health import HealthMonitor
+from leaderlease.sidecar.releases import Released, Releases
 from leaderlease.sidecar.view import View
 
 if TYPE_CHECKING:
     from leaderlease.sidecar.api.locks import LocksApi
+    from leaderlease.sidecar.shards.owner import ShardOwner
 
 MODE_TIMEOUT_S: Final = 2.0
 """How long the holder tries to read the lease's mode before it steps down on request."""
@@ -61,6 +64,7 @@ class Parts(Protocol):
     health: HealthMonitor
     feed: Feed
     candidates: dict[str, Candidate]
+    owners: "dict[str, ShardOwner]"
     servers: list[Server]
     locks: "LocksApi | None"
 
@@ -87,6 +91,8 @@ class Api:
         self._host = host
         self._is_local = is_local
         self._first = next(iter(parts.candidates), "")
+        self._owners = parts.owners | {name.partition("/")[2]: owner for name, owner in parts.owners.items()}
+        """The sets of shards, by full and by short name."""
         routes: list[Route[Answer | Awaitable[Answer]]] = [
             Route(READ, "/", self._index),
             Route(READ, "/leader", self._leader),
@@ -99,6 +105,7 @@ class Api:
             Route(POST, "/v1/locks", self._on_lock),
             Route(POST, "/v1/locks/LOCK/refresh", self._on_lock_refresh),
             Route(POST, "/v1/locks/LOCK/release", self._on_lock_release),
+            Route(READ, "/v1/shards/NAME", self._shards),
             Route(READ, "/v1/events", self._events),
             Route(READ, "/livez", probes.ok_as_json),
             Route(READ, "/readyz", probes.ok_as_json),
@@ -122,22 +129,28 @@ class Api:
         If the two segments could also be a short lease name followed by an action, they remain separate.
         """
         parts = split_path(path)
+        if path.startswith("/v1/shards/"):
+            parts[3:5] = ["/".join(parts[3:5])]
         if not path.startswith("/v1/leases/"):
             return parts
         name = "/".join(parts[3:5])
-        is_full = any(one.view.name == name for one in self._parts.candidates.values())
-        if is_full and not (parts[3] in self._parts.candidates and parts[4] in ACTIONS):
+        is_short = parts[3] in self._parts.candidates or parts[3] in self._owners
+        is_full = name in self._parts.owners or any(one.view.name == name for one in self._parts.candidates.values())
+        if is_full and not (is_short and parts[4] in ACTIONS):
             parts[3:5] = [name]
-        elif parts[3] not in self._parts.candidates and len(parts) > 4 and parts[4] not in ("", *ACTIONS):
+        elif not is_short and len(parts) > 4 and parts[4] not in ("", *ACTIONS):
             # The lease is unknown, and the error must quote its whole name.
             parts[3:5] = [name]
         # An unknown lease gets 404 with every method, so look it up before the router checks the method.
-        self._named(parts[3])
+        if parts[3] not in self._owners:
+            self._named(parts[3])
         return parts
 
     def _named(self, name: str) -> Candidate:
         """Return the candidate for a lease, given its short or fully qualified name."""
         candidates = self._parts.candidates
+        if name in self._owners:
+            raise HttpError(404, f"{name} is a set of shards, which has no single leader; use GET /v1/shards/{name}")
         if not candidates:
             raise HttpError(404, "this sidecar elects no single leader, because it has only --locks or --shards")
         candidate = candidates.get(name) or next((one for one in candidates.values() if one.view.name == name), None)
@@ -166,6 +179,16 @@ class Api:
     def _leases(self, request: Request) -> Answer:
         return json_response(200, {"leases": [one.view.document() for one in self._parts.candidates.values()]})
 
+    def _shards(self, request: Request, name: str) -> Answer:
+        if name not in self._owners:
+            known = ", ".join(self._parts.owners) or "none"
+            raise HttpError(
+                404,
+                f"this sidecar takes no shards of {name[:QUOTED_CHARS_MAX]!r}; --shards, or the annotation "
+                f"leaderlease.dev/shards, lists {known}",
+            )
+        return json_response(200, self._owners[name].document())
+
     def _metrics(self, request: Request) -> Answer:
         parts = self._parts
         responses: dict[int, int] = {}
@@ -178,6 +201,7 @@ class Api:
             is_connected=bool(parts.client.endpoint),
             responses=responses,
             streams=sum(server.streams for server in parts.servers),
+            shards={name: owner.views for name, owner in parts.owners.items()},
             sets=[] if parts.locks is None else [parts.locks.add_metrics],
         )
         return Response(200, body, exposition.CONTENT_TYPE)
@@ -195,17 +219,19 @@ class Api:
     def _events(self, request: Request) -> Answer:
         if request.method != "GET":
             return Response(200, b"", b"text/event-stream", has_length=request.method != "HEAD")
+        if (owner := self._owners.get(request.query.get("lease", ""))) is not None:
+            return self._stream({}, {}, {owner.name: owner})
         chosen = [self._named(request.query["lease"])] if "lease" in request.query else self._parts.candidates.values()
         views = {one.view.name: one.view for one in chosen}
         since: dict[str, int] = {}
-        if last := request.headers.get("last-event-id", ""):
+        if views and (last := request.headers.get("last-event-id", "")):
             try:
                 since = parse_event_id(last, views)
             except ConfigError as error:
                 raise HttpError(400, str(error)) from None
-        return self._stream(views, since)
+        return self._stream(views, since, {} if "lease" in request.query else self._parts.owners)
 
-    def _stream(self, views: dict[str, View], since: dict[str, int]) -> Stream:
+    def _stream(self, views: dict[str, View], since: dict[str, int], owners: "dict[str, ShardOwner]") -> Stream:
         feed = self._parts.feed
         seen = {name: since.get(name, feed.terms[name]) for name in views}
         writing: list[Callable[[bytes], None]] = []
@@ -214,6 +240,8 @@ class Api:
             if entry.lease in seen:
                 seen[entry.lease] = max(seen[entry.lease], entry.term)
                 writing[0](frame(entry.kind, event_id(seen), entry.data))
+            elif entry.lease in owners:
+                writing[0](frame(entry.kind, "", entry.data))
 
         def start(write: Callable[[bytes], None]) -> None:
             writing.append(write)
@@ -225,6 +253,8 @@ class Api:
             for name, view in views.items():
                 seen[name] = feed.terms[name]
                 write(frame("state", event_id(seen), msgspec.json.encode(view.document())))
+            for owner in owners.values():
+                write(frame("state", "", msgspec.json.encode(owner.document())))
             feed.listen(on_entry)
 
         return Stream(start, lambda: feed.leave(on_entry))
@@ -233,6 +263,9 @@ class Api:
 
     def _on_release(self, request: Request, name: str) -> Awaitable[Answer]:
         self._check_sender(request, "release")
+        if (owner := self._owners.get(name)) is not None:
+            number, term = shard_and_term(request, owner.balancer.count)
+            return self._release_shard(owner, number=number, term=term)
         candidate = self._named(name)
         return self._release(candidate, _successor_if_valid(request, candidate.view.name))
 
@@ -294,17 +327,26 @@ class Api:
             raise HttpError(503, f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
 
     async def _release(self, candidate: Candidate, successor: str) -> Answer:
-        """Release the lease and return the HTTP response.
-
-        The status is 200 if a majority confirmed the release. Otherwise it is 202 for a lease that will expire, or 504
-        for a permanent lock.
-        """
         name = candidate.view.name
         released = await candidate.release(successor)
         if released is None:
             raise HttpError(409, f"cannot release {name} because this sidecar does not hold it")
-        problem = await candidate.releases.confirm(released)
-        content = {"lease": name, "released": not problem, "term": released.term}
+        return await self._confirm_release(candidate.releases, released, name)
+
+    async def _release_shard(self, owner: "ShardOwner", *, number: int, term: int) -> Answer:
+        shard = owner.shards.get(number)
+        if shard is None or (released := await shard.release_term(term)) is None:
+            raise HttpError(409, f"this sidecar does not hold term {term} of shard {number} of {owner.name}")
+        return await self._confirm_release(shard.releases, released, owner.name, shard=number)
+
+    async def _confirm_release(self, releases: Releases, released: Released, name: str, **part: int) -> Answer:
+        """Return the answer to a release.
+
+        The status is 200 if a majority confirmed the release. Otherwise it is 202 for a lease that will expire, or 504
+        for a permanent lock.
+        """
+        problem = await releases.confirm(released)
+        content = {"lease": name, **part, "released": not problem, "term": released.term}
         if not problem:
             return json_response(200, content)
         lost = (

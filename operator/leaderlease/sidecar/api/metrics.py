@@ -1,6 +1,6 @@
 """The sidecar's Prometheus metrics."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from leaderlease.pod.exposition import Page, lease_labels
 from leaderlease.sidecar.health import HealthMonitor
@@ -14,17 +14,23 @@ def render(
     is_connected: bool,
     responses: Mapping[int, int],
     streams: int,
+    shards: Mapping[str, Sequence[View]],
     sets: Iterable[Callable[[Page], None]] = (),
 ) -> bytes:
-    """Return the current values of all metrics in the Prometheus text format. Each of ``sets`` adds its own."""
+    """Return the current values of all metrics in the Prometheus text format.
+
+    ``shards`` has the views of each set of shards, which are counted together. Each of ``sets`` adds its own metrics.
+    """
     named = [(lease_labels(view.name), view) for view in views]
+    sharded = [(lease_labels(name), parts) for name, parts in shards.items()]
+    counted = [*((labels, [view]) for labels, view in named), *sharded]
     page = Page()
     page.add_leases(
         is_leader=((labels, float(view.is_leader())) for labels, view in named),
         term=((labels, view.document().term) for labels, view in named),
         remaining_s=((labels, view.remaining_ms() / 1000) for labels, view in named),
-        elected=((labels, view.elected) for labels, view in named),
-        lost=((labels, view.lost) for labels, view in named),
+        elected=((labels, sum(view.elected for view in parts)) for labels, parts in counted),
+        lost=((labels, sum(view.lost for view in parts)) for labels, parts in counted),
     )
     page.add(
         "lease_fresh",
@@ -51,6 +57,11 @@ def render(
             "Health checks of the application.",
             (({"result": result}, count) for result, count in health.checks.items()),
         )
+    if sharded:
+        owned = ((labels, sum(view.is_leader() for view in parts)) for labels, parts in sharded)
+        page.add("shards_owned", "gauge", "Shards that this process may work on.", owned)
+        draining = ((labels, sum(view.is_stepping_down for view in parts)) for labels, parts in sharded)
+        page.add("shards_draining", "gauge", "Shards that this process still holds while their work ends.", draining)
     for add_metrics in sets:
         add_metrics(page)
     codes = (({"code": str(code)}, count) for code, count in sorted(responses.items()))

@@ -1,0 +1,1 @@
+"""The sets of shards of a sidecar. Only a sidecar with ``--shards`` imports this package."""

@@ -1,0 +1,171 @@
+"""A sidecar's share of one set of shards. The balancer decides which shards it has, and a ``Shard`` ends each term.
+
+The application must have its ``--app-port`` open to get shards. A candidate for a single lease displaces nobody, but a
+pod that is still pulling its image would take shards from pods that work.
+"""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from leaderlease.client.balancer import LIST_PERIOD_S, Balancer
+from leaderlease.client.core.balance import ShardView
+from leaderlease.client.core.clock import Clock, elapsed_ms
+from leaderlease.client.lease import Lease
+from leaderlease.client.sdk import Client
+from leaderlease.conventions.sets import shard_name
+from leaderlease.conventions.sidecar import shortened_reason
+from leaderlease.errors import CauseCode
+from leaderlease.pod.client import Trouble, trouble_of
+from leaderlease.sidecar.config import SidecarConfig
+from leaderlease.sidecar.driver import UNCHECKED, first_state
+from leaderlease.sidecar.lease import events, machine
+from leaderlease.sidecar.lease.state import Phase, StepContext
+from leaderlease.sidecar.shards.shard import Shard
+from leaderlease.sidecar.view import View
+
+DRAINED: Final = "this sidecar has more than its share of the shards"
+WAITING: Final = "waiting for a share of the shards"
+
+
+class ShardOwner:
+    """The ``Owner`` of one set's balancer.
+
+    Args:
+        new_shard: Creates the driver of a shard, when that is first granted.
+
+    Attributes:
+        shards: Every shard that this process has ever owned, in the order of their latest grants.
+    """
+
+    def __init__(
+        self, name: str, *, client: Client, config: SidecarConfig, clock: Clock, new_shard: Callable[[View], Shard]
+    ) -> None:
+        self.name = name
+        self.shards: dict[int, Shard] = {}
+        self.balancer = Balancer(client, name, config.identity, self)
+        self._config = config
+        self._clock = clock
+        self._new_shard = new_shard
+        self._standby = first_state(config)
+        """The state of a lease that is never granted. It follows the application for the shards to come."""
+        self._unhealthy = UNCHECKED
+        self._is_port_closed = False
+        self._stopped: Trouble | None = None
+        self._listed: ShardView | None = None
+        self._listed_at = clock()
+
+    @property
+    def views(self) -> list[View]:
+        """The view of each shard that this process has ever owned."""
+        return [shard.view for shard in self.shards.values()]
+
+    def handle(self, event: events.Event) -> None:
+        """Apply an event about the application: first to the seat, then to each shard that has a term (P17)."""
+        context = StepContext(
+            now_ms=self._clock().boot_ms,
+            remaining_ms=0,
+            is_in_file=False,
+            latest_term=0,
+            grace_ms=0,
+            remaining_max_ms=0,
+        )
+        self._standby, _ = machine.handle(self._standby, event, context)
+        if isinstance(event, events.HealthChanged):
+            self._unhealthy = event.reason
+        elif isinstance(event, events.PortChecked):
+            self._is_port_closed = not event.is_open
+        self.balancer.wake()
+        for shard in self.shards.values():
+            if not shard.is_free:
+                shard.handle(event)
+
+    def stop_taking(self, why: Trouble) -> None:
+        """Give up the seat permanently, and keep the shards."""
+        self._stopped = why
+        self.balancer.wake()
+
+    def document(self) -> dict[str, Any]:
+        """Return the answer to ``GET /v1/shards/NAME``."""
+        mine = [
+            {"shard": number, "term": shard.term, "remaining_ms": remaining_ms}
+            for number, shard in sorted(self.shards.items())
+            if (remaining_ms := int(shard.view.remaining_ms())) > 0
+        ]
+        trouble = self._obstacle()
+        if trouble is None and (error := self.balancer.trouble) is not None:
+            trouble = trouble_of(error, self.balancer.declaration)
+        cause, reason = trouble or Trouble(reason="" if mine else WAITING)
+        return {
+            "lease": self.name,
+            "identity": self._config.identity,
+            "count": self.balancer.count,
+            "mine": mine,
+            "owners": self._owners(),
+            "reason": shortened_reason(reason),
+            "cause": cause,
+        }
+
+    def _owners(self) -> list[dict[str, Any]]:
+        if self._listed is None or elapsed_ms(self._listed_at, self._clock()) > self._stale_after_ms:
+            return []
+        return [
+            {"shard": number, "term": info.term, "name": info.holder.name}
+            for number, info in sorted(self._listed.owners.items())
+            if info.holder is not None
+        ]
+
+    @property
+    def _stale_after_ms(self) -> float:
+        # With a shorter limit, the owners would vanish between two lists.
+        return max(self._config.stale_after_s, 2 * LIST_PERIOD_S) * 1000
+
+    def _obstacle(self) -> Trouble | None:
+        """Return why the application cannot work on further shards, if it cannot."""
+        application = self._standby.application
+        if application.is_terminating:
+            return Trouble(reason=machine.SHUTDOWN)
+        if self._stopped is not None:
+            return self._stopped
+        if not application.is_healthy:
+            return Trouble(CauseCode.HEALTH_CHECK_FAILING, self._unhealthy)
+        if application.is_lock_missing:
+            return Trouble(reason=machine.LOCK_FREED)
+        if self._is_port_closed:
+            return Trouble(reason=f"the application does not listen on port {self._config.app_port} (--app-port)")
+        return None
+
+    # --- calls from the balancer -----------------------------------------------------------------------------
+
+    def can_work(self) -> bool:
+        """Return whether the sidecar should hold a seat."""
+        return self._obstacle() is None
+
+    def owned(self) -> list[int]:
+        """Return the shards that are reported to the application, longest held first."""
+        return [number for number, shard in self.shards.items() if shard.phase is Phase.LEADING]
+
+    def draining(self) -> list[int]:
+        """Return the shards that are still renewed, but no longer reported."""
+        return [number for number, shard in self.shards.items() if shard.phase is Phase.STOPPING]
+
+    def take(self, shard: int, lease: Lease) -> None:
+        """Begin a term of a shard."""
+        self.shards[shard] = self.shards.pop(shard, None) or self._new_shard(
+            View(shard_name(self.name, shard), self._config.identity, self._stale_after_ms, self._clock)
+        )
+        self.shards[shard].begin(lease, self._standby.application)
+
+    def drain(self, shard: int) -> None:
+        """Step down from a shard."""
+        self.shards[shard].step_down("", DRAINED)
+
+    def refreshed(self) -> None:
+        """Adopt the balancer's view, and forget the abandoned terms that have a successor in it."""
+        if (listed := self.balancer.view) is self._listed:
+            return
+        self._listed = listed
+        self._listed_at = self._clock()
+        for number, shard in self.shards.items():
+            if shard.phase is Phase.ABANDONED and listed is not None and number in listed.owners:
+                shard.view.observe("", listed.owners[number].term)
+                shard.handle(events.TimePassed())

@@ -1,0 +1,111 @@
+"""Real sidecars share the shards of a set at real nodes."""
+
+import json
+import signal
+import subprocess
+import sys
+from collections import Counter
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.conventions.sets import SHARDS_MAX
+from leaderlease.local.quorum import LocalQuorum
+from support.application import Application
+from support.durations import LONG_LEASE
+from support.sidecars import Sidecar, Sidecars, ask
+from support.waiting import PATIENCE_S, until
+
+
+def declare(nodes: LocalQuorum, name: str, count: int) -> None:
+    with blocking.connect(nodes.endpoints) as client:
+        client.declare(f"test/{name}", duration=LONG_LEASE, shards=count)
+
+
+def status(sidecar: Sidecar, name: str) -> Any:
+    return sidecar.ask("GET", f"/v1/shards/{name}").json
+
+
+def until_owned(sidecar: Sidecar, name: str, count: int) -> dict[int, int]:
+    """Wait until the sidecar owns this many shards, and return the term of each."""
+    found = until(f"{count} shards are owned", lambda: len((one := status(sidecar, name))["mine"]) == count and one)
+    return {one["shard"]: one["term"] for one in found["mine"]}
+
+
+def release(sidecar: Sidecar, name: str, shard: int, term: int) -> int:
+    return sidecar.ask("POST", f"/v1/leases/{name}/release", json.dumps({"shard": shard, "term": term})).status
+
+
+def test_shards_move_to_a_new_sidecar_and_return_when_it_terminates(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    declare(nodes, "moving", 4)
+    first = sidecars.start("pod-a", "moving", "--shards", "moving", "--listen-pod", "127.0.0.1:0")
+    before = until_owned(first, "moving", 4)
+    second = sidecars.start("pod-b", "beside", "--shards", "moving", "--max-remaining", "1s")
+    drained = before.keys() - until_owned(first, "moving", 2).keys()
+    assert not status(second, "moving")["mine"]
+    metrics = first.ask("GET", "/metrics").body.decode()
+    for name, value in (("shards_owned", 2), ("shards_draining", 2), ("elected_total", 4)):
+        assert f'leaderlease_{name}{{namespace="test",lease="moving"}} {value}\n' in metrics
+    assert "/v1/shards/moving" in first.ask("GET", "/v1/leases/moving").json["error"]
+    assert ask(first.pod_port, "POST", "/v1/leases/moving/release?shard=0&term=1").status == 403
+
+    for shard in drained:
+        assert release(first, "moving", shard, before[shard] + 1) == 409
+        assert release(first, "moving", shard, before[shard]) == 200
+    moved = until_owned(second, "moving", 2)
+    assert all(moved[shard] > before[shard] for shard in drained)
+    until("the file has both", lambda: len(second.until_file(is_leader=True)["shards"]["moving"]["mine"]) == 2)
+
+    second.signal(signal.SIGTERM)
+    assert second.exit_code() == 0
+    until_owned(first, "moving", 4)
+
+
+@pytest.mark.slow
+def test_crash_releases_256_shards_and_a_stream_gets_every_event(
+    nodes: LocalQuorum, sidecars: Sidecars, tmp_path: Path
+) -> None:
+    lock = tmp_path / "app.lock"
+    with closing(Application().start(lock)) as application, blocking.connect(nodes.endpoints) as client:
+        sidecar = sidecars.start("pod-a", "many", "--shards", "many", "--lock-file", str(lock))
+        until("the lock is seen", lambda: "holds the lock file" in sidecar.output)
+        with closing(HTTPConnection("127.0.0.1", sidecar.port, timeout=PATIENCE_S)) as connection:
+            connection.request("GET", "/v1/events")
+            with connection.getresponse() as stream:
+                declare(nodes, "many", SHARDS_MAX)
+                until_owned(sidecar, "many", SHARDS_MAX)
+                application.kill()
+                until("all parts are vacant", lambda: not any(one.holder for one in client.list("test/many/")))
+                assert json.loads(sidecar.file.read_text())["shards"]["many"]["mine"] == []
+                kinds = (line.split()[1] for line in stream if line.startswith(b"event:"))
+                counts = Counter(next(kinds) for _ in range(1 + 2 * SHARDS_MAX))
+        assert counts == {b"state": 1, b"elected": SHARDS_MAX, b"released": SHARDS_MAX}
+        application.start(lock)
+        until_owned(sidecar, "many", SHARDS_MAX)
+
+
+@pytest.mark.slow
+def test_terminating_sidecar_leaves_its_seat_and_keeps_its_shards_until_the_application_ends(
+    nodes: LocalQuorum, sidecars: Sidecars
+) -> None:
+    declare(nodes, "ending", 2)
+    with closing(Application().start()) as application, blocking.connect(nodes.endpoints) as client:
+        drain = f"tcp://127.0.0.1:{application.port}"
+        sidecar = sidecars.start("pod-a", "ending", "--shards", "ending", "--drain", drain)
+        owned = until_owned(sidecar, "ending", 2)
+        sidecar.signal(signal.SIGTERM)
+        until("the seat is vacant", lambda: client.get("test/ending/seat-0").holder is None)
+        assert until_owned(sidecar, "ending", 2) == owned
+        application.kill()
+        assert sidecar.exit_code() == 0
+        assert not any(client.verify(f"test/ending/{shard}", term) for shard, term in owned.items())
+
+
+@pytest.mark.slow
+def test_code_for_shards_is_not_imported_by_default() -> None:
+    code = "import sys, leaderlease.cli.sidecar, leaderlease.sidecar.agent; print(*sys.modules)"
+    assert "leaderlease.sidecar.shards" not in subprocess.check_output([sys.executable, "-c", code], text=True)
