@@ -239,7 +239,7 @@ def documented_programs(folder: Path) -> list[Path]:
     pages = [(ROOT / "docs" / name).read_text() for name in ("sdk.md", "fencing.md")]
     for number, text in enumerate(PROGRAM.findall("\n".join(pages))):
         (folder / f"program_{number}.py").write_text(text)
-    examples = ("starlette_app", "threads", "gunicorn_app", "fenced_service", "leader_only_server", "cashier")
+    examples = ("starlette_app", "threads", "gunicorn_app", "fenced_service", "leader_only_server", "cashier", "bank")
     return [*folder.glob("*.py"), *(RECIPES / f"{name}.py" for name in examples)]
 
 

@@ -1,24 +1,17 @@
 """The manual's SQL, Prometheus and kustomize snippets work with the real tools."""
 
 import ast
-import os
 import re
 import shutil
 import sqlite3
 import subprocess
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
 import yaml
 
 from support.manual import ROOT, block, blocks
 from support.prerequisites import require
 
-POSTGRES = sorted(Path("/usr/lib/postgresql").glob("*/bin"))
-NOBODY = 65534
-"""PostgreSQL refuses to run as root."""
 WRITERS = ((7, True), (7, True), (2**40 + 1, True), (7, False), (2**53 - 1, True), (2**53 - 2, False))
 """Terms in the order of their writes, and whether each may write."""
 
@@ -43,26 +36,6 @@ def test_fencing_sql_rejects_former_leaders_on_sqlite() -> None:
         for text, may in _in_turn(statement):
             assert (store.execute(text).fetchone() is not None) == may
     store.close()
-
-
-@pytest.fixture
-def postgres() -> Iterator[list[str]]:
-    """Run a PostgreSQL server that listens only on a Unix socket, and yield the psql command for it."""
-    require(POSTGRES, "no PostgreSQL (Debian: postgresql)")
-    user = NOBODY if os.geteuid() == 0 else None
-
-    def run(program: str, *arguments: str) -> None:
-        command = [str(POSTGRES[-1] / program), "-D", f"{folder}/data", *arguments]
-        subprocess.run(command, user=user, cwd=folder, check=True, stdout=subprocess.DEVNULL)
-
-    # The path of a socket must be short, and another user may not be able to enter the checkout.
-    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
-        if user is not None:
-            os.chown(folder, user, user)
-        run("initdb", "-U", "test", "-A", "trust", "--no-sync")
-        run("pg_ctl", "-w", "-l", f"{folder}/log", "-o", f"-k {folder} -h ''", "start")
-        yield [str(POSTGRES[-1] / "psql"), "-h", folder, "-U", "test", "-d", "postgres", "-qAtX", "-vON_ERROR_STOP=1"]
-        run("pg_ctl", "-w", "-m", "immediate", "stop")
 
 
 def test_fencing_sql_rejects_former_leaders_on_postgresql(postgres: list[str]) -> None:
