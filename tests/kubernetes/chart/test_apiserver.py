@@ -51,7 +51,15 @@ def test_static_manifests_pass_server_side_dry_run(helm: Helm, api: ApiServer) -
 
 @pytest.mark.parametrize(
     ("example", "lease"),
-    [("billing", "billing"), ("web", "web"), ("run", "reports"), ("sdk", "invoices"), ("tutorial", "cashier")],
+    [
+        ("billing", "billing"),
+        ("web", "web"),
+        ("run", "reports"),
+        ("sdk", "invoices"),
+        ("tutorial", "cashier"),
+        ("shards", "queues"),
+        ("locks", "jobs"),
+    ],
 )
 def test_example_manifest_passes_server_side_dry_run(api: ApiServer, example: str, lease: str) -> None:
     told = kubectl(api, "apply", "--dry-run=server", "-f", str(ROOT / "examples" / f"{example}.yaml"))
