@@ -27,6 +27,8 @@ FRAME_BYTES_MAX: Final = 1 << 20
 """Maximum size of a frame in bytes, including its header."""
 HEADER_BYTES: Final = 9
 BODY_BYTES_MAX: Final = FRAME_BYTES_MAX - HEADER_BYTES
+MESSAGE_BYTES_MAX: Final = BODY_BYTES_MAX - 1_024
+"""Size to which a sender limits the items of a message. It leaves room for the other fields."""
 MESSAGES_PER_FRAME_MAX: Final = 4096
 
 PeerMessage = Message | Endpoints | Hello | Refused

@@ -27,12 +27,23 @@ def test_valid_lease_name_is_split_into_namespace_and_name(name: str) -> None:
 
 @pytest.mark.parametrize(
     "name",
-    ["", "/", "a", "a/", "/b", "a/b/c", "A/b", "a/B", "-a/b", "a/b-", "a_b/c", "a/b_c", f"{'a' * 64}/b",
+    ["", "/", "a", "a/", "/b", "a//c", "A/b", "a/B", "-a/b", "a/b-", "a_b/c", "a/b_c", f"{'a' * 64}/b",
      f"a/{'b' * 64}", "a/b\n", "a\n/b", "ä/b", "a/b.c", " a/b"],
 )  # fmt: skip
 def test_error_for_invalid_lease_name_shows_the_expected_format_and_an_example(name: str) -> None:
     with raises(ConfigError, repr(name), "namespace/name", "63", "shop/billing"):
         parse_name(name)
+
+
+@pytest.mark.parametrize("key", ["0", "Report_4.2:a-", "k" * 128])
+def test_p1_name_of_a_part_may_end_in_a_key(key: str) -> None:
+    assert parse_name(f"shop/jobs/{key}") == ("shop", f"jobs/{key}")
+
+
+@pytest.mark.parametrize("key", ["", "-a", "..", "a/b", "a b", "a\n", "ä", "k" * 129])
+def test_p1_error_for_an_invalid_key_shows_what_is_allowed(key: str) -> None:
+    with raises(ConfigError, "namespace/name/key", "128"):
+        parse_name(f"shop/jobs/{key}")
 
 
 @given(st.lists(st.tuples(LABELS, LABELS), max_size=4), st.sampled_from([",", " ", "\n", "; "]))

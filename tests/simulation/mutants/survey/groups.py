@@ -18,7 +18,7 @@ GROUPS = {
         *_each("node/engine/core/", "client_session reads release_writer"),
         *_each("node/engine/grants/", "expiry leases releases renewals transfers"),
         *_each("node/engine/requests/sessions.", "_on_keepalive _record_activity _on_cancel _on_release _on_revoke"),
-        *_each("node/engine/requests/admission.", "_admit _add_candidate admit_again _is_held_by _refusal_reason"),
+        *_each("node/engine/requests/admission.", "_admit _add_candidate admit_again _no_room _refusal_reason"),
         "node/engine/requests/queries._verify",
         *_each("client/core/", "campaign clock keepalive resumes tenures"),
         *_each("client/core/session.", "open close tick due_ms campaign abandon release owns_nonce give_up"),

@@ -15,6 +15,7 @@ from leaderlease.log_fields import about
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.node.engine.core.watches import Watch as Watch
 from leaderlease.node.engine.core.watches import Watches
+from leaderlease.parsing.names import split_part
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.register import LEASE, RELEASED, Register, expiry
@@ -116,7 +117,7 @@ class ChosenValues:
                 is_missed = value.term > max(before, 1)
                 self._end(name, view, term=value.term, kind=reason or "released", is_missed=is_missed)
         elif value.term > before:
-            self._count_gap(view)
+            self._count_gap(name, view)
             leaderless_ms = self._leaderless_ms(view, reason) if value.term == before + 1 else None
             view.term = value.term
             view.holder = value.holder
@@ -306,8 +307,9 @@ class ChosenValues:
             self._stats.expired += 1
         self._emit(name, view, kind="resync" if is_missed else kind, holder=None)
 
-    def _count_gap(self, view: View) -> None:
-        if view.ended:
+    def _count_gap(self, name: str, view: View) -> None:
+        # The time between two uses of a key or a seat is not a failover.
+        if view.ended and not split_part(name)[1]:
             gap_ms = self._now_ms() - view.ended_at_ms
             self._stats.leaderless_ms += gap_ms
             self._stats.failover_seconds.observe(gap_ms / 1000)

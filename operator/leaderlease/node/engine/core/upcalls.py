@@ -48,7 +48,10 @@ class Upcalls(Protocol):
     def on_next_declined(self, key: str) -> None:
         """Handle an answer that lacks the promise of the next ballot (S15)."""
 
-    def on_declared(self, name: str) -> None:
+    def on_outdated(self, key: str, held_by: str) -> None:
+        """Check the candidates of a part against the changed declaration of its set. See ``Leases.outdate``."""
+
+    def on_declared(self, name: str, *, was_set: bool) -> None:
         """Handle a change of a lease's declaration."""
 
     def on_accepted(self, record: Record) -> None:

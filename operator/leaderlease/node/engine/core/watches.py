@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from leaderlease.node.engine.core.listed import is_hidden
 from leaderlease.wire.session import Transition
 
 Subscriber = Callable[[Transition], None]
@@ -61,6 +62,6 @@ class Watches:
         """Return the watches that match a lease name, either exactly or by prefix."""
         found = list(self._watches.get((name, True), ()))
         for length in self._lengths:
-            if length <= len(name):
+            if length <= len(name) and not is_hidden(name, name[:length]):
                 found += self._watches.get((name[:length], False), ())
         return found

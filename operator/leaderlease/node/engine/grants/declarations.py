@@ -204,19 +204,27 @@ class Declarations:
         return self._known.get(name, (ZERO, 0))[1]
 
     def declare(
-        self, name: str, spec: Spec | None, on_end: OnEnd, after: int | None = None, is_wanted: IsWanted = lambda: True
+        self, name: str, spec: Spec | None, on_end: OnEnd, after: int | None = None, *, is_named: bool = True
     ) -> None:
         """Write a declaration, or withdraw it if ``spec`` is None. ``on_end`` is called with the new generation."""
-        self.write(SPEC + name, _encode_spec(spec) if spec is not None else b"", on_end, after, is_wanted)
+        self.write(SPEC + name, _encode_spec(spec) if spec is not None else b"", on_end, after, is_named=is_named)
 
     def write(
-        self, key: str, body: bytes, on_end: OnEnd, after: int | None = None, is_wanted: IsWanted = lambda: True
+        self,
+        key: str,
+        body: bytes,
+        on_end: OnEnd,
+        after: int | None = None,
+        is_wanted: IsWanted = lambda: True,
+        *,
+        is_named: bool = True,
     ) -> None:
         """Write ``body`` to a non-lease register, and call ``on_end`` with the new generation or an error.
 
         Args:
             after: The generation to replace. If None, the current generation is read from a majority.
             is_wanted: If it returns False after that read, nothing is written and ``on_end`` is not called.
+            is_named: Whether ``after`` comes from the client. Only then is a conflict reported as a refusal.
         """
         driver = self._driver
         if not driver.is_quorum_connected():
@@ -224,7 +232,9 @@ class Declarations:
             return
         until_ms = driver.ports.now_ms() + WRITE_MAX_MS
         if after is not None:
-            self._begin_write(_WriteRequest(key, body, after=after, is_named=True, until_ms=until_ms, on_end=on_end))
+            self._begin_write(
+                _WriteRequest(key, body, after=after, is_named=is_named, until_ms=until_ms, on_end=on_end)
+            )
             return
 
         def on_read(reading: Reading) -> None:
@@ -269,14 +279,9 @@ class Declarations:
             elif is_over and seen is not None and seen.term > after and seen.body == body:
                 on_end(seen.term, "", "")
             elif is_over:
-                now = f"generation {seen.term if seen is not None else 0} is declared"
                 code = "refused" if is_named else "unknown"
-                on_end(
-                    0,
-                    code,
-                    f"{key[len(SPEC) :]}: {now}, but this declaration replaces {after}; read the lease, and declare "
-                    "it again",
-                )
+                current = seen.term if seen is not None else 0
+                on_end(0, code, other_generation(key[len(SPEC) :], current=current, after=after))
             elif driver.ports.now_ms() < until_ms:
                 pause_ms = 1 + driver.ports.random() * WRITE_BACKOFF_MS
                 driver.ports.call_later(pause_ms, lambda: self._propose_write(writing))
@@ -309,9 +314,9 @@ class Declarations:
             register = registers.get(SPEC + name)
             if register is None or register.value is None:
                 del self._known[name]
-                if self.declared.pop(name, None) is not None:
+                if (before := self.declared.pop(name, None)) is not None:
                     self._names.removed(name)
-                    self._driver.upcalls.on_declared(name)
+                    self._driver.upcalls.on_declared(name, was_set=before.is_set)
             elif register.accepted < ballot:
                 del self._known[name]
                 self._store_declaration(SPEC + name, register.accepted, register.value)
@@ -337,7 +342,7 @@ class Declarations:
         before = self.declared.get(name)
         self._cache(name, ballot, value)
         if self.declared.get(name) != before:
-            self._driver.upcalls.on_declared(name)
+            self._driver.upcalls.on_declared(name, was_set=before is not None and before.is_set)
 
     def _cache(self, name: str, ballot: Ballot, value: Value) -> None:
         self._known[name] = (ballot, value.term)
@@ -354,6 +359,14 @@ class Declarations:
             self.carried.add(name)
         else:
             self.carried.discard(name)
+
+
+def other_generation(name: str, *, current: int, after: int) -> str:
+    """Return the message for a write that names another generation than the current one."""
+    return (
+        f"{name}: generation {current} is declared, but this declaration replaces {after}; read the lease, and declare "
+        "it again"
+    )
 
 
 def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None:

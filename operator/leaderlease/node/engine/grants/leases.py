@@ -75,6 +75,8 @@ class Leases:
         self._last_caller = 0
         self._events: deque[tuple[str, Event]] = deque()
         self._is_busy = False
+        self._outdated: dict[str, str] = {}
+        """The parts whose candidates have not been checked since their set changed, with the holder's nonce then."""
         self._effects: dict[type, Callable[[str, Any], None]] = {
             effects.StartBallot: self._start_ballot,
             effects.StartStandby: self._start_standby,
@@ -125,10 +127,38 @@ class Leases:
         if self.prepare_queue.has_room_for_request():
             self.take(key, events.PrepareAllowed(if_undeclared=True))
 
+    def accepted_nonce(self, key: str) -> str:
+        """Return the nonce of the holder that this member has accepted, or an empty string."""
+        register = self._driver.acceptor.registers.get(key)
+        return register.value.nonce if register is not None and register.value is not None else ""
+
+    def outdate(self, name: str) -> None:
+        """Have the candidates of all parts of a set checked again, because its declaration has changed (P2).
+
+        The checks run in the background. A part that gets an event earlier is checked before that event, so nothing is
+        granted under the previous declaration.
+        """
+        prefix = f"{LEASE}{name}/"
+        wanted = (key for key, lease in self.states.items() if lease.queue.size or lease.attempt)
+        keys = [key for key in wanted if key.startswith(prefix) and key not in self._outdated]
+        self._outdated |= {key: self.accepted_nonce(key) for key in keys}
+        self._driver.background.run(in_steps(keys, self._check_if_outdated))
+
+    def _check_if_outdated(self, key: str) -> int:
+        """Check the candidates of an outdated part, and return their number."""
+        held_by = self._outdated.pop(key, None)
+        lease = self.states.get(key)
+        if held_by is None or lease is None:
+            return 0
+        self._driver.upcalls.on_outdated(key, held_by)
+        return lease.queue.size
+
     # --- events ----------------------------------------------------------------------------------------------
 
     def take(self, key: str, event: Event) -> None:
         """Pass an event to a lease's state machine, and execute the resulting effects."""
+        if self._outdated:
+            self._check_if_outdated(key)
         self._events.append((key, event))
         if self._is_busy:
             return
@@ -335,6 +365,7 @@ class Leases:
         for start in range(0, len(ordered), STEP_ITEMS):
             if start:
                 yield 0
+            self._check_if_outdated(key)
             if (lease := self.states.get(key)) is None:
                 return
             batch = ordered[start : start + STEP_ITEMS]

@@ -44,8 +44,8 @@ from leaderlease.paxos.messages import Accept, Renew, Renewed, RenewItem
 from leaderlease.paxos.register import Register
 from leaderlease.wire.session import RESUMED_MAX, KeepAlive, KeptAlive, Resumed, ResumeRequest, nonce_hash
 
-RENEW_ITEMS_MAX: Final = 4_096
-"""Maximum number of leases in one Renew, so that its frame stays within the size limit."""
+RENEW_ITEMS_MAX: Final = 3_072
+"""Maximum number of leases in one Renew, so that its frame stays within the size limit with the longest keys."""
 DIVIDED_MS: Final = 100
 """How long to wait for the remaining members after conflicting renewal replies before starting a new ballot."""
 DIVIDED_SHARE: Final = 9

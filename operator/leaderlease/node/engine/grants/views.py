@@ -20,6 +20,7 @@ from leaderlease.node.engine.core.background import in_steps
 from leaderlease.node.engine.core.chosen import last_renewal_ms
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.listed import is_hidden
 from leaderlease.node.engine.core.reads import DISPUTED_MS, Reading, Reads, ReadState
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.paxos.ballot import ZERO, Ballot
@@ -169,10 +170,11 @@ class Views:
             self._read_next()
 
     def check_all(self, prefix: str, on_checked: OnChecked) -> None:
-        """Read the leases in doubt whose names start with ``prefix``, and then call ``on_checked``."""
+        """Read the leases in doubt that a list of ``prefix`` shows, and then call ``on_checked``."""
         first = LEASE + prefix
         for key in [key for key in self._doubts if key.startswith(first)]:
-            self._enqueue(key)
+            if not is_hidden(key[len(LEASE) :], prefix):
+                self._enqueue(key)
         self._waiting.append((self._last_number, on_checked))
         self._read_next()
 

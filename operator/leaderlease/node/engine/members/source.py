@@ -16,6 +16,7 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos import copies
 from leaderlease.paxos.messages import CopyPage, CopyRequest
 from leaderlease.paxos.register import LEASE
+from leaderlease.wire.codec import MESSAGE_BYTES_MAX
 
 READER_MS: Final = 3_000
 """How long a node counts as a reader after its last request."""
@@ -97,7 +98,21 @@ class CopySource:
     ) -> None:
         reader.next_keys = {} if page.is_from_start else {message.after: keys[0]}
         reader.next_keys[page.after] = keys[1]
-        self._driver.reply(origin, page)
+        self._driver.reply(origin, self._within_frame(page))
+
+    def _within_frame(self, page: CopyPage) -> CopyPage:
+        """Leave the timers of other leases to the next page, if long keys make this one too large for a frame."""
+        timers = page.timers
+        if timers is None or not timers.keys or len(msgspec.msgpack.encode(page)) <= MESSAGE_BYTES_MAX:
+            return page
+        own = sum(entry.key in self._driver.acceptor.guarded for entry in page.entries)
+        fewer = msgspec.structs.replace(
+            timers,
+            keys=timers.keys[:own],
+            remaining_ms=timers.remaining_ms[:own],
+            below=timers.below + len(timers.keys) - own,
+        )
+        return msgspec.structs.replace(page, timers=fewer)
 
     def _current(self) -> dict[str, _Reader]:
         now_ms = self._driver.ports.now_ms()

@@ -35,6 +35,8 @@ WAITS_MAX: Final = 20_000
 """Maximum number of pending acquire requests per session."""
 LEASES_MAX: Final = 50_000
 """Maximum number of leases per session."""
+VACANT_MAX: Final = 2_000_000
+"""With this many vacant leases, a node refuses new keys. They take about 440 MB of the default volume of 1 GiB."""
 
 
 class Admission:
@@ -119,7 +121,7 @@ class Admission:
         if text:
             self._refuse_without_quorum(session, message, text)
             return
-        if spec is not None and not why_not:
+        if spec is not None and not why_not and not self._no_room(message.name, spec):
             self._add_candidate(session, message, spec)
             return
 
@@ -127,11 +129,12 @@ class Admission:
         # and also the lease, because a holder continues regardless of the declaration.
         def on_read(reading: Reading) -> None:
             spec = self._declarations.effective(message.name)
+            no_room = self._no_room(message.name, spec) if reading.value is None else ""
             if reading.value is not None and reading.value.nonce == message.holder.nonce:
                 self._add_candidate(session, message, spec or AUTOMATIC)
             elif reading.state is ReadState.UNAVAILABLE:
                 self._refuse_without_quorum(session, message, self._driver.quorum.missing(reading.answered))
-            elif why_not := _refusal_reason(session.principal, message.name, message.holder, spec):
+            elif why_not := _refusal_reason(session.principal, message.name, message.holder, spec) or no_room:
                 self.refusals.add(message.name, message.holder, why_not)
                 self._refuse(session, message, "refused", why_not)
             else:
@@ -197,12 +200,17 @@ class Admission:
         else:
             self._refuse(session, message, "refused", self._locks.refusal(message.name))
 
-    def admit_again(self, name: str) -> None:
-        """Recheck a lease's candidates after its declaration changes, and reject any that are no longer eligible."""
+    def admit_again(self, name: str, held_by: str | None = None) -> None:
+        """Recheck a lease's candidates after its declaration changes, and reject any that are no longer eligible.
+
+        ``held_by`` is the nonce of the holder at the time of the change, if that was earlier. That holder continues.
+        """
         lease = self._leases.states.get(LEASE + name)
         spec = self._declarations.covering(name)
         if lease is None or (spec is None and self._declarations.needs_none(name)):
             return
+        if held_by is None:
+            held_by = self._leases.accepted_nonce(LEASE + name)
         waiting = {request_key(who): who for who in lease.queue}
         if isinstance(lease.attempt, CandidateAttempt):
             waiting.setdefault(request_key(lease.attempt.candidate), lease.attempt.candidate)
@@ -213,7 +221,7 @@ class Admission:
         for who in waiting.values():
             session = self._leases.sessions.get(who.session)
             # S4: a candidate that names a term can only continue it, and this member may have missed its grant.
-            if session is None or who.held_term or self._is_held_by(name, who.holder):
+            if session is None or who.held_term or who.nonce == held_by:
                 continue
             if why_not := _refusal_reason(session.principal, name, who.holder, spec):
                 self.refusals.add(name, who.holder, why_not)
@@ -253,10 +261,17 @@ class Admission:
             changed.append(self._readiness.marked(redeclared))
         return tuple(changed)
 
-    def _is_held_by(self, name: str, holder: Holder) -> bool:
-        register = self._driver.acceptor.registers.get(LEASE + name)
-        value = register.value if register is not None else None
-        return value is not None and value.nonce == holder.nonce
+    def _no_room(self, name: str, spec: Spec | None) -> str:
+        """Return why this node stores no register for a new key (P11), or an empty string."""
+        acceptor = self._driver.acceptor
+        if spec is None or not spec.keys or acceptor.vacant < VACANT_MAX:
+            return ""
+        if LEASE + name in acceptor.registers or acceptor.is_unloaded(LEASE + name):
+            return ""
+        return (
+            f"{name}: new keys are refused while the nodes store {VACANT_MAX:,} vacant leases or more; drop them: "
+            "leaderlease quorum compact"
+        )
 
 
 def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec | None) -> str:

@@ -1,7 +1,7 @@
 """Handlers for the read-only requests that get, list, watch and verify leases, and that read declarations."""
 
 import heapq
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby, islice, takewhile
@@ -14,6 +14,7 @@ from leaderlease.node.engine.core.background import Job, SlowJob
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.listed import is_hidden, listed, next_key
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.core.vacant import keys_of
@@ -26,6 +27,7 @@ from leaderlease.node.engine.requests.replay import CONGESTED_MS, Replay
 from leaderlease.parsing.names import parse_name
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Register
+from leaderlease.wire.codec import MESSAGE_BYTES_MAX
 from leaderlease.wire.session import (
     CANDIDATES_SHOWN,
     MAJORITY_LEVEL,
@@ -136,16 +138,14 @@ class Queries:
         Only names that sort after ``after`` are included. A ``limit`` of 0 means no limit.
         """
         driver = self.driver
-        keys = driver.acceptor.keys_after(LEASE + after, LEASE + prefix)
-        stored = (key[len(LEASE) :] for key in takewhile(lambda key: key.startswith(LEASE), keys))
-        found: list[LeaseInfo] = []
-        for name, _ in groupby(heapq.merge(stored, driver.chosen.names.following(after, prefix))):
-            # Names with the same prefix are adjacent.
-            if not name.startswith(prefix) or (limit and len(found) == limit):
-                break
-            if (info := self._describe_latest(name)) is not None:
-                found.append(info)
-        return found
+
+        def names_from(first: str) -> Iterator[str]:
+            keys = driver.acceptor.keys_after(LEASE + after, LEASE + first)
+            stored = (key[len(LEASE) :] for key in takewhile(lambda key: key.startswith(LEASE), keys))
+            return (name for name, _ in groupby(heapq.merge(stored, driver.chosen.names.following(after, first))))
+
+        found = filter(None, map(self._describe_latest, listed(prefix, names_from)))
+        return list(islice(found, limit or None))
 
     def _describe_latest(self, name: str, unloaded: Register | None = None) -> LeaseInfo | None:
         driver = self.driver
@@ -173,8 +173,9 @@ class Queries:
             }
             announced = self.driver.chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
             names = {*unloaded, *announced, *(key[len(LEASE) :] for key in page.loaded)}
-            found += filter(None, (self._describe_latest(name, unloaded.get(name)) for name in sorted(names)))
-            first = page.end
+            shown = sorted(name for name in names if not is_hidden(name, prefix))
+            found += filter(None, (self._describe_latest(name, unloaded.get(name)) for name in shown))
+            first = next_key(page.end, prefix)
             yield 0
         on_found(found[:limit])
 
@@ -204,8 +205,11 @@ class Queries:
         limit = max(1, min(message.limit, PAGE_MAX))
 
         def on_found(is_current: bool, found: list[LeaseInfo]) -> None:
-            after = found[limit - 1].name if len(found) > limit else ""
             page = tuple(_hide_nonce(session, info) for info in found[:limit])
+            # With long keys and many candidates, a full page does not fit in a frame.
+            while len(msgspec.msgpack.encode(page)) > MESSAGE_BYTES_MAX:
+                page = page[: len(page) // 2]
+            after = page[-1].name if len(found) > len(page) else ""
             session.push(LeasesAnswer(message.request, page, after, is_stale=not is_current))
 
         def answer(is_current: bool) -> None:

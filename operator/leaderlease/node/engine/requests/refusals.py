@@ -2,12 +2,14 @@
 
 A refused candidate is in no queue. Without this record, it would look as if nobody had asked.
 A Lease endpoint refuses some requests of its program by itself, and reports those.
+All parts of a set share its record, so that many keys cannot displace the records of other leases.
 """
 
 from collections.abc import Callable
 from typing import Final
 
 from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.parsing.names import split_part
 from leaderlease.parsing.values import plain_line
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, EndpointRefusal
@@ -44,11 +46,13 @@ class Refusals:
         if refusal.code:
             self._keep(name, refusal)
             return
+        name, _ = split_part(name)
         _, previous = self._leases.get(name, {}).get(refusal.identity, (0, None))
         if isinstance(previous, EndpointRefusal) and previous.pod_uid == refusal.pod_uid:
             del self._leases[name][refusal.identity]
 
     def _keep(self, name: str, refusal: Applicant | EndpointRefusal) -> None:
+        name, _ = split_part(name)
         refused = self._leases[name] = self._leases.pop(name, {})
         refused.pop(refusal.identity, None)
         refused[refusal.identity] = (self._now_ms(), refusal)
@@ -59,6 +63,7 @@ class Refusals:
 
     def discard(self, name: str, holder: Holder) -> None:
         """Forget the refusal of a candidate that has been admitted."""
+        name, _ = split_part(name)
         if name in self._leases:
             self._leases[name].pop(holder.name, None)
 
@@ -75,6 +80,7 @@ class Refusals:
         return tuple(one for one in self._recent(name) if isinstance(one, EndpointRefusal))
 
     def _recent(self, name: str) -> tuple[Applicant | EndpointRefusal, ...]:
+        name, _ = split_part(name)
         since_ms = self._now_ms() - KEPT_MS
         return tuple(refusal for at_ms, refusal in self._leases.get(name, {}).values() if at_ms > since_ms)
 

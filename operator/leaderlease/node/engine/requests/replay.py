@@ -6,12 +6,15 @@
 """
 
 from collections.abc import Callable
+from functools import partial
+from itertools import islice
 from typing import Final
 
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job, SlowJob
 from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.core.listed import is_hidden, listed, next_key
 from leaderlease.node.engine.core.vacant import keys_of
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire.session import WatchPaused, WatchRequest
@@ -47,7 +50,8 @@ class Replay:
             if self._is_congested():
                 yield CONGESTED_MS
                 continue
-            names = driver.chosen.names.page(self._watch.prefix, self._after, STEP_ITEMS)
+            names_from = partial(driver.chosen.names.following, self._after)
+            names = list(islice(listed(self._watch.prefix, names_from), STEP_ITEMS))
             for name in names:
                 driver.chosen.replay(self._watch, name, self._request.since)
             if len(names) < STEP_ITEMS or self._pauses(names):
@@ -65,10 +69,11 @@ class Replay:
             if not chosen.is_subscribed(self._watch):
                 return
             terms = {one.key[len(LEASE) :]: one.value.term for one in page.unloaded if one.value is not None}
-            names = sorted({*chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :]), *terms})
+            known = {*chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :]), *terms}
+            names = sorted(name for name in known if not is_hidden(name, self._watch.prefix))
             for name in names:
                 chosen.replay(self._watch, name, self._request.since, vacant_term=terms.get(name, 0))
-            first = page.end
+            first = next_key(page.end, self._watch.prefix)
             if first != end and names and self._pauses(names):
                 return
             yield 0

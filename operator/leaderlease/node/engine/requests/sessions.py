@@ -33,8 +33,8 @@ from leaderlease.node.engine.members.changes import MemberChanges
 from leaderlease.node.engine.requests import permissions
 from leaderlease.node.engine.requests.admission import Admission
 from leaderlease.node.engine.requests.auth import ADMIN, KEYS_KEY, Principal, encode_keys, with_previous_issuers
+from leaderlease.node.engine.requests.declaring import Declaring
 from leaderlease.node.engine.requests.freshness import Freshness
-from leaderlease.node.engine.requests.openings import Openings
 from leaderlease.node.engine.requests.permissions import denied
 from leaderlease.node.engine.requests.queries import Queries
 from leaderlease.parsing.names import parse_declarable_name, parse_name
@@ -110,7 +110,7 @@ class Sessions:
             preferences=self.preferences,
             views=self.freshness.views,
         )
-        self.openings = Openings(self.driver, self.declarations)
+        self.declaring = Declaring(self.driver, self.declarations)
         self.queries = Queries(
             driver=self.driver,
             reads=self.reads,
@@ -306,10 +306,7 @@ class Sessions:
         on_end = _reply_callback(session, message.request)
         if spec is not None:
             check_spec(spec)
-        if spec is not None and spec.replaces:
-            self.openings.declare(message.name, spec, on_end, message.after)
-        else:
-            self.declarations.declare(message.name, spec, on_end, message.after, session.is_open)
+        self.declaring.declare(message.name, spec, on_end, after=message.after, is_wanted=session.is_open)
 
     def _on_confirm_locks(self, session: Session, message: ConfirmLocksRequest) -> None:
         self.locks.confirm(message.era, _reply_callback(session, message.request))

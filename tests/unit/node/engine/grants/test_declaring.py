@@ -196,7 +196,7 @@ def test_change_callback_fires_only_when_lease_declaration_has_changed() -> None
     cluster = Cluster()
     known = cluster[2].sessions.declarations
     announced: list[Spec | None] = []
-    cluster[2].engine.on_declared = lambda name: announced.append(known.declared.get(name))
+    cluster[2].engine.on_declared = lambda name, was_set: announced.append(known.declared.get(name))
     for spec in (None, OLD, OLD, NEW, None):
         _declare(cluster, spec)
     assert announced == [OLD, NEW, None]

@@ -459,7 +459,7 @@ def test_declaration_is_marked_as_recovered_until_the_lease_is_declared_again() 
     assert "does not admit" in ask(cluster, duration_ms=1_000).got(wire.Failed)[0].text
     admin = client_at(cluster, 2)
     # A refused write stores the same value under a new ballot.
-    admin.tell(wire.DeclareRequest(1, NAME, wire.Spec(5_000), after=7))
+    admin.tell(wire.DeclareRequest(1, NAME, wire.Spec(5_000), after=0))
     cluster.run(100)
     assert cluster[2].register(SPEC + NAME).accepted.counter > 1
     admin.tell(wire.SpecsRequest(2))

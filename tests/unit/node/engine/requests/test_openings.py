@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.node.engine.core.client_session import SPEC
-from leaderlease.node.engine.requests.openings import REPORT_WAIT_MS
+from leaderlease.node.engine.requests.declaring import REPORT_WAIT_MS
 from leaderlease.wire import session as wire
 from support.eras import recover
 from support.nodes import NAME, Cluster, between, nowhere
