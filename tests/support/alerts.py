@@ -79,6 +79,12 @@ def leaderless(has_leader: str, waiting: str, available: str = "1x300", elsewher
     }
 
 
+def shards(held: str) -> Series:
+    """Return the operator's series for a set of 16 shards."""
+    labels = {**QUORUM, **LEASE}
+    return {named("operator_shards", labels): "16x40", named("operator_shards_held", labels): held}
+
+
 def vacant(counts: str) -> Series:
     """Return one node's number of vacant leases."""
     return {named("leases", NODE, state="vacant"): counts}
@@ -197,6 +203,8 @@ CASES = [
           "so has a candidate that waits": {**STANDBY, **leaderless("0x40", "1x40")},
           "so has an endpoint that refuses": responses("422", "DurationTooShort"),
           "a migration has just begun": responses("403", "NotOpen"),
+          "a set has no leader to miss": {**nodes("candidates_refused", "1x40", labels={**QUORUM, **LEASE}),
+                                          **nodes("parts_held", "0x40", labels={**QUORUM, **LEASE})},
           "one request was refused": nodes("candidates_refused", "1x4 0x40", labels={**QUORUM, **LEASE})},
          ("critical",)),
     Case("TwoLeaders", "3m", LEASE, "2 pods report that they lead shop/billing.",
@@ -225,6 +233,11 @@ CASES = [
          "The sidecar of billing-0 does not know the leader of shop/billing.",
          {named("lease_fresh", LEASE, pod="billing-0"): "0x20"},
          {"it knew again": {named("lease_fresh", LEASE, pod="billing-0"): "0x6 1x20"}}),
+    Case("ShardsUnowned", "5m", {**QUORUM, **LEASE}, "3 shards of shop/billing have no owner.", shards("13x40"),
+         {"all are owned": shards("16x40"),
+          "they move in a rolling update": shards("15x7 16x2 14x7 16x2 15x7"),
+          "the quorum is lost, which has its own alert": {**shards("0x40"), **nodes("quorum_available", "0x40")}},
+         ("critical",)),
     Case("SeriesDropped", "17m", QUORUM, "12 leases of quorum default have no series of their own.",
          nodes("lease_series_dropped", "12x80"), {"all have": nodes("lease_series_dropped", "0x80")}, ("info",)),
     Case("OperatorDown", "12m", QUORUM, "Prometheus no longer sees any operator replica of quorum default.",

@@ -3,10 +3,13 @@
 - A scrape has no side effects, and the collector does no work between scrapes.
 - Per-lease series are exported for at most ``LEASE_SERIES_MAX`` leases. ``lease_series_dropped`` reports how many
   leases were omitted.
+- A set has series for the sums over its parts, and neither a leader nor a term. A part has no series (P5).
 """
 
 import platform
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import accumulate, chain, islice
 from typing import Final
 
@@ -15,6 +18,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
+from leaderlease.conventions.sets import seat_of
 from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.chosen import HISTORY_MAX, View
 from leaderlease.node.engine.core.client_session import LEASE
@@ -25,6 +29,7 @@ from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.node import Node
 from leaderlease.paxos.acceptor import Register
 from leaderlease.version import __version__
+from leaderlease.wire.session import Spec
 
 LEASE_SERIES_MAX: Final = 500
 PREFIX: Final = "leaderlease_"
@@ -187,45 +192,77 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     held = acceptor.count_held(now_ms)
     registers = acceptor.registers
     refused = {LEASE + name: count for name, count in sessions.admission.refusals.counts().items()}
+    sets = {LEASE + name: spec for name, spec in declarations.declared.items() if spec.is_set}
+    is_single = partial(_is_single, sets)
     # A lease that was never granted has no register.
-    asked_for = {key: registers.get(key) or Register() for key in chain(waiting, refused)}
+    asked_for = {key: registers.get(key) or Register() for key in filter(is_single, chain(waiting, refused))}
     wanted = {key: register for key, register in asked_for.items() if not _has_leader(register, now_ms)}
     vacant = acceptor.vacant + len(acceptor.guarded) - held
     states = [(held, {"state": "held"}), (vacant, {"state": "vacant"})]
     yield _gauge("leases", "Leases known to this node.", states)
     yield _gauge("leases_wanted", "Leases without a leader that have candidates at this node.", len(wanted))
+    # Alerts need the leases that are wanted or held, in that order, but not withdrawn ones.
+    live = ((key, registers[key]) for key in filter(is_single, acceptor.guarded) if registers[key].is_live(now_ms))
+    active = wanted | dict(islice(live, LEASE_SERIES_MAX))
+    keys = acceptor.registers if declarations.is_automatic else (LEASE + name for name in declarations.declared)
+    idle = _previously_held(acceptor.registers, (key for key in keys if is_single(key) and key not in wanted), now_ms)
+    singles = dict(islice(chain(active.items(), idle), LEASE_SERIES_MAX))
+    yield from _holders(driver, singles, now_ms)
+    shown_sets = list(islice(sets, LEASE_SERIES_MAX))
+    held_in = _sum_by_set(sets, ((key, 1) for key in acceptor.guarded))
+    if parts := [(held_in[key], _labels(key)) for key in shown_sets]:
+        yield _gauge("parts_held", "Keys or shards of the set that are held, as seen by this node.", parts)
+    waiting |= _sum_by_set(sets, waiting.items())
+    candidates = [(waiting.get(key, 0), _labels(key)) for key in chain(singles, shown_sets)]
+    refusals = [(refused.get(key, 0), _labels(key)) for key in chain(singles, shown_sets)]
+    yield _gauge("candidates_waiting", "Candidates that wait for the lease at this node.", candidates)
+    yield _gauge("candidates_refused", "Candidates that this node has refused in the last minute.", refusals)
+    dropped = max(0, len(sets) - LEASE_SERIES_MAX)
+    # The totals include parts, so they tell something only when single leases have used up the series.
+    if len(singles) == LEASE_SERIES_MAX and declarations.is_automatic:
+        dropped += max(0, held + vacant - LEASE_SERIES_MAX)
+    elif len(singles) == LEASE_SERIES_MAX:
+        dropped += max(0, held - held_in.total() + len(wanted) - LEASE_SERIES_MAX) + sum(1 for _ in idle)
+    yield _gauge(
+        "lease_series_dropped",
+        f"Leases without series of their own, because only {LEASE_SERIES_MAX} have them.",
+        dropped,
+    )
+
+
+def _holders(driver: Driver, registers: Mapping[str, Register], now_ms: int) -> Iterator[Metric]:
     leaders = []
     terms = []
-    candidates = []
-    refusals = []
     taken = []
-    # Alerts need the leases that are wanted or held, in that order, but not withdrawn ones.
-    active = wanted | dict(islice(acceptor.live(now_ms), LEASE_SERIES_MAX))
-    keys = acceptor.registers if declarations.is_automatic else (LEASE + name for name in declarations.declared)
-    idle = _previously_held(acceptor.registers, (key for key in keys if key not in wanted), now_ms)
-    for key, register in islice(chain(active.items(), idle), LEASE_SERIES_MAX):
-        namespace, _, name = key[len(LEASE) :].partition("/")
-        labels = {"namespace": namespace, "lease": name}
+    for key, register in registers.items():
+        labels = _labels(key)
         leaders.append((int(_has_leader(register, now_ms)), labels))
         terms.append((register.value.term if register.value is not None else 0, labels))
-        candidates.append((waiting.get(key, 0), labels))
-        refusals.append((refused.get(key, 0), labels))
         view = driver.chosen.views.get(key[len(LEASE) :])
         if view is not None and (latest := _last_lost_term(view)) is not None:
             taken.append((latest, labels))
     yield _gauge("has_leader", "1 if the lease has a holder whose time has not run out, as seen by this node.", leaders)
     yield _gauge("term", "Term (fencing token) of the latest holder.", terms)
     yield _gauge("term_taken", "Latest term that its holder did not end by itself.", taken)
-    yield _gauge("candidates_waiting", "Candidates that wait for the lease at this node.", candidates)
-    yield _gauge("candidates_refused", "Candidates that this node has refused in the last minute.", refusals)
-    dropped = max(0, held + vacant - LEASE_SERIES_MAX)
-    if not declarations.is_automatic:
-        dropped = max(0, held + len(wanted) - LEASE_SERIES_MAX) + sum(1 for _ in idle)
-    yield _gauge(
-        "lease_series_dropped",
-        f"Leases without series of their own, because only {LEASE_SERIES_MAX} have them.",
-        dropped,
-    )
+
+
+def _is_single(sets: Mapping[str, Spec], key: str) -> bool:
+    return key.count("/", len(LEASE)) == 1 and key not in sets
+
+
+def _labels(key: str) -> dict[str, str]:
+    namespace, _, name = key[len(LEASE) :].partition("/")
+    return {"namespace": namespace, "lease": name}
+
+
+def _sum_by_set(sets: Mapping[str, Spec], counts: Iterable[tuple[str, int]]) -> Counter[str]:
+    """Add up the counts of the keys or shards of each set. Seats are left out."""
+    sums: Counter[str] = Counter()
+    for key, count in counts if sets else ():
+        parent, _, part = key.rpartition("/")
+        if parent in sets and (sets[parent].keys or seat_of(part) is None):
+            sums[parent] += count
+    return sums
 
 
 def _has_leader(register: Register, now_ms: int) -> bool:

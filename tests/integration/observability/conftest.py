@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support.dashboard import CHART_FILES
 from support.durations import SHORT_LEASE
@@ -59,10 +60,14 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
         contextlib.closing(LeaseEndpoints(folder, quorum.endpoints)) as endpoints,
         contextlib.ExitStack() as stack,
     ):
+        with blocking.connect(quorum.endpoints) as client:
+            client.declare("test/jobs", keys=True)
+            # Paused, so that the failover is the only change of a leader.
+            client.declare("test/queues", shards=2, mode="Paused")
         health = ("--health", f"http://127.0.0.1:{quorum.nodes[0].http_port}/livez", "--health-timeout", "30")
         first = sidecars.start("billing-0", "billing", *health, "--duration", SHORT_LEASE)
         first.until_leader()
-        second = sidecars.start("billing-1", "billing", *health)
+        second = sidecars.start("billing-1", "billing", *health, "--locks", "jobs", "--shards", "queues")
         second.until_state("waiting")
         namesake = others.start("billing-0", "billing", "--namespace", "other")
         namesake.until_leader()
