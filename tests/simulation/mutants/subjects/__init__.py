@@ -8,11 +8,12 @@ from simulation.mutants.subjects import (
     holding,
     members,
     recovery,
+    sets_at_nodes,
     sidecar_shards,
 )
 
 MUTANTS = tuple(
     mutant
-    for subject in (ballots, holding, applications, disks, members, recovery, endpoint, sidecar_shards)
+    for subject in (ballots, holding, applications, disks, members, recovery, endpoint, sets_at_nodes, sidecar_shards)
     for mutant in subject.MUTANTS
 )
