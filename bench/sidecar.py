@@ -24,7 +24,7 @@ STARTS = 10
 REQUEST = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
-def start(endpoints: str, port: int, directory: Path, leases: int) -> tuple[subprocess.Popen[bytes], float]:
+def start(endpoints: str, port: int, directory: Path, *options: str) -> tuple[subprocess.Popen[bytes], float]:
     """Start a sidecar; return it, and the milliseconds until it answered."""
     command = [sys.executable, "-m", "leaderlease", "sidecar", "--namespace", "bench", "--endpoints", endpoints]
     command += [
@@ -34,9 +34,8 @@ def start(endpoints: str, port: int, directory: Path, leases: int) -> tuple[subp
         str(directory),
         "--file",
         str(directory / "leader.json"),
+        *options,
     ]
-    for number in range(leases):
-        command += ["--lease", f"lease-{number}"]
     began = time.perf_counter()
     process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
     while True:
@@ -46,6 +45,8 @@ def start(endpoints: str, port: int, directory: Path, leases: int) -> tuple[subp
                 connection.recv(4096)
             return process, (time.perf_counter() - began) * 1000
         except ConnectionRefusedError:
+            if process.poll() is not None:
+                sys.exit(f"the sidecar exited with status {process.returncode}: {' '.join(command)}")
             time.sleep(0.001)
 
 
@@ -93,13 +94,14 @@ def main() -> None:
         try:
             quorum.start()
             endpoints = ",".join(quorum.endpoints)
+            leases = [f"--lease=lease-{number}" for number in range(arguments.leases)]
             firsts = []
             for number in range(STARTS):
                 if process is not None:
                     process.terminate()
                     process.wait()
                 port = free_ports()
-                process, first_ms = start(endpoints, port, Path(name) / f"state-{number}", arguments.leases)
+                process, first_ms = start(endpoints, port, Path(name) / f"state-{number}", *leases)
                 firsts.append(first_ms)
                 time.sleep(0.2)
             assert process is not None
