@@ -340,10 +340,8 @@ class _Connection(asyncio.BufferedProtocol):
             self._respond(answer)
             return
         self.task = self._loop.create_task(self._finish(answer))
-        if isinstance(answer, WhileConnected):
-            self._server.waiting.add(self)
-            if not self._http.trailing_data[0]:
-                self._resume()
+        if isinstance(answer, WhileConnected) and not self._http.trailing_data[0]:
+            self._resume()
         else:
             self._pause()
 
@@ -365,7 +363,10 @@ class _Connection(asyncio.BufferedProtocol):
             self._transport.abort()
 
     async def _finish(self, answering: Awaitable[Answer]) -> None:
-        self._cancel_if_gone()
+        if isinstance(answering, WhileConnected):
+            # Not earlier: a task that is cancelled before it starts would never await the handler.
+            self._server.waiting.add(self)
+            self._cancel_if_gone()
         try:
             answer = await answering
         except Exception as error:  # noqa: BLE001
