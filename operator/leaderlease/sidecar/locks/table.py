@@ -20,6 +20,7 @@ from leaderlease.pod.tasks import Tasks
 from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.locks import promises
 from leaderlease.sidecar.locks.promises import Promise
+from leaderlease.sidecar.releases import CONFIRM_TIMEOUT_S
 
 ID_BYTES: Final = 16
 ENDINGS: Final = ("released", "abandoned", "lost")
@@ -94,14 +95,19 @@ class LockTable:
         return Ended(lock.promise.refusal) if lock.promise.refusal else remaining_ms
 
     async def release(self, lock_id: str) -> bool | Ended:
-        """Release a lock whose holder has stopped its work, and return whether that was confirmed."""
+        """Release a lock whose holder has stopped its work, and return whether a majority has confirmed that."""
         if lock_id not in self._locks:
             return Ended(UNKNOWN)
         lease = self._remove(lock_id, "released")
         if lease.remaining() <= 0:
             self._start_release(lease)
             return Ended(promises.LOST)
-        return await lease.release()
+        try:
+            async with asyncio.timeout(CONFIRM_TIMEOUT_S):
+                # A node confirms a release before a majority has it (S9).
+                return await lease.release() and not await self._client.verify(lease.name, lease.term)
+        except (LeaderLeaseError, TimeoutError):
+            return False
 
     def handle(self, event: events.Event) -> None:
         """Apply what the sidecar has seen of its application to all locks."""
