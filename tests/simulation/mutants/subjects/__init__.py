@@ -6,6 +6,7 @@ from simulation.mutants.subjects import (
     disks,
     endpoint,
     holding,
+    locks,
     members,
     recovery,
     sets_at_nodes,
@@ -14,6 +15,17 @@ from simulation.mutants.subjects import (
 
 MUTANTS = tuple(
     mutant
-    for subject in (ballots, holding, applications, disks, members, recovery, endpoint, sets_at_nodes, sidecar_shards)
+    for subject in (
+        ballots,
+        holding,
+        applications,
+        locks,
+        disks,
+        members,
+        recovery,
+        endpoint,
+        sets_at_nodes,
+        sidecar_shards,
+    )
     for mutant in subject.MUTANTS
 )

@@ -1,0 +1,292 @@
+"""Locks by key through real sidecars and nodes. Each answer is also compared with the OpenAPI document."""
+
+import fcntl
+import json
+import re
+import signal
+import socket
+import zlib
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+
+from integration.docs.test_openapi import check, responses
+from leaderlease import blocking
+from leaderlease.conventions.sidecar import VARIABLE_POD_LABEL
+from leaderlease.http.server import CONNECTIONS_MAX, REQUEST_TIMEOUT_S
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.sidecar.api.locks import WAITING_MAX
+from support.durations import LONG_LEASE
+from support.program import free_ports
+from support.refusals import refused
+from support.sidecars import Reply, Sidecar, Sidecars, ask
+from support.waiting import PATIENCE_S, until
+
+LOCKS = "/v1/locks"
+REFRESH = "/v1/locks/{id}/refresh"
+RELEASE = "/v1/locks/{id}/release"
+
+
+def post(port: int, path: str, lock_id: str = "", *, body: str | bytes = "", **headers: str) -> Reply:
+    """Send a request as ``curl -d`` does."""
+    reply = ask(
+        port, "POST", path.format(id=lock_id), body, Content_Type="application/x-www-form-urlencoded", **headers
+    )
+    check(reply, responses(path)[str(reply.status)])
+    return reply
+
+
+def lock(sidecar: Sidecar, name: str, **more: object) -> Reply:
+    return post(sidecar.port, LOCKS, body=json.dumps({"name": name, **more}))
+
+
+def begin_waiting(sidecar: Sidecar, name: str) -> HTTPConnection:
+    connection = HTTPConnection("127.0.0.1", sidecar.port, timeout=PATIENCE_S)
+    connection.request("POST", LOCKS, json.dumps({"name": name, "wait": "60s"}))
+    return connection
+
+
+def metric(sidecar: Sidecar, name: str, label: str = "") -> int:
+    page = sidecar.ask("GET", "/metrics").body.decode()
+    return sum(map(int, re.findall(rf"^leaderlease_{name}{{.*{label}.*}} (\d+)$", page, re.MULTILINE)))
+
+
+def until_waiting(sidecar: Sidecar, count: int) -> None:
+    until(f"{count} requests wait", lambda: metric(sidecar, "locks_waiting") == count, timeout_s=PATIENCE_S / 2)
+
+
+def terminate(sidecar: Sidecar) -> None:
+    sidecar.signal(signal.SIGTERM)
+    until("the shutdown begins", lambda: "shutting down" in sidecar.output)
+
+
+def is_held(nodes: LocalQuorum, name: str) -> bool:
+    with blocking.connect(nodes.endpoints) as client:
+        return client.get(f"test/{name}").holder is not None
+
+
+def declare(nodes: LocalQuorum, name: str) -> None:
+    with blocking.connect(nodes.endpoints) as client:
+        client.declare(f"test/{name}", duration=LONG_LEASE, keys=True)
+
+
+@pytest.fixture
+def jobs(nodes: LocalQuorum, request: pytest.FixtureRequest) -> str:
+    """The short name of a set of locks that only this test uses."""
+    name = f"jobs-{zlib.crc32(request.node.nodeid.encode())}"
+    declare(nodes, name)
+    return name
+
+
+def start(sidecars: Sidecars, name: str, *options: str, identity: str = "pod") -> Sidecar:
+    """Start a sidecar with the name in both ``--lease`` and ``--locks``, as injection does."""
+    return sidecars.start(identity, name, "--locks", name, *options)
+
+
+def test_lock_passes_to_the_caller_that_still_waits(sidecars: Sidecars, jobs: str) -> None:
+    one = start(sidecars, jobs, "--log-level", "debug", identity="one")
+    two = start(sidecars, jobs, identity="two")
+    name = f"{jobs}/Report:42"
+    first = lock(one, name, wait="30s").json
+    assert lock(one, f"test/{name}").json["holder"] == "one"
+    assert lock(two, name, wait=0.1).json["holder"] == "one"
+    assert post(one.port, REFRESH, first["id"]).status == 200
+    assert post(two.port, RELEASE, first["id"]).status == 410
+    for path in (REFRESH, "/v1/locks/{id}", "/v1/leases", "/metrics"):
+        assert first["id"] not in one.ask("GET", path.format(id=first["id"])).body.decode()
+
+    with closing(begin_waiting(two, name)):
+        until_waiting(two, 1)
+    until_waiting(two, 0)
+    with closing(begin_waiting(two, name)) as patient:
+        until_waiting(two, 1)
+        assert post(one.port, RELEASE, first["id"]).status == 200
+        second = json.load(patient.getresponse())
+        assert second["term"] > first["term"]
+        assert patient.sock is not None, "the connection is kept alive"
+        patient.request("POST", REFRESH.format(id=second["id"]))
+        assert json.load(patient.getresponse())["remaining_ms"] > 0
+
+    assert post(one.port, REFRESH, first["id"]).status == 410
+    assert metric(two, "locks_held") == metric(two, "lock_requests_total", "granted") == 1
+    assert metric(one, "locks_ended_total", "released") == 1
+    assert one.stop() == 0
+    assert first["id"] not in one.output
+    assert "Report:42" not in two.output + two.ask("GET", "/metrics").body.decode()
+
+
+def test_bad_requests_for_locks_are_refused(sidecars: Sidecars, jobs: str) -> None:
+    sidecar = start(sidecars, jobs, "--locks", "undeclared", "--listen-pod", f"127.0.0.1:{free_ports(1)[0]}")
+    for key in ("", "-a", "a b", "a/b", "a\n", "é", "a" * 129):
+        refused(lock(sidecar, f"{jobs}/{key}"), 400, ("name", jobs, "128"))
+    for name in ("", "/", jobs, f"test/{jobs}"):
+        refused(lock(sidecar, name), 400, ("name", repr(name)))
+    for wait in ("61s", -1, "soon", "never", "nan", "", True, [], 1e308, 10**400):
+        refused(lock(sidecar, f"{jobs}/a", wait=wait), 400, "wait")
+    for body in (b"", b"{}", b"name=a", b'{"name": 1}', b'{"name": "\xff"}', b'{"name": "a", "ttl": 1}', b"[" * 4000):
+        refused(post(sidecar.port, LOCKS, body=body), 400, "body")
+    for name in ("unknown", f"other/{jobs}"):
+        refused(lock(sidecar, f"{name}/a"), 404, (repr(name), "--locks", f"test/{jobs}"))
+    refused(lock(sidecar, "undeclared/a", wait="30s"), 403, "test/undeclared")
+
+    held = lock(sidecar, f"{jobs}/{'a' * 128}", wait="30s").json["id"]
+    for path in (LOCKS, REFRESH, RELEASE):
+        refused(post(sidecar.pod_port, path, held), 403, "--listen")
+        refused(post(sidecar.port, path, held, Origin="https://example.com"), 403)
+        refused(post(sidecar.port, path, held, Origin="http://example.com", Host="example.com"), 403)
+    assert post(sidecar.port, REFRESH, held).status == 200
+
+    refused(sidecar.ask("GET", "/"), 404, "--locks")
+    assert sidecar.ask("GET", "/v1/leases").json["leases"] == []
+    assert sidecar.ask("GET", "/readyz").status == 200
+    with closing(HTTPConnection("127.0.0.1", sidecar.port, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", "/v1/events")
+        assert connection.getresponse().status == 200
+
+
+def test_p9_terminating_sidecar_serves_an_application_that_finishes_its_requests(
+    nodes: LocalQuorum, sidecars: Sidecars, jobs: str
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as application:
+        sidecar = start(sidecars, jobs, "--drain", f"tcp://127.0.0.1:{application.getsockname()[1]}")
+        terminate(sidecar)
+        first = lock(sidecar, f"{jobs}/a", wait="30s").json["id"]
+    assert lock(sidecar, f"{jobs}/a", wait="500ms").status == 423
+    second = lock(sidecar, f"{jobs}/b", wait="30s").json["id"]
+    for held in (first, second):
+        assert post(sidecar.port, REFRESH, held).status == post(sidecar.port, RELEASE, held).status == 200
+    assert sidecar.exit_code() == 0
+    until("the key is free", lambda: not is_held(nodes, f"{jobs}/b"), timeout_s=PATIENCE_S / 2)
+
+
+@pytest.mark.slow
+def test_p7_lock_outlives_its_sidecar_and_is_unknown_to_the_next(sidecars: Sidecars, jobs: str) -> None:
+    sidecar = start(sidecars, jobs, "--drain-timeout", "0")
+    held = lock(sidecar, f"{jobs}/a").json["id"]
+    assert sidecar.stop() == 0
+    sidecar.start()
+    assert post(sidecar.port, REFRESH, held).status == 410
+    assert lock(sidecar, f"{jobs}/a").status == 423
+
+
+@pytest.mark.slow
+def test_lease_can_be_released_while_locks_delay_the_exit(sidecars: Sidecars, jobs: str) -> None:
+    sidecar = sidecars.start("pod", "beside-locks", "--locks", jobs, "--step-down-grace", "0")
+    sidecar.until_leader()
+    held = lock(sidecar, f"{jobs}/a").json["id"]
+    terminate(sidecar)
+    assert lock(sidecar, f"{jobs}/a", wait="500ms").status == 423
+    assert sidecar.ask("POST", "/v1/leases/beside-locks/release").status == 200
+    assert post(sidecar.port, RELEASE, held).status == 200
+    assert sidecar.exit_code() == 0
+
+
+@pytest.mark.slow
+def test_lock_of_a_crashed_application_is_released(sidecars: Sidecars, jobs: str, tmp_path: Path) -> None:
+    sidecar = start(sidecars, jobs, "--lock-file", str(tmp_path / "alive"))
+    with (tmp_path / "alive").open() as file:
+        fcntl.flock(file, fcntl.LOCK_SH)
+        until("the sidecar sees the application", lambda: "holds the lock file" in sidecar.output)
+        assert lock(sidecar, f"{jobs}/a").status == 200
+    assert lock(sidecar, f"{jobs}/a", wait="30s").status == 200
+
+
+@pytest.mark.slow
+def test_wait_may_exceed_the_time_limit_of_a_request(sidecars: Sidecars, jobs: str) -> None:
+    promise_s = REQUEST_TIMEOUT_S + 2
+    sidecar = start(sidecars, jobs, "--max-remaining", f"{promise_s}s")
+    assert lock(sidecar, f"{jobs}/a").json["remaining_ms"] == promise_s * 1000
+    assert lock(sidecar, f"{jobs}/a", wait="30s").status == 200
+    assert metric(sidecar, "locks_ended_total", "abandoned") == 1
+
+
+@pytest.mark.slow
+def test_refresh_fails_after_a_step_down_a_loss_or_a_failed_check(
+    nodes: LocalQuorum, sidecars: Sidecars, jobs: str
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as application, blocking.connect(nodes.endpoints) as client:
+        sidecar = start(sidecars, jobs, "--health", f"tcp://127.0.0.1:{application.getsockname()[1]}")
+        asked, lost, sick = (lock(sidecar, f"{jobs}/{key}").json for key in "abc")
+
+        def until_ending(held: str) -> None:
+            until("the refresh fails", lambda: post(sidecar.port, REFRESH, held).status == 410)
+
+        client.step_down(f"test/{jobs}/a")
+        until_ending(asked["id"])
+        client.release(f"test/{jobs}/b", nonce=client.get(f"test/{jobs}/b").holder.nonce)
+        until_ending(lost["id"])
+        assert post(sidecar.port, REFRESH, sick["id"]).status == 200
+    until_ending(sick["id"])
+    refused(lock(sidecar, f"{jobs}/d"), 503, "health")
+    assert is_held(nodes, f"{jobs}/a")
+    assert is_held(nodes, f"{jobs}/c")
+    assert [post(sidecar.port, RELEASE, one["id"]).status for one in (asked, lost, sick)] == [200, 410, 200]
+
+
+@pytest.mark.slow
+def test_p10_waiting_callers_leave_connections_for_refresh(sidecars: Sidecars, jobs: str) -> None:
+    sidecar = start(sidecars, jobs)
+    name = f"{jobs}/a"
+    held = lock(sidecar, name).json["id"]
+    with ExitStack() as pool:
+        for _ in range(WAITING_MAX):
+            pool.enter_context(closing(begin_waiting(sidecar, name)))
+        until_waiting(sidecar, WAITING_MAX)
+        for _ in range(CONNECTIONS_MAX):
+            assert json.load(pool.enter_context(closing(begin_waiting(sidecar, name))).getresponse())["status"] == 429
+        refused(lock(sidecar, name, wait=30), 429, str(WAITING_MAX))
+        assert post(sidecar.port, REFRESH, held).status == 200
+    until_waiting(sidecar, 0)
+
+
+def test_p10_caller_that_has_only_finished_sending_gets_its_lock(sidecars: Sidecars, jobs: str) -> None:
+    sidecar = start(sidecars, jobs)
+    held = lock(sidecar, f"{jobs}/a", wait="30s").json["id"]
+    with closing(begin_waiting(sidecar, f"{jobs}/a")) as caller:
+        caller.sock.shutdown(socket.SHUT_WR)
+        until_waiting(sidecar, 1)
+        post(sidecar.port, RELEASE, held)
+        assert post(sidecar.port, REFRESH, json.load(caller.getresponse())["id"]).status == 200
+
+
+@pytest.mark.slow
+def test_p10_caller_that_left_before_its_request_was_read_gets_no_lock(sidecars: Sidecars, jobs: str) -> None:
+    sidecar = start(sidecars, jobs)
+    sidecar.signal(signal.SIGSTOP)
+    for key in range(10):
+        begin_waiting(sidecar, f"{jobs}/{key}").close()
+    sidecar.signal(signal.SIGCONT)
+    assert {lock(sidecar, f"{jobs}/{key}", wait="30s").status for key in range(10)} == {200}
+    assert "never awaited" not in sidecar.output
+
+
+@pytest.mark.slow
+def test_locks_are_unavailable_without_a_majority(tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path / "quorum", 3) as nodes, closing(Sidecars(tmp_path, nodes.endpoints)) as sidecars:
+        declare(nodes, "jobs")
+        sidecar = start(sidecars, "jobs")
+        held = lock(sidecar, "jobs/held").json["id"]
+        for node in nodes.nodes[1:]:
+            nodes.kill(node)
+        for name, wait in (("jobs/held", 0), ("jobs/held", 1), ("jobs/free", 0), ("jobs/free", 4)):
+            refused(lock(sidecar, name, wait=wait), 503)
+        assert post(sidecar.port, REFRESH, held).status == 200
+        assert post(sidecar.port, RELEASE, held).status == 202
+
+
+@pytest.mark.slow
+def test_sidecar_that_is_idle_or_has_no_locks_says_so(sidecars: Sidecars, jobs: str) -> None:
+    idle = sidecars.make("idle", jobs, "--locks", jobs)
+    idle.variables[VARIABLE_POD_LABEL] = ""
+    refused(lock(idle.start(), f"{jobs}/a"), 403, "leaderlease.dev/inject")
+    assert idle.stop() == 0
+
+    plain = sidecars.make("plain", "no-locks")
+    plain.variables["PYTHONPROFILEIMPORTTIME"] = "1"
+    plain.start()
+    for path in (LOCKS, REFRESH, RELEASE):
+        refused(post(plain.port, path, "0"), 404, "--locks")
+    assert "leaderlease.sidecar.agent" in plain.output
+    assert "leaderlease.sidecar.locks" not in plain.output
