@@ -23,7 +23,7 @@ LEADS_ELSEWHERE: Final = (*ELECTS_ELSEWHERE, SealReason.DURATION_TOO_SHORT)
 def pods_without_leader(cache: Cache, watchers: Watchers, own_namespace: str) -> dict[Key, int]:
     """Return the number of pods that ask for each lease, or 0 for a lease that somebody leads.
 
-    Leases that no pod asks for are omitted, and so are those of another installation.
+    Leases that no pod asks for are omitted, and so are sets and the leases of another installation.
     """
     pods = (pod for pod in cache.all_pods() if not (pod.is_over or pod.is_terminating))
     found = {}
@@ -32,7 +32,9 @@ def pods_without_leader(cache: Cache, watchers: Watchers, own_namespace: str) ->
         entry = cache.lease(key)
         if entry is None or entry.spec is None:
             found[key] = count
-        elif not is_of_another(cache.get(LEADER_QUORUM, "", entry.spec.quorum), own_namespace):
+        elif not entry.spec.is_set and not is_of_another(
+            cache.get(LEADER_QUORUM, "", entry.spec.quorum), own_namespace
+        ):
             leads_elsewhere = find(entry.body.get("status") or {}, SEALED).get("reason") in LEADS_ELSEWHERE
             found[key] = 0 if leads_elsewhere or _has_leader(watchers.get(entry.spec.quorum), "/".join(key)) else count
     return found

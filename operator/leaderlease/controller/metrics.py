@@ -14,6 +14,8 @@ CertificateState = tuple[Mapping[str, float], bool]
 """When each certificate in use expires (Unix seconds, by kind), and whether the files on disk are invalid."""
 ReadDemand = Callable[[], Mapping[tuple[str, str], int]]
 """A function that returns the number of pods without a leader, by the namespace and the name of their lease."""
+ReadShards = Callable[[], Mapping[tuple[str, str], tuple[int, int]]]
+"""A function that returns the numbers of held shards and of all shards, by the namespace and the name of their set."""
 
 
 class Metrics:
@@ -69,6 +71,10 @@ class Metrics:
         """Register the gauge of the pods that have no leader."""
         self.registry.register(_Demand(read))
 
+    def shards(self, read: ReadShards) -> None:
+        """Register the gauges of the sets of shards."""
+        self.registry.register(_Shards(read))
+
     def certificates(self, read: Callable[[], Iterable[CertificateState]]) -> None:
         """Register gauges for this process's TLS certificates."""
         self.registry.register(_Certificates(read))
@@ -84,6 +90,21 @@ class _Demand(Collector):
         for key, count in self._read().items():
             pods.add_metric(key, count)
         yield pods
+
+
+class _Shards(Collector):
+    def __init__(self, read: ReadShards) -> None:
+        self._read = read
+
+    def collect(self) -> Iterable[Metric]:
+        counts = self._read()
+        labels = ["namespace", "lease"]
+        shards = GaugeMetricFamily("leaderlease_operator_shards", "Shards of the set.", labels=labels)
+        owned = GaugeMetricFamily("leaderlease_operator_shards_held", "Shards that have an owner.", labels=labels)
+        for key, (held, total) in counts.items():
+            shards.add_metric(key, total)
+            owned.add_metric(key, held)
+        return (shards, owned)
 
 
 class _Certificates(Collector):

@@ -174,6 +174,7 @@ class Replica:
     def on_leadership_changed(self) -> None:
         """Forget earlier writes, and reconcile all objects if this replica may write now."""
         self.writer.reset()
+        self.leases.shards.reset()
         if self.leadership.can_write_status():
             self.on_listed("")  # start from the cache; the full lists follow
             self.lists.list_all()

@@ -601,3 +601,15 @@ def test_webhook_preserves_replica_count_when_node_statefulset_is_updated(
     answer = json.loads(text)["response"]
     assert (answer["allowed"], "warnings" in answer) == (True, bool(patch))
     assert json.loads(base64.b64decode(answer.get("patch", "")) or "[]") == patch
+
+
+@pytest.mark.slow
+def test_label_suffices_for_an_existing_set_and_an_earlier_pod_gets_a_hint(api: ApiServer, shop: str) -> None:
+    create(api, shop, pod())
+    declare(api, shop, shards=4)
+
+    def arguments() -> list[str]:
+        return list(create(api, shop, pod(locks="jobs"), "?dryRun=All")["spec"]["initContainers"][0]["args"])
+
+    until("the set is known", lambda: arguments()[1:5] == ["--shards", "billing", "--locks", "jobs"])
+    until("the hint", lambda: "leaderlease.dev/shards" in reasons(api, shop).get("InjectionWarning", ""))

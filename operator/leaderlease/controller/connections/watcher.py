@@ -34,10 +34,11 @@ from leaderlease.controller.connections.quorum_view import (
     pod_endpoints,
     view_of,
 )
+from leaderlease.controller.kube.specs import set_conflict
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.net.reasons import DISKS_LOST
-from leaderlease.wire.session import UNREADY_MAX, NodeStatus, Spec
+from leaderlease.wire.session import UNREADY_MAX, LeaseInfo, NodeStatus, Spec
 from leaderlease.wire.standing import Permit, Standing
 
 POLL_S: Final = 1.0
@@ -238,6 +239,8 @@ class QuorumWatcher:
 
         Raises the same errors as :meth:`declare`.
         """
+        if conflict := set_conflict(name, (self.declared or {}).get(name), spec):
+            raise LeaseRefused(conflict)
         written = await declare_at_origin(self._require_client(), name, spec, after=generation, origin=origin)
         self._note_declared(name, spec)
         return written
@@ -264,8 +267,15 @@ class QuorumWatcher:
     async def withdraw(self, name: str) -> None:
         """Remove a lease declaration from the quorum. Raises the same errors as :meth:`declare`."""
         client = self._require_client()
+        before = (self.declared or {}).get(name)
         await client.withdraw(name, after=await self._read_generation(client, name))
-        self._note_declared(name, None)
+        # Shards leave a paused declaration without a source (P12).
+        is_kept = before is not None and before.shards
+        self._note_declared(name, (await client.declaration(name)).spec if is_kept else None)
+
+    async def parts(self, name: str) -> list[LeaseInfo]:
+        """Return one node's view of the parts of a set. Raises ``LeaderLeaseError`` if no node answers."""
+        return await self._require_client().list(f"{name}/", recent=True)
 
     def _note_declared(self, name: str, spec: Spec | None) -> None:
         if self.declared is None:

@@ -21,6 +21,8 @@ SEALED: Final = "Sealed"
 """Appears only on a LeaderLease with ``replaces``."""
 MIRROR_TAKEN: Final = "MirrorTaken"
 """Appears only while the Lease with the name of a LeaderLease is used for another election."""
+FULLY_OWNED: Final = "FullyOwned"
+"""Appears only on a LeaderLease with ``shards``. A set has no ``LeaderElected``."""
 WRITE_FAILED: Final = "WriteFailed"
 """``Reconciling``, ``Stalled``, ``LeaderNotReady`` and ``WriteFailed`` appear in a status only while they are true."""
 OWN_TYPES: Final = frozenset(
@@ -34,6 +36,7 @@ OWN_TYPES: Final = frozenset(
         WRITE_FAILED,
         SEALED,
         MIRROR_TAKEN,
+        FULLY_OWNED,
         "Available",
         "MembershipSettled",
         "UnknownMember",

@@ -181,6 +181,21 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
     )
 
 
+def set_conflict(name: str, declared: Spec | None, wanted: LeaseSpec | Spec) -> str:
+    """Return why a declared set cannot be replaced by ``wanted``, or an empty string if there is no such set (P12).
+
+    The nodes do not refuse a single lease here. They keep the kind, so the write would resume the former set.
+    """
+    if declared is None or not declared.is_set or (declared.keys, declared.shards) == (wanted.keys, wanted.shards):
+        return ""
+    if declared.keys:
+        return f"{name} is declared with keys at the quorum: withdraw that declaration, or choose another name"
+    return (
+        f"{name} has {declared.shards} shards at the quorum, and keeps that number because their owners may still "
+        f"work: choose another name, or create the LeaderLease again with shards: {declared.shards}"
+    )
+
+
 def _default_deadline_ms(duration_ms: int, retry_ms: int) -> int:
     """Return the default renewDeadline for a lease that sets retryPeriod explicitly.
 

@@ -80,11 +80,14 @@ class Observer:
         )
         if spec.replaces:
             seen = without_migration(seen)
+        if spec.is_set:
+            # A single lease may have had this name before. A set has no history and no other objects (P5).
+            return msgspec.structs.replace(seen, history=EMPTY)
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
         failures: list[Failure] = []
         wanted, strays = await self._read_children(key, entry, spec, failures)
-        holder_pod = await self._find_holder_pod(namespace, seen.history.holder, failures)
+        holder_pod = await self.find_holder_pod(namespace, seen.history.holder, failures)
         return msgspec.structs.replace(
             seen,
             pods=tuple(pod for pod in pods if self._cache.owner_of(pod) == name),
@@ -176,7 +179,7 @@ class Observer:
             found = await self._api.get(LEADER_LEASE, namespace, name)
         return name if found is not None and found["metadata"]["uid"] == uid else ""
 
-    async def _find_holder_pod(self, namespace: str, holder: Holder | None, failures: list[Failure]) -> Pod | None:
+    async def find_holder_pod(self, namespace: str, holder: Holder | None, failures: list[Failure]) -> Pod | None:
         """Find the holder's pod by UID, or by name if the holder did not report a pod UID."""
         if holder is None:
             return None

@@ -6,7 +6,7 @@ from leaderlease.controller.attempts import Failure
 from leaderlease.controller.connections.quorum_view import LeaseHistory, QuorumView
 from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import Json, Kind
-from leaderlease.controller.kube.specs import LeaderService, LeaseSpec
+from leaderlease.controller.kube.specs import LeaderService, LeaseSpec, set_conflict
 from leaderlease.controller.leases.history import merged
 from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.facts import SidecarReport
@@ -30,6 +30,25 @@ class Foreign(msgspec.Struct, frozen=True):
 
 Child = Json | Foreign | None
 """A LeaderLease's child object, ``Foreign`` if its name is taken, or None if the object does not exist."""
+
+
+class Ownership(msgspec.Struct, frozen=True):
+    """The result of listing a set of shards.
+
+    Attributes:
+        counts: The number of shards of each owner, by identity.
+        has_candidates: Whether a seat is held.
+        is_known: False if the list has failed.
+    """
+
+    counts: dict[str, int] = {}
+    has_candidates: bool = False
+    is_known: bool = True
+
+    @property
+    def held(self) -> int:
+        """The number of shards that have an owner."""
+        return sum(self.counts.values())
 
 
 class Observed(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +79,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         reports: What the sidecars say, by the UID of the pod. None until they have been asked.
         seal: What the condition ``Sealed`` should say. None without ``replaces``, and until that is known.
         own_terms: The terms that the operator has won in order to unseal a Lease. ``history`` omits them.
+        ownership: Who owns the shards of a set. None until they have been listed.
     """
 
     body: Json
@@ -86,12 +106,18 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     reports: dict[str, SidecarReport] | None = None
     seal: Verdict | None = None
     own_terms: tuple[int, ...] = ()
+    ownership: Ownership | None = None
 
     @property
     def name(self) -> str:
         """The lease's name in the quorum, in the form ``namespace/name``."""
         metadata = self.body["metadata"]
         return f"{metadata['namespace']}/{metadata['name']}"
+
+    @property
+    def conflict(self) -> str:
+        """Why the spec cannot replace a set that the quorum has under this name, or an empty string."""
+        return set_conflict(self.name, self.declared, self.wanted)
 
     @property
     def is_undeclared(self) -> bool:
@@ -102,9 +128,10 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     def must_declare(self) -> bool:
         """Whether the operator should write the lease declaration to the quorum.
 
-        This is true if the stored declaration is out of date, unless the last attempt to update it failed.
+        This is true if the stored declaration is out of date, unless the last attempt to update it failed, or it
+        cannot be updated.
         """
-        return self.is_undeclared and not self.declare_error
+        return self.is_undeclared and not self.declare_error and not self.conflict
 
     @property
     def is_quorum_available(self) -> bool:
@@ -113,8 +140,9 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_leaderless(self) -> bool:
-        """Whether it is known that nobody leads."""
-        return self.is_quorum_available and (self.history.holder is None or self.is_in_lock_delay)
+        """Whether it is known that nobody leads a single lease."""
+        is_vacant = self.history.holder is None or self.is_in_lock_delay
+        return self.is_quorum_available and is_vacant and not self.spec.is_set
 
     @property
     def floor(self) -> int:

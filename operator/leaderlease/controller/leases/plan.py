@@ -61,9 +61,9 @@ def plan_writes(seen: Observed) -> list[Action]:
     assigns.
     """
     # With ``replaces``, the package ``seals`` writes the declaration, and there is no mirror (L24).
-    is_due = seen.is_undeclared and not seen.spec.replaces
+    is_due = seen.is_undeclared and not seen.spec.replaces and not seen.conflict
     actions: list[Action] = [Declare(seen.spec.quorum, seen.name, seen.wanted)] if is_due else []
-    if seen.must_declare:
+    if seen.must_declare or seen.spec.is_set:
         return actions
     if seen.spec.mode != "ObserveOnly":
         service = seen.spec.leader_service

@@ -7,6 +7,7 @@
   reaching the leader.
 - While the API server elects for a LeaderLease with ``replaces``, it is ready, and its leader is unknown. Tools that
   wait for readiness would otherwise never start the rollout that moves the election.
+- A set is ready once it is declared. Shards are vacant during every move, which only ``FullyOwned`` shows.
 """
 
 from typing import Final
@@ -17,6 +18,7 @@ from leaderlease.controller.actions import Action, PatchStatus, Post
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.conditions import (
     FALSE,
+    FULLY_OWNED,
     LEADER_ELECTED,
     LEADER_NOT_READY,
     MIRROR_TAKEN,
@@ -45,6 +47,7 @@ from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
 """The reasons of ``Sealed`` with which a LeaderLease is ready."""
+SET_CONFLICT: Final = "SetConflict"
 
 
 def plan_status(seen: Observed) -> list[Action]:
@@ -57,7 +60,7 @@ def plan_status(seen: Observed) -> list[Action]:
     if is_same_status(status, old, ignored="quorum"):
         return []
     pods = {pod.name: pod for pod in (*seen.pods, *((seen.holder_pod,) if seen.holder_pod else ()))}
-    actions: list[Action] = [Post(one) for one in events(seen.body, status["history"], pods, seen.now)]
+    actions: list[Action] = [Post(one) for one in events(seen.body, status.get("history", []), pods, seen.now)]
     if (failed := find(status, WRITE_FAILED)) and not find(old, WRITE_FAILED):
         actions.append(failed_event(seen.body, failed["message"], key="failed", now=seen.now))
     metadata = seen.body["metadata"]
@@ -80,7 +83,9 @@ def _build_status(seen: Observed) -> Json:
         # Nothing can be declared now, and a standby replica may not know the latest declaration.
         is_declared = old.get("observedGeneration") == generation
     status: Json = {"observedGeneration": generation if is_declared else old.get("observedGeneration", 0)}
-    if seen.is_quorum_available:
+    if seen.spec.is_set:
+        status |= _shard_fields(seen, old)
+    elif seen.is_quorum_available:
         status["term"] = latest_term(seen.history, old)
         own = sum(old.get("term", term) < term < seen.history.term for term in seen.own_terms)
         status["transitions"] = max(0, transitions(seen.history, old, seen.floor) - own)
@@ -109,8 +114,20 @@ def _build_status(seen: Observed) -> Json:
     return status
 
 
+def _shard_fields(seen: Observed, old: Json) -> Json:
+    found = seen.ownership
+    if found is None:
+        # An operator that has just become active keeps its predecessor's finding until it has its own.
+        is_unread = seen.quorum is not None and seen.quorum.is_available
+        return {key: old[key] for key in ("held", "owners") if key in old and is_unread}
+    owners = [{"identity": identity, "shards": count} for identity, count in sorted(found.counts.items())]
+    return {"held": f"{found.held}/{seen.spec.shards}", "owners": owners} if found.is_known else {}
+
+
 def _cause(seen: Observed, status: Json, conditions: list[Condition]) -> str:
     """Return in one word why the status shows no leader, or an empty string if it shows one."""
+    if seen.spec.is_set:
+        return next((one.reason for one in conditions if one.type in (READY, FULLY_OWNED) and one.status == FALSE), "")
     elected = next(one for one in conditions if one.type == LEADER_ELECTED)
     if elected.status == TRUE or ("holder" in status and not seen.is_quorum_available):
         return ""
@@ -122,7 +139,7 @@ def _cause(seen: Observed, status: Json, conditions: list[Condition]) -> str:
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
     quorum = _quorum_condition(seen)
     sealed = _sealed_condition(seen)
-    elected = _elected_condition(seen, sealed)
+    elected = None if seen.spec.is_set else _elected_condition(seen, sealed)
     stalled = _stalled_condition(seen, sealed)
     if stalled is not None:
         ready = Condition(READY, FALSE, stalled.reason, stalled.message)
@@ -132,6 +149,8 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
         ready = Condition(READY, FALSE, NOT_DECLARED, seen.declare_error or "the quorum has not stored this spec yet")
     elif (traffic := failed_condition(filter(stops_traffic, seen.failures))) is not None:
         ready = Condition(READY, FALSE, WRITE_FAILED, traffic.message)
+    elif elected is None:
+        ready = Condition(READY, TRUE, "Declared", "the quorum has stored this spec")
     elif elected.reason in ELECTS_ELSEWHERE:
         ready = Condition(READY, TRUE, elected.reason, elected.message)
     elif elected.reason == SealReason.DURATION_TOO_SHORT:
@@ -140,7 +159,8 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
         ready = Condition(READY, TRUE, "Declared", f"the quorum has stored this spec; {elected.message}")
     else:
         ready = Condition(READY, elected.status, elected.reason, elected.message)
-    found = [ready, elected, quorum, *([sealed] if sealed is not None else [])]
+    owned = _owned_condition(seen, ready) if seen.spec.shards else None
+    found = [one for one in (ready, elected, owned, quorum, sealed) if one is not None]
     if not is_declared and stalled is None:
         found.append(Condition(RECONCILING, TRUE, "Declaring", ready.message))
     if stalled is not None:
@@ -155,9 +175,28 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
         )
         found.append(Condition(MIRROR_TAKEN, TRUE, "AnotherElection", message))
     pod = seen.holder_pod
-    if elected.status == TRUE and pod is not None and not pod.is_ready and not pod.is_terminating:
+    if elected and elected.status == TRUE and pod is not None and not pod.is_ready and not pod.is_terminating:
         found.append(Condition(LEADER_NOT_READY, TRUE, "PodNotReady", f"{pod.name} leads, but its pod is not ready"))
     return found
+
+
+def _owned_condition(seen: Observed, ready: Condition) -> Condition:
+    if not seen.is_quorum_available:
+        return Condition(FULLY_OWNED, UNKNOWN, "QuorumNotAvailable", _quorum_condition(seen).message)
+    found, total = seen.ownership, seen.spec.shards
+    if found is None and (old := find(seen.body.get("status") or {}, FULLY_OWNED)):
+        return Condition(FULLY_OWNED, old["status"], old["reason"], old["message"])
+    if found is None or not found.is_known:
+        return Condition(FULLY_OWNED, UNKNOWN, "NotReadYet", "the operator has no current list of the shards")
+    message = f"{found.held} of {total} shards have an owner"
+    if found.held == total:
+        return Condition(FULLY_OWNED, TRUE, "AllShardsHeld", message)
+    if ready.status != TRUE:
+        return Condition(FULLY_OWNED, FALSE, ready.reason, ready.message)
+    if seen.spec.mode != "Active":
+        return Condition(FULLY_OWNED, FALSE, seen.spec.mode, f"{message}; only the mode Active grants the others")
+    reason = "ShardsVacant" if found.has_candidates else "NoCandidate"
+    return Condition(FULLY_OWNED, FALSE, reason, f"{message}; if that lasts, run: kubectl leaderlease why {seen.name}")
 
 
 def _quorum_condition(seen: Observed) -> Condition:
@@ -197,6 +236,8 @@ def _elected_condition(seen: Observed, sealed: Condition | None) -> Condition:
         message = f"{quorum.reason}: the leader is unknown; {quorum.message}"
         return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message, cause=quorum.reason)
     history = seen.history
+    if history.holder is None and seen.conflict:
+        return Condition(LEADER_ELECTED, FALSE, SET_CONFLICT, seen.conflict, cause=SET_CONFLICT)
     if history.holder is None and sealed is not None and sealed.status != TRUE:
         status = FALSE if sealed.reason in (SealReason.SEALING, SealReason.UNSEALING) else UNKNOWN
         return replace(vacant_condition(seen, sealed), status=status, reason=sealed.reason)
@@ -212,6 +253,8 @@ def _stalled_condition(seen: Observed, sealed: Condition | None) -> Condition | 
     if seen.quorum is None:
         found = _quorum_condition(seen)
         return Condition(STALLED, TRUE, found.reason, found.message)
+    if seen.conflict:
+        return Condition(STALLED, TRUE, SET_CONFLICT, seen.conflict)
     if sealed is not None and sealed.reason in SEAL_REFUSALS:
         return Condition(STALLED, TRUE, sealed.reason, sealed.message)
     service = seen.spec.leader_service

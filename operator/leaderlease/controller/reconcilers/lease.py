@@ -20,15 +20,16 @@ from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.kube.apiserver import Api
 from leaderlease.controller.kube.cache import Cache, Entry, Key
 from leaderlease.controller.kube.queue import Queue, QueueKey
-from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM, SOURCE
+from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM
 from leaderlease.controller.kube.settings import Settings
-from leaderlease.controller.kube.specs import LeaseSpec, is_gone, is_of_another
+from leaderlease.controller.kube.specs import LeaseSpec, is_gone, is_of_another, set_conflict
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.leases.failures import refused_status_events
 from leaderlease.controller.leases.handover import Handover
 from leaderlease.controller.leases.observe import FETCHED_S, Observer
 from leaderlease.controller.leases.observed import Foreign, Observed
 from leaderlease.controller.leases.plan import is_traffic, plan_gone, plan_writes
+from leaderlease.controller.leases.shards import ShardLists
 from leaderlease.controller.leases.status import plan_status
 from leaderlease.controller.leases.survey import SidecarSurvey
 from leaderlease.controller.leases.vacancy import facts_of
@@ -73,6 +74,7 @@ class LeaseReconciler:
         self._observer = Observer(self.api, self.cache, self.watchers)
         self._handover = Handover(self.watchers)
         self._survey = SidecarSurvey(self.queue)
+        self.shards = ShardLists(self.cache, self.queue, self.watchers, self._observer)
 
     async def reconcile(self, key: Key, writes: Writes) -> float | None:
         """Reconcile a LeaderLease. Return None when done, otherwise the seconds until the next attempt.
@@ -88,9 +90,10 @@ class LeaseReconciler:
             if entry.spec is None:
                 problem = f"could not parse the spec ({entry.error}); check that the CRD matches the operator version"
                 raise LeaderLeaseError(problem)
-            actions = self._plan_withdrawals(key, entry.spec.quorum)
+            actions = self._plan_withdrawals(key, entry.spec)
             if is_of_another(self.cache.get(LEADER_QUORUM, "", entry.spec.quorum), self.settings.namespace):
                 self.seals.stop(key)
+                self.shards.forget(key)
                 writes.plan(actions)
                 await writes.apply(actions)
                 return None
@@ -98,6 +101,7 @@ class LeaseReconciler:
             seen = await self._observe(key, entry, entry.spec)
             if not seen.must_declare:
                 await self._check_handover(key, seen)  # before any write, so that the API server cannot delay it
+                seen = replace(seen, ownership=self.shards.check(key, seen, may_ask=self.leadership.is_held))
 
             actions += plan_writes(seen)
             writes.plan(actions, status_of=LEADER_LEASE)
@@ -126,13 +130,13 @@ class LeaseReconciler:
             return NOBODY_LEADS
         return next((one.message for one in self.writer.failures(key) if one.target.verb == "Declare"), "")
 
-    def _plan_withdrawals(self, key: Key, quorum: str) -> list[Action]:
-        """Return the actions that withdraw a lease's declaration from quorums that its spec no longer refers to."""
+    def _plan_withdrawals(self, key: Key, spec: LeaseSpec) -> list[Action]:
+        """Withdraw what a former LeaderLease of this name has declared: at another quorum, or as another set."""
         name = "/".join(key)
         actions = []
         for watcher in self.watchers.values():
             declared = (watcher.declared or {}).get(name)
-            if watcher.name != quorum and declared is not None and declared.source == SOURCE:
+            if watcher.name != spec.quorum or set_conflict(name, declared, spec):
                 actions += plan_gone(watcher.name, name, declared, ())
         return actions
 
@@ -196,13 +200,17 @@ class LeaseReconciler:
         namespace, name = key
         lease = writes.key.lease_name
         self._survey.forget(key)
+        self.shards.forget(key)
         self.seals.stop(key)
         pods = tuple(pod for pod in self.cache.pods(namespace) if name in pod.injected)
         for pod in pods:
             queue_pod(self.queue, pod)
+        declared = {watcher.name: (watcher.declared or {}).get(lease) for watcher in self.watchers.values()}
+        if any(spec is not None and spec.is_set for spec in declared.values()):
+            pods = ()  # their role labels belong to other leases
         actions: list[Action] = []
-        for watcher in self.watchers.values():
-            actions += plan_gone(watcher.name, name=lease, declared=(watcher.declared or {}).get(lease), pods=pods)
+        for quorum, spec in declared.items():
+            actions += plan_gone(quorum, name=lease, declared=spec, pods=pods)
         writes.plan(actions)
         writes.drop_events()
         if not writes.due(actions):

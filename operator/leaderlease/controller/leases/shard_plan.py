@@ -1,0 +1,49 @@
+"""Counts the owners in a list of shards, and decides which of them are asked to step down. Performs no I/O.
+
+A candidate without a seat keeps its shards (P13). So the operator ends them where it would end a single lease (P17):
+
+- A pod that is no longer admitted is asked for its seat, and then for its shards.
+- A terminating pod is asked once it has left its seat, because it would otherwise take the shards again. The exceptions
+  are those of ``handover``: the pod drains or keeps its leases, or nobody can take over.
+- Readiness does not count (P5). The shards of a pod that no longer exists are released by that pod, or expire.
+"""
+
+from collections import Counter
+from collections.abc import Mapping
+
+from leaderlease.client.core.balance import ShardView
+from leaderlease.controller.kube.pods import Pod, is_admitted
+from leaderlease.controller.leases.observed import Ownership
+from leaderlease.wire.session import LeaseInfo, Spec
+
+
+def ownership_of(view: ShardView) -> Ownership:
+    """Count the shards of each owner. Nobody works on a shard that is in its lock delay."""
+    owners = (one.holder.name for one in view.owners.values() if one.holder and not one.is_in_lock_delay)
+    return Ownership(dict(Counter(owners)), has_candidates=any(not one.is_in_lock_delay for one in view.seats.values()))
+
+
+def hands_over(pod: Pod) -> bool:
+    """Return whether a pod is terminating, and is not meant to keep its shards until it ends."""
+    return pod.is_terminating and not (pod.drains or pod.keeps or pod.is_over)
+
+
+def plan_step_downs(declared: Spec, view: ShardView, pods: Mapping[str, Pod]) -> list[LeaseInfo]:
+    """Return the parts whose holders should step down, seats first.
+
+    Args:
+        pods: The pod of each holder, if it is known, by the name of the part.
+    """
+    if declared.mode != "Active":
+        return []
+    seated = [pods.get(seat.name) for seat in view.seats.values() if not seat.is_in_lock_delay]
+    has_successor = any(pod is None or (is_admitted(declared, pod) and not pod.is_terminating) for pod in seated)
+    seated_uids = {pod.uid for pod in seated if pod is not None}
+
+    def must_leave(pod: Pod) -> bool:
+        if pod.is_over or (pod.is_terminating and pod.drains):
+            return False
+        return not is_admitted(declared, pod) or (hands_over(pod) and has_successor and pod.uid not in seated_uids)
+
+    parts = (*view.seats.values(), *view.owners.values())
+    return [part for part in parts if part.name in pods and not part.is_in_lock_delay and must_leave(pods[part.name])]

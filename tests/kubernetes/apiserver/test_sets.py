@@ -1,0 +1,127 @@
+"""LeaderLeases with keys or shards, with a real operator, API server and quorum."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaderlease.client.blocking.client import Client, connect
+from leaderlease.local.quorum import LocalQuorum
+from support.mirror import GROUP, World, declared, start
+from support.operators import Replica, condition
+from support.tenant import MERGE
+from support.waiting import until
+
+pytestmark = pytest.mark.timeout(180)
+
+
+def create(world: World, **spec: Any) -> str:
+    """Apply the LeaderLease, wait until it is declared, and return its name at the quorum."""
+    world.apply(**spec)
+    until("declared", lambda: declared(world))
+    return f"{world.namespace}/billing"
+
+
+def reconcile(world: World, operator: Replica) -> None:
+    """Make the operator check the LeaderLease again."""
+    checks = operator.count("leaderlease_reconcile_total", 'kind="lease"')
+    touch = {"metadata": {"annotations": {"example.com/touched": str(checks)}}}
+    world.api.request("PATCH", f"{GROUP}/namespaces/{world.namespace}/leaderleases/billing", touch, content=MERGE)
+    until("it has checked", lambda: operator.count("leaderlease_reconcile_total", 'kind="lease"') > checks)
+
+
+def test_p5_shards_are_reported_and_keep_their_count(world: World, own_operator: Replica, client: Client) -> None:
+    world.pod("a", "10.0.0.1")
+    name = create(world, shards=3)
+    for shard, owner in enumerate("aba"):
+        client.acquire(f"{name}/{shard}", owner)
+    until("all are held", lambda: condition(world.lease(), "FullyOwned") == ("True", "AllShardsHeld"))
+    assert world.status()["held"] == "3/3"
+    assert world.status()["owners"] == [{"identity": "a", "shards": 2}, {"identity": "b", "shards": 1}]
+    assert condition(world.lease(), "Ready") == ("True", "Declared")
+    assert (world.mirror(), world.role("a"), world.reasons()) == ({}, "", [])
+    metrics = ("operator_shards", "operator_shards_held", "pods_without_leader")
+    assert [own_operator.count(f"leaderlease_{metric}") for metric in metrics] == [3, 3, 0]
+
+    world.delete()
+    until("paused", lambda: client.declaration(name).spec.mode == "Paused")
+    withdrawn = client.declaration(name)
+    for other in ({"shards": 4}, {}):
+        world.apply(**other)
+        until("stalled", lambda: condition(world.lease(), "Stalled") == ("True", "SetConflict"))
+        assert condition(world.lease(), "WriteFailed") == ("", "")
+        world.delete()
+    assert client.declaration(name) == withdrawn
+    create(world, shards=3)
+    assert client.declaration(name).spec.mode == "Active"
+    assert own_operator.count("leaderlease_reconcile_actions_total", "Withdraw") == 1
+    create(world, shards=3, mode="Paused")
+    assert own_operator.count("leaderlease_operator_shards") == 0
+
+
+@pytest.mark.slow
+def test_p5_keys_cause_no_writes_and_leave_the_role_to_another_lease(
+    world: World, own_operator: Replica, client: Client
+) -> None:
+    world.pod("a", "10.0.0.1", **{"leaderlease.dev/inject": "billing.web"})
+    name = create(world, keys=True)
+    world.apply("web")
+    until("declared", lambda: declared(world, "web"))
+    client.acquire(f"{world.namespace}/web", "a")
+    until("it leads", lambda: world.role("a") == "leader" and "holder" in world.status("web"))
+    reconcile(world, own_operator)
+
+    def writes() -> list[Any]:
+        return [one for one in own_operator.writes(world.api) if "/pods/" in one[1] or "leases/billing" in one[1]]
+
+    before = writes()
+    for key in range(20):
+        client.acquire(f"{name}/{key}", "a").release()
+    reconcile(world, own_operator)
+    world.delete()
+    until("withdrawn", lambda: client.declaration(name).spec is None)
+    own_operator.stop()
+    assert writes() == before
+
+
+@pytest.mark.slow
+def test_p12_set_that_is_recreated_without_an_operator_is_withdrawn_first(
+    world: World, own_operator: Replica, replicas: list[Replica], client: Client, tmp_path: Path
+) -> None:
+    kinds = {"billing": {"shards": 2}, "sealed": {"shards": 2}, "jobs": {"keys": True}, "single": {}}
+    for short, spec in kinds.items():
+        world.apply(short, **spec)
+    until("declared", lambda: all(declared(world, short) for short in kinds))
+    own_operator.stop()
+    later = {"sealed": {"replaces": f"{world.namespace}/old"}, "single": {"shards": 2}}
+    for short in kinds:
+        world.delete(short)
+        world.apply(short, **later.get(short, {}))
+    start(world.api, replicas, tmp_path, "--watch-namespace", world.namespace)
+    until("declared", lambda: declared(world, "jobs") and declared(world, "single"))
+    assert client.try_acquire(f"{world.namespace}/jobs", "a")
+    assert client.try_acquire(f"{world.namespace}/single/0", "a")
+    stalled = ("billing", "sealed")
+    until("stalled", lambda: all(world.status(short).get("cause") == "SetConflict" for short in stalled))
+    until("paused", lambda: {client.declaration(f"{world.namespace}/{x}").spec.mode for x in stalled} == {"Paused"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("label", ["app", "leaderlease.dev/inject", None], ids=["unselected", "unwatched", "deleted"])
+def test_p17_owner_is_asked_to_step_down(
+    world: World, own_operator: Replica, quorum: LocalQuorum, label: str | None
+) -> None:
+    uids = [world.pod("a", "10.0.0.1"), world.pod("b", "10.0.0.2")]
+    name = create(world, shards=2, candidates={"podSelector": {"matchLabels": {"app": "billing"}}})
+    with connect(quorum.endpoints, pod_uid=uids[0]) as first, connect(quorum.endpoints, pod_uid=uids[1]) as second:
+        until("admitted", lambda: set(first.declaration(name).spec.pods) == set(uids))
+        kept = [second.acquire(f"{name}/{part}", "b") for part in ("seat-0", "0")]
+        shard = first.acquire(f"{name}/1", "a")
+        path = f"/api/v1/namespaces/{world.namespace}/pods/a"
+        if label:
+            world.api.request("PATCH", path, {"metadata": {"labels": {label: None}}}, content=MERGE)
+        else:
+            world.api.request("DELETE", path)
+        until("it is asked", shard.ending.is_set)
+        assert shard.remaining() > 0
+        assert not any(lease.ending.is_set() for lease in kept)

@@ -1,0 +1,93 @@
+"""What the operator plans for a LeaderLease with keys or shards."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.client.core.balance import view_of
+from leaderlease.controller.actions import Declare, PatchStatus
+from leaderlease.controller.leases.observed import Ownership
+from leaderlease.controller.leases.shard_plan import ownership_of, plan_step_downs
+from leaderlease.wire.session import LeaseInfo, Spec
+from support.observations import HEALTHY, condition, done, holder, observed, of, plan, pod, status
+
+SHARDS = {"shards": 4}
+FULL = Ownership({"b": 1, "a": 3}, has_candidates=True)
+
+
+def part(name: str, owner: str, **changes: Any) -> LeaseInfo:
+    return LeaseInfo(f"shop/billing/{name}", "held", holder(owner), 1, 3_000, 2_000, 0, **changes)
+
+
+@pytest.mark.parametrize(("spec", "more"), [({"keys": True}, set()), (SHARDS, {"FullyOwned"})])
+def test_p5_declared_set_is_ready_and_gets_only_a_status(spec: Any, more: set[str]) -> None:
+    seen = observed(spec=spec, pods=(pod(),))
+    assert [type(action) for action in plan(seen)] == [PatchStatus]
+    assert status(seen).keys() == {"observedGeneration", "quorum", "conditions"}
+    assert {one["type"] for one in status(seen)["conditions"]} == {"Ready", "QuorumAvailable", *more}
+    assert condition(seen, "Ready") == ("True", "Declared")
+    assert plan(done(seen)) == []
+
+
+@pytest.mark.parametrize(
+    ("mode", "ownership", "held", "expected"),
+    [
+        ("Active", FULL, "4/4", ("True", "AllShardsHeld")),
+        ("Active", Ownership({"a": 3}, has_candidates=True), "3/4", ("False", "ShardsVacant")),
+        ("Active", Ownership(), "0/4", ("False", "NoCandidate")),
+        ("Paused", Ownership(), "0/4", ("False", "Paused")),
+        ("Active", Ownership(is_known=False), None, ("Unknown", "NotReadYet")),
+    ],
+)
+def test_p5_status_shows_the_held_shards(mode: str, ownership: Ownership, held: str | None, expected: Any) -> None:
+    seen = observed(spec={**SHARDS, "mode": mode}, ownership=ownership)
+    assert (status(seen).get("held"), condition(seen, "FullyOwned")) == (held, expected)
+    assert plan(done(seen)) == []
+
+
+def test_owners_are_kept_until_the_first_list_but_not_without_a_majority() -> None:
+    seen = replace(done(observed(spec=SHARDS, ownership=FULL)), ownership=None)
+    assert plan(seen) == []
+    lost = replace(seen, quorum=replace(HEALTHY, healthy=1, is_available=False))
+    assert status(lost).keys().isdisjoint({"held", "owners"})
+    assert (condition(lost, "FullyOwned")[0], status(lost)["cause"]) == ("Unknown", "NoMajority")
+
+
+def test_p3_refusal_of_old_nodes_is_the_message_of_ready() -> None:
+    seen = observed(spec=SHARDS, declared=None, declare_error="upgrade it first", ownership=Ownership())
+    assert condition(seen, "Ready") == condition(seen, "FullyOwned") == ("False", "NotDeclared")
+    assert status(seen)["conditions"][0]["message"] == "upgrade it first"
+
+
+@pytest.mark.parametrize("spec", [{}, {"keys": True}, {"shards": 8}], ids=str)
+def test_p12_former_set_is_not_replaced_by_another_kind_or_count(spec: Any) -> None:
+    seen = observed(spec=spec, declared=Spec(3_000, mode="Paused", shards=4))
+    assert of(Declare, plan(seen)) == []
+    assert (condition(seen, "Stalled"), status(seen)["cause"]) == (("True", "SetConflict"), "SetConflict")
+    assert plan(done(seen)) == []
+
+
+def test_seats_and_shards_in_their_lock_delay_are_not_counted() -> None:
+    parts = [part("0", "a"), part("1", "b", lock_delay_ms=5_000), part("seat-0", "a")]
+    assert ownership_of(view_of(4, parts)) == Ownership({"a": 1}, has_candidates=True)
+
+
+@pytest.mark.parametrize(
+    ("rules", "state", "seated", "asked"),
+    [
+        pytest.param({}, {"is_ready": False}, "b", [], id="not ready"),
+        pytest.param({"pods": ("uid-b",)}, {}, "a", ["seat-0", "0"], id="not admitted"),
+        pytest.param({"pods": ("uid-b",), "mode": "Paused"}, {}, "ab", [], id="paused"),
+        pytest.param({}, {"is_terminating": True}, "b", ["0"], id="terminating"),
+        pytest.param({}, {"is_terminating": True}, "ab", [], id="still seated"),
+        pytest.param({}, {"is_terminating": True}, "", [], id="no successor"),
+        pytest.param({}, {"is_terminating": True, "drains": True}, "b", [], id="drains"),
+        pytest.param({}, {"is_terminating": True, "keeps": True}, "b", [], id="keeps"),
+    ],
+)
+def test_p17_owner_is_asked_like_a_single_holder(rules: Any, state: Any, seated: str, asked: list[str]) -> None:
+    parts = [part("0", "a"), part("1", "b"), *(part(f"seat-{n}", owner) for n, owner in enumerate(seated))]
+    pods = {one.name: pod("a", **state) if one.holder == holder("a") else pod("b") for one in parts}
+    found = plan_step_downs(Spec(3_000, shards=4, **rules), view_of(4, [*parts, part("2", "deleted")]), pods)
+    assert [one.name.rpartition("/")[2] for one in found] == asked
