@@ -152,6 +152,19 @@ async def test_p7_exit_does_not_release_shards_while_the_file_shows_them(pod: Po
     assert not await pod.held()
 
 
+async def test_p7_grant_that_ends_within_one_batch_also_leaves_the_file_first(unstarted: Pod) -> None:
+    await unstarted.start()
+    sidecar = unstarted.sidecar
+    await unstarted.observe(events.PortChecked(False))  # keeps the balancer from taking shards
+    await unstarted.declare()
+    lease = await sidecar.client.acquire(f"{NAME}/0", "pod-a")
+    await asyncio.sleep(0.3)  # between two pulses
+    sidecar.owners[NAME].take(0, lease)
+    sidecar.refresh()
+    await sidecar.owners[NAME].shards[0].retire(has_ended=True)
+    assert not unstarted.in_file()
+
+
 async def test_p7_shards_expire_after_a_restart(pod: Pod) -> None:
     before = pod.mine()
     assert not list(pod.directory.glob("*.nonce"))
@@ -308,6 +321,15 @@ async def test_p12_sidecar_waits_until_the_name_is_declared_with_shards(unstarte
     await asyncio.sleep(SETTLE_S)
     document = unstarted.document()
     assert (document["count"], len(document["owners"]), document["cause"], document["reason"]) == (4, 4, "", "")
+
+
+async def test_p12_sidecar_keeps_its_count_and_shards_if_the_set_is_recreated_with_another(pod: Pod) -> None:
+    before = pod.mine()
+    await pod.admin.withdraw(NAME)
+    with pytest.raises(leaderlease.LeaderLeaseError, match="shards"):
+        await pod.declare(8)
+    await asyncio.sleep(DURATION_S)
+    assert (pod.document()["count"], pod.document()["cause"], pod.mine()) == (4, "Paused", before)
 
 
 async def test_sidecar_without_a_majority_reports_neither_shards_nor_owners(pod: Pod) -> None:

@@ -150,9 +150,11 @@ class ShardOwner:
 
     def take(self, shard: int, lease: Lease) -> None:
         """Begin a term of a shard."""
-        self.shards[shard] = self.shards.pop(shard, None) or self._new_shard(
-            View(shard_name(self.name, shard), self._config.identity, self._stale_after_ms, self._clock)
-        )
+        if shard in self.shards:
+            self.shards[shard] = self.shards.pop(shard)  # moves it to the end
+        else:
+            view = View(shard_name(self.name, shard), self._config.identity, self._stale_after_ms, self._clock)
+            self.shards[shard] = self._new_shard(view)
         self.shards[shard].begin(lease, self._standby.application)
 
     def drain(self, shard: int) -> None:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from leaderlease.client.core.clock import Clock
+from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.sidecar import shortened_reason
 from leaderlease.parsing.names import split_part
@@ -22,6 +23,7 @@ from leaderlease.sidecar.api.feed import Entry, Feed
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.driver import PULSE_MAX_S, PULSE_MIN_S
 from leaderlease.sidecar.lease import events
+from leaderlease.sidecar.lease.effects import Notice
 from leaderlease.sidecar.shards.owner import ShardOwner
 from leaderlease.sidecar.shards.shard import Shard
 from leaderlease.sidecar.view import Outlet, View
@@ -30,7 +32,7 @@ BATCH_S: Final = PULSE_MIN_S
 """After a write, further changes are collected for this long."""
 
 
-class _Notice(NamedTuple):
+class _Unsent(NamedTuple):
     """An event that waits for the write of the file."""
 
     name: str
@@ -58,8 +60,10 @@ class ShardSets:
         self._clock = clock
         self._outlet = outlet
         self._feed = feed
-        self._notices: list[_Notice] = []
-        self._is_unwritten = False
+        self._notices: list[_Unsent] = []
+        self._written: list[Lease] = []
+        """The grants in the latest write of the file."""
+        self._rewrite_at_ms = 0.0
         self._wake = asyncio.Event()
 
     def shards(self) -> Iterator[Shard]:
@@ -83,22 +87,30 @@ class ShardSets:
         """Release the shards that are due, and keep the file up to date, until cancelled."""
         while True:
             now_ms = self._clock().boot_ms
-            wait_s = PULSE_MAX_S
             for shard in self.shards():
                 if shard.due_ms <= now_ms:
                     shard.handle(events.TimePassed())
-                wait_s = min(wait_s, shard.pulse_s(), (shard.due_ms - now_ms) / 1000)
             self._wake.clear()
             self.flush()
+            next_ms = min([self._rewrite_at_ms, *(shard.due_ms for shard in self.shards())])
             await asyncio.sleep(BATCH_S)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait_s - BATCH_S):
+                async with asyncio.timeout((next_ms - self._clock().boot_ms) / 1000):
                     await self._wake.wait()
+
+    def _write(self) -> None:
+        """Update ``leader.json`` if it has other grants, or if its deadlines and owners are a pulse old."""
+        now_ms = self._clock().boot_ms
+        views = (shard.view for shard in self.shards())
+        grants = [view.lease for view in views if view.lease is not None and not view.is_stepping_down]
+        if grants != self._written or now_ms >= self._rewrite_at_ms:
+            self._written = grants
+            self._rewrite_at_ms = now_ms + 1000 * min((shard.pulse_s() for shard in self.shards()), default=PULSE_MAX_S)
+            self._outlet.refresh()
 
     def flush(self) -> None:
         """Update ``leader.json``, then send the collected events."""
-        self._is_unwritten = False
-        self._outlet.refresh()
+        self._write()
         notices, self._notices = self._notices, []
         if notices:
             self._outlet.wait_briefly()
@@ -120,12 +132,14 @@ class ShardSets:
         """Add an event to the next batch."""
         name, part = split_part(view.name)
         term = self.owners[name].shards[int(part)].term
-        self._notices.append(_Notice(name=name, shard=int(part), term=term, kind=kind, reason=view.reason))
+        self._notices.append(_Unsent(name=name, shard=int(part), term=term, kind=kind, reason=view.reason))
+        if kind == Notice.ELECTED.value:
+            # A single lease may write the file meanwhile, with a grant that ends before the next batch.
+            self._rewrite_at_ms = 0.0
         self.refresh()
 
     def refresh(self) -> None:
         """Schedule the next batch."""
-        self._is_unwritten = True
         self._wake.set()
 
     def wait_briefly(self) -> None:
@@ -137,6 +151,6 @@ class ShardSets:
 
     async def leave_file(self, view: View) -> None:
         """Wait for the write that removes the shard from ``leader.json``, at most until its deadline there."""
-        if self._is_unwritten and self.is_in_file(view):
-            self.flush()
+        if self.is_in_file(view):
+            self._write()
         await self._outlet.leave_file(view)

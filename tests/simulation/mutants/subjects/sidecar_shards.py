@@ -18,4 +18,7 @@ MUTANTS = (
     Mutant("a late release ends a later term of a shard", "P16", "Shard.release_term",
            "term == self.term", "True",
            ("test_p16_late_release_does_not_end_a_later_term",)),
+    Mutant("a short grant of a shard stays in leader.json", "P7 H23", "ShardSets.publish",
+           "self._rewrite_at_ms = 0.0", "pass",
+           ("test_p7_grant_that_ends_within_one_batch_also_leaves_the_file_first",)),
 )  # fmt: skip

@@ -36,7 +36,7 @@ GROUPS = {
     # The code that tells an application that it leads, and when its work must end.
     "holders": [
         *_each("client/", "lease core/alarms"),
-        *_each("sidecar/", "lease/ candidate file releases view"),
+        *_each("sidecar/", "lease/ candidate driver file releases view"),
         "pod/state_dir",
         *_each("run/", "deadlines status_file"),
         *_each("run/wrapper.", "kill_margin_ms _post_s _run_terms _wait_for_lease _run_command _start"),
