@@ -53,10 +53,13 @@ class Feed:
         if len(self._history) > HISTORY_MAX:
             gone = self._history.popleft()
             self._known_from[gone.lease] = gone.term
-        self.send(entry)
+        self._deliver(entry)
 
-    def send(self, entry: Entry) -> None:
-        """Send an event to all listeners, without keeping it for replay."""
+    def send(self, name: str, kind: str, data: bytes) -> None:
+        """Send an event of a set of shards to all listeners, without keeping it for replay."""
+        self._deliver(Entry(name, term=0, kind=kind, data=data))
+
+    def _deliver(self, entry: Entry) -> None:
         for listener in list(self._listeners):
             listener(entry)
 

@@ -6,7 +6,7 @@ delay is safe: no shard is released while the file, or a pending write to it, re
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -19,7 +19,6 @@ from leaderlease.conventions.sidecar import shortened_reason
 from leaderlease.parsing.names import split_part
 from leaderlease.pod.state_dir import StateDir
 from leaderlease.pod.tasks import Tasks
-from leaderlease.sidecar.api.feed import Entry, Feed
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.driver import PULSE_MAX_S, PULSE_MIN_S
 from leaderlease.sidecar.lease import events
@@ -30,6 +29,9 @@ from leaderlease.sidecar.view import Outlet, View
 
 BATCH_S: Final = PULSE_MIN_S
 """After a write, further changes are collected for this long."""
+
+Send = Callable[[str, str, bytes], None]
+"""Sends an event to the streams, given the name of its set, its kind and its data."""
 
 
 class _Unsent(NamedTuple):
@@ -49,7 +51,7 @@ class ShardSets:
         owners: The sets, by ``namespace/name``.
     """
 
-    def __init__(self, *, client: Client, config: SidecarConfig, clock: Clock, outlet: Outlet, feed: Feed) -> None:
+    def __init__(self, *, client: Client, config: SidecarConfig, clock: Clock, outlet: Outlet, send: Send) -> None:
         # A shard has no record, so it expires after a restart. Each renewal would otherwise write 256 files.
         directory = StateDir(None, clock)
         new_shard = partial(Shard, client=client, config=config, directory=directory, clock=clock, outlet=self)
@@ -59,7 +61,7 @@ class ShardSets:
         }
         self._clock = clock
         self._outlet = outlet
-        self._feed = feed
+        self._send = send
         self._notices: list[_Unsent] = []
         self._written: list[Lease] = []
         """The grants in the latest write of the file."""
@@ -124,7 +126,7 @@ class ShardSets:
                 "remaining_ms": int(shard.view.remaining_ms()) if shard.term == notice.term else 0,
                 "reason": shortened_reason(notice.reason),
             }
-            self._feed.send(Entry(notice.name, notice.term, notice.kind, msgspec.json.encode(content)))
+            self._send(notice.name, notice.kind, msgspec.json.encode(content))
 
     # --- calls from the shards -------------------------------------------------------------------------------
 
