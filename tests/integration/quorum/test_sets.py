@@ -67,8 +67,9 @@ def test_p2_many_long_keys_follow_a_change_that_a_member_missed_and_a_recovery(q
     assert before > 1
     assert [info.name for info in quorum.ask(lambda client: client.list(f"{SET}/"), 1)] == KEYS
 
-    second.lose_disk()
-    third.kill()
+    # A recovery keeps only what a disk has (F9), and the third member may know the change without having stored it.
+    second.kill()
+    third.lose_disk()
     for node in quorum.nodes:
         quorum.launch(node, "--bootstrap", "--era", "1", "--longest-grant", "5s")
     quorum.wait_ready()
