@@ -60,6 +60,11 @@ CLIENT_MESSAGES: tuple[Any, ...] = (
     session.SpecsRequest(1),
     session.KeysRequest(1, "issuer", "audience", b"{}"),
     session.StatusRequest(1),
+    session.DeclareRequest(1, "shop/lock", session.Spec(3_000, keys=True)),
+    session.DeclareRequest(1, "shop/lock", session.Spec(3_000, shards=16)),
+    session.DeclareRequest(1, "shop/lock", None),
+    session.AcquireRequest(1, 2, "shop/lock/0", HOLDER, 3_000, True),
+    session.ListRequest(1, prefix="shop/lock/", is_recent=True),
 )
 
 

@@ -10,11 +10,13 @@ from urllib.parse import quote_plus
 
 import msgspec
 
+from leaderlease import connect
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.http.messages import Request, Response
 from leaderlease.http.server import BODY_BYTES_MAX, HEADER_BYTES_MAX, QUERY_FIELDS_MAX, Server, _Connection
 from leaderlease.sidecar.agent import Sidecar
 from leaderlease.sidecar.config import SidecarConfig
+from simulation.fuzz.codec import changed
 from simulation.fuzz.exchange import (
     METHODS,
     TEMPLATES,
@@ -28,7 +30,7 @@ from simulation.fuzz.exchange import (
 )
 from simulation.fuzz.source import Source
 
-ALLOWED = frozenset({100, 200, 202, 400, 403, 404, 405, 408, 409, 413, 414, 417, 431, 501, 503, 505})
+ALLOWED = frozenset({100, 200, 202, 400, 403, 404, 405, 408, 409, 410, 413, 414, 417, 423, 429, 431, 501, 503, 505})
 PATHS = (
     "/",
     "/leader",
@@ -46,8 +48,19 @@ PATHS = (
     "/v1",
     "/v1/leases/first/",
     "/v1/leases/first/verify/x",
+    "/v1/locks",
+    f"/v1/locks/{'0' * 32}/refresh",
+    "/v1/locks/x/release",
+    "/v1/shards/queues",
+    "/v1/shards/first",
+    "/v1/leases/jobs",
+    "/v1/leases/queues/release",
 )
 BODIES = (b"", b"{}", b'{"successor": "pod-b"}', b'{"successor": 3}', b"[]", b"\xff", b'{"other": 1}', b"   ")
+SET_REQUESTS = (
+    ("/v1/locks", {"name": "jobs/a", "wait": "0s"}),
+    ("/v1/leases/queues/release", {"shard": 0, "term": 1}),
+)
 QUERIES = ("", "term=1", "term=0", "term=9999999999999999", "lease=first", "lease=x", "successor=pod-b", "term=\u0661")
 
 
@@ -57,7 +70,7 @@ def _give_back(request: Request) -> Response:
 
 
 class Served(World):
-    """A node, a sidecar that campaigns for ``shop/first``, and an echo server."""
+    """A node, a sidecar that campaigns for ``shop/first`` and serves two sets, and an echo server."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -69,8 +82,13 @@ class Served(World):
         return await self.echo_server.listen("127.0.0.1", 0)
 
     async def _sidecar(self) -> int:
+        async with connect(f"127.0.0.1:{self.client_port}") as client:
+            await client.declare("shop/jobs", keys=True)
+            await client.declare("shop/queues", shards=2)
         config = SidecarConfig(
             leases=("shop/first",),
+            locks=("shop/jobs",),
+            shards=("shop/queues",),
             identity="pod-a",
             endpoints=f"127.0.0.1:{self.client_port}",
             listen=Endpoint("127.0.0.1", 0),
@@ -92,7 +110,7 @@ def _world() -> Served:
 def one_input(data: bytes) -> None:
     """Send raw bytes or a valid request to the parser or to the sidecar's API."""
     world, source = _world(), Source(data)
-    kind = source.whole(0, 3)
+    kind = source.whole(0, 4)
     match kind:
         case 0:
             _raw_to_parser(world, source)
@@ -101,8 +119,10 @@ def one_input(data: bytes) -> None:
             check_answers(world.run(answer_to(world.api, cut.cuts(source.rest()))), ALLOWED)
         case 2:
             _sound_to_parser(world, source)
-        case _:
+        case 3:
             _sound_to_api(world, source)
+        case _:
+            _field_to_set(world, source)
     assert not world._running.done(), "the sidecar exited"
     assert kind in (0, 2) or world.run(_is_alive(world)), "the server no longer answers other clients"
     world.check()
@@ -235,6 +255,21 @@ def _sound_to_api(world: Served, source: Source) -> None:
         assert content.get("error") or "is_current" in content or content.get("is_stale"), (request, answer)
 
 
+def _field_to_set(world: Served, source: Source) -> None:
+    """Change one field of a request. Each lock is released, so that no later request waits for it."""
+    path, fields = source.choice(SET_REQUESTS)
+    field = source.choice(tuple(fields))
+    value = f"jobs/{source.text(8)}" if source.chance(4) else changed(source, fields[field])
+    request = sound_request("POST", path, {}, msgspec.json.encode({**fields, field: value}))
+    status, answer = world.run(answer_to_request(world.api, request))
+    assert status in ALLOWED, (request, status)
+    content = msgspec.json.decode(answer)
+    assert status < 400 or content.get("error"), (request, answer)
+    if "id" in content:
+        release = sound_request("POST", f"{path}/{content['id']}/release", {}, b"")
+        assert world.run(answer_to_request(world.api, release))[0] in (200, 202, 410), request
+
+
 _REQUEST = b"\x13a b/%c?d&e=f+g\xc3\xa4#;" + b"\x02\x02a&\x03=b+\x01c\x00" + b"\x01\x02ab\x02cd" + b"\x00\x05body!"
 SAMPLES = (
     *(b"\x00" + bytes(6) + template for template in TEMPLATES),
@@ -243,4 +278,5 @@ SAMPLES = (
     *(bytes([2, 0, 0, 0, 0, 0, 0, number, number]) + _REQUEST * 2 for number in range(len(METHODS) - 2)),
     *(bytes([3, number % 5, number, number % len(BODIES)]) + bytes(20) for number in range(len(PATHS))),
     *(bytes([3, 2, 5 + number % 3, number, 0, 0, number]) + bytes(20) for number in range(len(BODIES))),
+    *(bytes([4, number % 2, number // 2, 0, 6]) + bytes(20) for number in range(4)),
 )

@@ -22,6 +22,7 @@ REFUSALS_MAX = 100
 """The limit for one step of at most 5 s. A member that adopted a forged ballot retries twice a second."""
 NAMES = (f"l/{NAME}", "l/shop/other")
 """Only lease registers are fuzzed. The other registers hold bodies that only trusted members write."""
+CLIENT_NAMES = (NAME, "shop/other", "", "x", f"{NAME}/0", f"{NAME}/seat-0", f"{NAME}/")
 _encode, _decode = msgspec.msgpack.encode, msgspec.msgpack.decode
 
 
@@ -39,7 +40,7 @@ def _message(source: Source, codec: Codec[Any, Any], samples: tuple[Any, ...]) -
     if len(tree) > 2:
         for at in (1, 2):
             if tree[at] == "l/a" or tree[at] == "shop/lock":
-                tree[at] = source.choice(NAMES) if codec is PEER else source.choice((NAME, "shop/other", "", "x"))
+                tree[at] = source.choice(NAMES if codec is PEER else CLIENT_NAMES)
     for at, part in enumerate(tree):
         if isinstance(part, list) and part and isinstance(part[0], int) and source.chance(2):
             tree[at] = [source.whole(0, 20), source.choice(("1", "2", "3", "")), source.whole(0, 2), *part[3:]][

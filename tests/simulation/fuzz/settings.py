@@ -65,7 +65,7 @@ SIDECAR_ARGUMENTS = (
     "--duration", "3s", "--listen", ":4040", "--listen-pod", "0.0.0.0:4041", "--health", "http://127.0.0.1:8080/healthz?a=b",
     "--health-period", "1", "--health-timeout", "0.5", "--health-failures", "3", "--health-successes", "1",
     "--drain", "tcp://127.0.0.1:80", "--drain-timeout", "25", "--step-down-grace", "2", "--stale-after", "10",
-    "--successor-preference", "none", "--tls-ca", "a",
+    "--successor-preference", "none", "--tls-ca", "a", "--locks", "jobs", "--shards", "queues",
 )  # fmt: skip
 MANIFEST = """apiVersion: apps/v1
 kind: Deployment
@@ -80,6 +80,8 @@ spec:
         leaderlease.dev/drain-seconds: "12.5"
         leaderlease.dev/resources-limits-memory: 64Mi
         leaderlease.dev/lease: "a, b"
+        leaderlease.dev/locks: jobs
+        leaderlease.dev/shards: queues
     spec:
       terminationGracePeriodSeconds: 30
       containers:
@@ -104,11 +106,21 @@ LEASE = {
     "preference": {"policy": "Priority", "noFailback": "1m"},
     "leaderService": {"name": "s", "ports": [{"name": "p", "port": 80, "targetPort": 8080}]},
 }
+LEASES: tuple[dict[str, Any], ...] = (
+    LEASE,
+    {"leaseDuration": "3s", "lockDelay": "0s", "keys": True},
+    {"leaseDuration": "3s", "lockDelay": "1s", "shards": 16},
+)
+SPECS = (
+    Spec(3_000, 0, ("a",), "Active", ("b",), ("c",), "", 2_000, 500, "Priority", 60_000),
+    Spec(3_000, keys=True),
+    Spec(3_000, shards=16),
+)
 JWKS = b'{"keys": [{"kty": "RSA", "kid": "1", "n": "sXch", "e": "AQAB"}, {"kty": "EC", "kid": "2", "crv": "P-256"}]}'
 TEXTS = (
     "1m30s", "0.5h", "750ms", "never", "3", "9" * 400 + "s", "shop/billing", "127.0.0.1:7400", "[::1]:7400",
     "a=h:1,b=h:2", ":4040", "http://h:1/x?y", "tcp://h:1", "exec:a 'b c'", "host", "a:1,b:2", "9" * 30 + "s", "1e3",
-    "\u0661s", "h:\u00b2", "h:" + "9" * 5_000,
+    "\u0661s", "h:\u00b2", "h:" + "9" * 5_000, "shop/jobs/Report:4.2",
 )  # fmt: skip
 
 
@@ -249,10 +261,11 @@ def _quorum(source: Source) -> None:
 
 def _declared(source: Source) -> None:
     """Fuzz a LeaderLease spec. msgspec must reject wrong types, and our own validation must reject wrong values."""
-    tree: dict[str, Any] = {**LEASE}
+    sample = source.choice(LEASES)
+    tree = {**sample}
     for _ in range(source.whole(1, 3)):
-        key = source.choice(tuple(LEASE))
-        tree[key] = _mangled(source, str(LEASE[key])) if source.chance(2) else changed(source, LEASE[key])
+        key = source.choice(tuple(sample))
+        tree[key] = _mangled(source, str(sample[key])) if source.chance(2) else changed(source, sample[key])
     try:
         spec = lease_spec({"spec": tree})
     except msgspec.ValidationError:
@@ -264,7 +277,7 @@ def _declared(source: Source) -> None:
 
 def _spec(source: Source) -> None:
     """Fuzz a lease declaration that the codec accepts, as sent by ``declare``."""
-    fields = msgspec.to_builtins(Spec(3_000, 0, ("a",), "Active", ("b",), ("c",), "", 2_000, 500, "Priority", 60_000))
+    fields = msgspec.to_builtins(source.choice(SPECS))
     for _ in range(source.whole(1, 3)):
         fields = changed(source, fields)
     try:
