@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
@@ -153,6 +154,51 @@ def test_leading_sidecar_releases(bad: BadNode, other: blocking.Client, name: st
         with bad.failing(fault):
             assert sidecar.ask("POST", f"/v1/leases/{short}/release").status == 200
             assert not other.verify(name, 1)
+
+
+@frozen_in_ci
+def test_sidecar_locks_refreshes_and_releases_a_key(
+    bad: BadNode, other: blocking.Client, name: str, fault: str, tmp_path: Path
+) -> None:
+    short = name.partition("/")[2]
+    other.declare(name, duration=LONG_S, keys=True)
+    with closing(Sidecars(tmp_path, bad.quorum.endpoints)) as sidecars:
+        sidecar = sidecars.start("pod", short, "--locks", short)
+
+        def lock(key: str) -> str:
+            reply = sidecar.ask("POST", "/v1/locks", json.dumps({"name": f"{short}/{key}"}))
+            assert reply.status == 200, reply
+            return f"/v1/locks/{reply.json['id']}"
+
+        until("the sidecar is ready", lambda: sidecar.ask("GET", "/readyz").status == 200)
+        before = lock("before")
+        with bad.failing(fault):
+            for key, path in {"before": before, "during": lock("during")}.items():
+                assert sidecar.ask("POST", f"{path}/refresh").status == 200
+                assert other.verify(f"{name}/{key}", 1)
+                assert sidecar.ask("POST", f"{path}/release").status == 200
+                assert other.acquire(f"{name}/{key}", "bob", timeout=PATIENCE_S).term == 2
+
+
+@cut_off_in_ci
+def test_sidecar_takes_and_releases_a_shard(
+    bad: BadNode, other: blocking.Client, name: str, fault: str, tmp_path: Path
+) -> None:
+    short = name.partition("/")[2]
+    other.declare(name, duration=LONG_S, shards=2)
+    lease = other.acquire(f"{name}/1", "alice")
+    with closing(Sidecars(tmp_path, bad.quorum.endpoints)) as sidecars:
+        sidecar = sidecars.start("pod", short, "--shards", short)
+
+        def terms() -> dict[int, int]:
+            return {one["shard"]: one["term"] for one in sidecar.ask("GET", f"/v1/shards/{short}").json["mine"]}
+
+        until("the sidecar owns the vacant shard", lambda: terms() == {0: 1})
+        with bad.failing(fault):
+            lease.release()
+            until("the sidecar owns both shards", lambda: terms() == {0: 1, 1: 2})
+            assert sidecar.ask("POST", f"/v1/leases/{short}/release", '{"shard": 0, "term": 1}').status == 200
+            assert not other.verify(f"{name}/0", 1)
 
 
 @cut_off_in_ci

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from leaderlease import Client, Denied, Lease, NotHolder, elect
+from leaderlease import Client, Denied, Lease, LeaseRefused, NotHolder, elect
 from leaderlease.wire.session import Transition
 from simulation.one_bad_node.cells import CALLER, Play, Scene, brief
 from support.durations import LONG_LEASE
@@ -14,6 +14,9 @@ from support.nodes import JWKS, NAME
 
 NEVER = "never"
 PREFIX = "shop/"
+SHARDS = 2
+PART = f"{NAME}/0"
+"""Both a key and a shard."""
 EXPIRING_S = 8
 """Longer than any allowed delay, so that a node that restarts this timer is noticed."""
 QUEUE_S = 0.05
@@ -427,3 +430,110 @@ async def set_keys(scene: Scene) -> Any:
 @row("Quorum.confirm_locks")
 async def confirm_locks(scene: Scene) -> Any:
     return await (await scene.ready()).quorum.confirm_locks(0)
+
+
+# --- sets ------------------------------------------------------------------------------------------------------------
+
+
+async def set_declared(scene: Scene, **kind: Any) -> None:
+    """Declare a set, and make its declaration and one of its parts the effect."""
+    await scene.other.declare(NAME, duration=LONG_LEASE, **kind)
+    observe_set(scene)
+
+
+def observe_set(scene: Scene) -> None:
+    async def effect() -> Any:
+        return await scene.other.declaration(NAME), brief(await scene.other.get(PART))
+
+    scene.effect = effect
+
+
+@row("Client.declare", keys=({"keys": True}, 1), shards=({"shards": SHARDS}, 1))
+async def declare_set(scene: Scene, kind: dict[str, Any]) -> Any:
+    observe_set(scene)
+    return await (await scene.ready()).declare(NAME, **kind)
+
+
+@row("Client.declare", omitted=(0, 2), changed=(SHARDS + 1, LeaseRefused))
+async def declare_count(scene: Scene, count: int) -> Any:
+    await set_declared(scene, shards=SHARDS)
+    return await (await scene.ready()).declare(NAME, duration=40, shards=count)
+
+
+@row("Client.withdraw", keys=({"keys": True}, 2), shards=({"shards": SHARDS}, 2))
+async def withdraw_set(scene: Scene, kind: dict[str, Any]) -> Any:
+    await set_declared(scene, **kind)
+    return await (await scene.ready()).withdraw(NAME)
+
+
+@row("Client.try_acquire", result=("granted", 1))
+async def try_acquire_key_of_new_set(scene: Scene) -> Any:
+    """The set is declared after the fault."""
+    client = await scene.ready()
+    await set_declared(scene, keys=True)
+    return granted(await client.try_acquire(PART, CALLER))
+
+
+@row("Client.acquire", result=2)
+async def acquire_key_queued(scene: Scene) -> Any:
+    await set_declared(scene, keys=True)
+    lease = await scene.other.acquire(PART, "alice")
+    waiting = scene.start((await scene.connect()).acquire(PART, CALLER))
+    await asyncio.sleep(QUEUE_S)
+    scene.begin()
+    await lease.release()
+    return (await waiting).term
+
+
+class Owners:
+    """The candidates for the shards of one set. The effect is their terms, which reveal any needless move."""
+
+    def __init__(self, scene: Scene) -> None:
+        self._scene = scene
+        self._leases: set[Lease] = set()
+        self._taken = asyncio.Event()
+        scene.effect = self._effect
+
+    def join(self, client: Client, identity: str) -> "asyncio.Task[Any]":
+        """Start a candidate."""
+        return self._scene.start(client.shards(NAME, identity, self._work))
+
+    async def until(self, identity: str, count: int) -> list[int]:
+        """Wait until a candidate works on this many shards, and return their terms."""
+        while len(terms := [one.term for one in self._leases if one.identity == identity]) < count:
+            self._taken.clear()
+            await self._taken.wait()
+        return sorted(terms)
+
+    async def _work(self, shard: int, lease: Lease) -> None:
+        self._leases.add(lease)
+        self._taken.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self._leases.remove(lease)
+
+    async def _effect(self) -> Any:
+        return sorted((one.identity, one.term) for one in self._leases)
+
+
+@row("Client.shards", result=[1, 1])
+async def shards_alone(scene: Scene) -> Any:
+    await set_declared(scene, shards=SHARDS)
+    owners = Owners(scene)
+    owners.join(await scene.ready(), CALLER)
+    return await owners.until(CALLER, SHARDS)
+
+
+@row("Client.shards", drained=(False, [2]), cancelled=(True, [2, 2]))
+async def shards(scene: Scene, is_cancelled: bool) -> Any:
+    """The caller owns all shards when bob joins."""
+    await set_declared(scene, shards=SHARDS)
+    owners = Owners(scene)
+    caller = owners.join(await scene.connect(), CALLER)
+    await owners.until(CALLER, SHARDS)
+    scene.begin()
+    owners.join(scene.other, "bob")
+    if is_cancelled:
+        caller.cancel()
+    return await owners.until("bob", SHARDS if is_cancelled else 1)
