@@ -402,12 +402,14 @@ class ServedCluster(Cluster):
             self.at(self.delay_ms, arrive)
 
 
-def simulate(scenario: Callable[[ServedCluster], Awaitable[T]]) -> T:
-    """Run a scenario with new nodes in an event loop of its own, and return its result."""
+def simulate(
+    scenario: Callable[[Any], Awaitable[T]], make: Callable[[VirtualTime], ServedCluster] = ServedCluster
+) -> T:
+    """Run a scenario with the new nodes from ``make`` in an event loop of its own, and return its result."""
 
     async def run(monkeypatch: pytest.MonkeyPatch) -> T:
         time = VirtualTime(monkeypatch)
-        cluster = ServedCluster(time)
+        cluster = make(time)
         try:
             await cluster.listen()
             result = await scenario(cluster)

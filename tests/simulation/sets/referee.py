@@ -1,0 +1,93 @@
+"""Records what the applications of a simulation see, and judges it."""
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Collection
+
+from leaderlease import Lease
+from support.checkers.belief import check_belief
+from support.checkers.history import Event, Kind, Violation
+from support.checkers.terms import check_tokens
+from support.virtual_time import clock, elapsed_ms
+
+LOOK_S = 0.25
+"""How often a holder asks how long it may work."""
+
+logger = logging.getLogger("simulation")
+
+
+class Referee:
+    """The record of one run.
+
+    Attributes:
+        seen: How often each kind of event has occurred.
+        counts: The number of shards that the quorum has confirmed for each name.
+        moved_ms: When work on a shard last began or ended.
+    """
+
+    def __init__(self) -> None:
+        self.seen: Counter[str] = Counter()
+        self.counts: dict[str, int] = {}
+        self.moved_ms = 0
+        self._history: list[Event] = []
+        self._shards: dict[Lease, int] = {}
+
+    def note(self, event: str, *details: object) -> None:
+        """Count an event, and add it to the log that pytest shows after a failure."""
+        self.seen[event] += 1
+        logger.info("%7d ms %s: %s", elapsed_ms(), event, " ".join(map(str, details)))
+
+    async def work(self, lease: Lease, stop_s: float) -> None:
+        """Work until cancelled, and for ``stop_s`` longer. After a loss, use all the time that the lease promised."""
+        kind = Kind.BELIEVE
+        try:
+            while True:
+                if lease.remaining() > 0:
+                    self._record(kind, lease)
+                    kind = Kind.RENEWED
+                await asyncio.sleep(LOOK_S)
+        finally:
+            try:
+                await asyncio.sleep(stop_s)
+            finally:
+                if not lease.lost.is_set():
+                    self._record(Kind.UNBELIEVE, lease)
+
+    async def work_on_shard(self, stop_s: float, shard: int, lease: Lease) -> None:
+        """Like :meth:`work`, and note who owns the shard."""
+        self._shards[lease] = shard
+        self._moved("shard taken", lease)
+        try:
+            await self.work(lease, stop_s)
+        finally:
+            del self._shards[lease]
+            self._moved("shard lost" if lease.lost.is_set() else "shard drained", lease)
+
+    def confirm_count(self, name: str, count: int) -> None:
+        """Check a number of shards that the quorum has accepted or reported (P12)."""
+        if self.counts.setdefault(name, count) != count:
+            raise Violation(f"count: {name} had {self.counts[name]} shards, and has {count} at {elapsed_ms()} ms")
+
+    def check_holders(self) -> None:
+        """Check that each part had one believer at a time, and rising terms."""
+        check_belief(self._history)
+        check_tokens(self._history)
+
+    def check_balance(self, count: int, candidates: Collection[str]) -> None:
+        """Check that all shards are owned, and that no candidate has two more than another."""
+        owners = {shard: lease.identity for lease, shard in self._shards.items() if lease.remaining() > 0}
+        if vacant := [shard for shard in range(count) if owners.get(shard) not in candidates]:
+            raise Violation(f"vacant: no candidate owns the shards {vacant}")
+        owned = {candidate: list(owners.values()).count(candidate) for candidate in candidates}
+        if max(owned.values()) - min(owned.values()) > 1:
+            raise Violation(f"uneven: the candidates own {owned}")
+
+    def _moved(self, event: str, lease: Lease) -> None:
+        self.moved_ms = elapsed_ms()
+        self.note(event, lease, lease.reason)
+
+    def _record(self, kind: Kind, lease: Lease) -> None:
+        now_ms = clock().boot_ms
+        until_ms = now_ms + 1000 * lease.remaining()
+        self._history.append(Event(now_ms, kind, lease.name, nonce=lease.nonce, term=lease.term, until_ms=until_ms))

@@ -1,0 +1,294 @@
+"""One simulation of sets: the real SDK and whole nodes in virtual time, under the faults that a seed selects.
+
+``simulation/sim`` has more faults of disks, clocks and messages, but no event loop in which ``Client.shards`` could
+run. A part is an ordinary lease, so those faults need not be repeated here.
+"""
+
+import asyncio
+import itertools
+import random
+import secrets
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import pytest
+
+import leaderlease
+from leaderlease import Client, LeaderLeaseError
+from simulation.sets.machines import NODES, SPARES, Machines
+from simulation.sets.referee import Referee
+from support.checkers.history import Violation
+from support.served import endpoint, simulate
+from support.virtual_time import TEST_MAX_S, elapsed_ms
+
+SHARDS = "shop/queues"
+LOCKS = "shop/jobs"
+KEYS = ("a", "B.2", "seat-0")
+LOCKERS = ("locker-0", "locker-1")
+CANDIDATES_MAX = 6
+FAULTS_S = 30
+SETTLING_S = 15
+"""With twice the duration, the time after the last fault by which the shards must be owned and even."""
+QUIET_S = 12
+"""How long no shard may move after that. Every candidate reads the declaration in this time."""
+RETRY_S = 0.5
+FINISH_S = 60
+"""The time in which the administrators' last calls must succeed."""
+
+
+class World:
+    """The applications, administrators and faults of one run."""
+
+    def __init__(self, machines: Machines, chance: random.Random) -> None:
+        self.machines = machines
+        self.chance = chance
+        self.referee = Referee()
+        self.count = chance.choice((1, 2, 3, 5, 5, 8, 8, 16, 16, 64))
+        self.duration_s = chance.choice((2, 3, 3, 5))
+        self.lock_delay_s = chance.choice((0, 0, 1))
+        self._candidates: dict[str, asyncio.Task[None]] = {}
+        self._numbers = itertools.count()
+        self._tasks: list[asyncio.Task[None]] = []
+        machines.delay(chance.choice((1, 1, 5, 20)))
+        machines.write_ms = chance.choice((1, 1, 10))
+
+    async def run(self) -> Referee:
+        """Run the faults, and then all checks."""
+        try:
+            await self._run()
+        finally:
+            for task in self._tasks:
+                task.cancel()
+            # An application or administrator that has failed explains whatever else went wrong.
+            for result in await asyncio.gather(*self._tasks, return_exceptions=True):
+                if isinstance(result, Exception):
+                    raise result
+        return self.referee
+
+    async def _run(self) -> None:
+        referee = self.referee
+        referee.note("start", f"{self.count} shards of {self.duration_s} s, messages of {self.machines.delay_ms} ms")
+        async with self._connect("installer") as client:
+            await self._declare_both(client)
+        for _ in range(self.chance.randint(1, CANDIDATES_MAX - 1)):
+            self._join()
+        for name in LOCKERS:
+            self._start(self._lock(name))
+        troubles = (self._break_nodes, self._upset_clients, self._redeclare, self._race, self._change_members)
+        async with asyncio.timeout(FAULTS_S + FINISH_S):
+            await asyncio.gather(*(self._start(trouble()) for trouble in troubles))
+        referee.note("last fault")
+        await asyncio.sleep(2 * self.duration_s + SETTLING_S)
+        settled_ms = elapsed_ms()
+        await asyncio.sleep(QUIET_S)
+        referee.check_holders()
+        if referee.moved_ms > settled_ms:
+            raise Violation(f"moves: a shard moved at {referee.moved_ms} ms, later than {settled_ms} ms")
+        referee.check_balance(self.count, self._candidates)
+        await self._check_keys()
+        await self._check_declarations()
+
+    async def _check_keys(self) -> None:
+        async with self._connect("checker") as client:
+            for key in KEYS:
+                if not (answer := await client.try_acquire(f"{LOCKS}/{key}", "checker")):
+                    raise Violation(f"progress: a key that nobody uses is still held: {answer}")
+
+    async def _check_declarations(self) -> None:
+        """Check that every member has the counts, and gives a new key the last duration of its set (P2)."""
+        for member in self.machines.in_service:
+            client = await self.machines.client("checker", endpoint(member))
+            declared = await client.declared()
+            for name in self.referee.counts:
+                self.referee.confirm_count(name, declared[name].shards if name in declared else 0)
+            lease = await client.acquire(f"{LOCKS}/at-{member}", "checker", timeout=0)
+            if lease.duration != self.duration_s:
+                raise Violation(f"declaration: member {member} grants a key for {lease.duration} s")
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+        self._tasks.append(asyncio.create_task(work))
+        return self._tasks[-1]
+
+    def _connect(self, name: str) -> Client:
+        endpoints = [endpoint(node) for node in self.chance.sample(NODES, len(NODES))]
+        return leaderlease.connect(endpoints, name=name, wait=TEST_MAX_S)
+
+    async def _goes_on(self, pause_max_s: float) -> bool:
+        """Pause, and return whether there is time for another fault."""
+        left_s = FAULTS_S - elapsed_ms() / 1000
+        pause_s = self.chance.uniform(0, pause_max_s)
+        await asyncio.sleep(min(pause_s, left_s))
+        return pause_s < left_s
+
+    async def _insist(self, call: Callable[[], Awaitable[object]]) -> None:
+        """Repeat a call until it succeeds, as the operator does."""
+        while True:
+            try:
+                await call()
+            except LeaderLeaseError as error:
+                self.referee.note("call repeated", error)
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
+
+    # --- applications ----------------------------------------------------------------------------------------
+
+    def _join(self) -> None:
+        name = f"owner-{next(self._numbers)}"
+        self.referee.note("candidate joins", name)
+        self._candidates[name] = self._start(self._own(name))
+
+    async def _own(self, name: str) -> None:
+        work = partial(self.referee.work_on_shard, self.chance.choice((0, 0.1, 1)))
+        async with self._connect(name) as client:
+            await client.shards(SHARDS, name, work)
+        raise Violation(f"progress: shards() has returned for {name}")
+
+    async def _lock(self, name: str) -> None:
+        async def take_turns() -> None:
+            while await self._goes_on(1):
+                key = self.chance.choice((*KEYS, f"once-{next(self._numbers)}"))
+                with suppress(LeaderLeaseError, TimeoutError):
+                    async with client.lead(f"{LOCKS}/{key}", name, timeout=self.chance.choice((0, 5))) as lease:
+                        self.referee.note("key locked", lease)
+                        async with asyncio.timeout(self.chance.uniform(0, 2)):
+                            await self.referee.work(lease, stop_s=0)
+
+        async with self._connect(name) as client:
+            await asyncio.gather(take_turns(), take_turns())
+            await asyncio.Event().wait()  # An open client would keep renewing a lock that it has forgotten.
+
+    # --- faults ----------------------------------------------------------------------------------------------
+
+    async def _break_nodes(self) -> None:
+        while await self._goes_on(4):
+            for member in self.chance.sample(self.machines.in_service, self.chance.choice((1, 1, 2))):
+                self._break(member)
+            await self._goes_on(8)
+            self.referee.note("nodes heal")
+            self.machines.heal()
+
+    def _break(self, member: str) -> None:
+        machines = self.machines
+        other = self.chance.choice([one for one in machines.in_service if one != member])
+        faults: dict[str, Callable[[], None]] = {
+            "node killed": lambda: machines.crash(member),
+            "node restarted": lambda: machines.restart(member),
+            "node frozen": lambda: setattr(machines.process(member), "is_frozen", True),
+            "disk stalled": lambda: setattr(machines.process(member), "is_stalled", True),
+            "node cut off": lambda: machines.block(lambda opener, *ends: member in ends),
+            "node deaf": lambda: machines.block(lambda opener, source, target: target == member),
+            "link cut": lambda: machines.block(lambda opener, *ends: {*ends} == {member, other}),
+            "all nodes apart": lambda: machines.block(lambda *_: True),
+        }
+        fault = self.chance.choice(list(faults))
+        self.referee.note(fault, member)
+        faults[fault]()
+
+    async def _upset_clients(self) -> None:
+        while await self._goes_on(4):
+            event = self.chance.choice(("joins", "joins", "stops", "vanishes", "cut off", "cut off"))
+            if event == "cut off":
+                name = self.chance.choice([*self._candidates, *LOCKERS])
+                self.referee.note("client cut off", name)
+                self.machines.cut_off(name)
+                await self._goes_on(2 * self.duration_s)
+                self.referee.note("client is back", name)
+                self.machines.mend(name)
+            elif event == "joins":
+                if len(self._candidates) < CANDIDATES_MAX:
+                    self._join()
+            elif len(self._candidates) > 1:
+                name = self.chance.choice(list(self._candidates))
+                self.referee.note(f"candidate {event}", name)
+                if event == "vanishes":
+                    self.machines.cut_off(name)
+                self._candidates.pop(name).cancel()
+
+    # --- administrators --------------------------------------------------------------------------------------
+
+    async def _declare_both(self, client: Client) -> None:
+        declare = partial(client.declare, duration=self.duration_s)
+        await self._insist(partial(declare, SHARDS, shards=self.count, lock_delay=self.lock_delay_s))
+        await self._insist(partial(declare, LOCKS, keys=True))
+        self.referee.confirm_count(SHARDS, self.count)
+
+    async def _redeclare(self) -> None:
+        """Change the declarations while nodes are away, and restore them at the end."""
+        async with self._connect("operator") as client:
+            while await self._goes_on(5):
+                name, kind = self.chance.choice(((SHARDS, {}), (LOCKS, {"keys": True})))
+                declare = partial(client.declare, name, duration=self.duration_s, **kind)
+                changes = {
+                    "set restored": declare,
+                    "set shortened": partial(declare, duration=self.duration_s / 2),
+                    "set paused": partial(declare, mode="Paused"),
+                    "set restricted": partial(declare, identities=[*self._candidates, *LOCKERS][::2]),
+                    "set withdrawn": partial(client.withdraw, name),
+                }
+                change = self.chance.choice(("set restored", *changes))
+                await self._insist(changes[change])
+                self.referee.note(change, name)
+                known = {self.machines[one].engine.declarations.generation(name) for one in self.machines.in_service}
+                if len(known) > 1:
+                    self.referee.note("stale declaration", name)
+            await self._declare_both(client)
+
+    async def _race(self) -> None:
+        """Let three administrators declare one name at once, each in another way."""
+        while await self._goes_on(3):
+            name = f"shop/race-{next(self._numbers)}"
+            async with self._connect("a") as first, self._connect("b") as second, self._connect("c") as third:
+                await asyncio.gather(*(self._compete(client, name) for client in (first, second, third)))
+
+    async def _compete(self, client: Client, name: str) -> None:
+        for fields in self.chance.sample(({"shards": 3}, {"shards": 4}, {"shards": 5}, {"keys": True}, {}, None), 2):
+            await asyncio.sleep(self.chance.uniform(0, 0.006) * self.machines.delay_ms)
+            try:
+                await (client.withdraw(name) if fields is None else client.declare(name, **fields))
+            except LeaderLeaseError as error:
+                self.referee.note("race lost", fields, error)
+            else:
+                self.referee.note("race won", fields, name)
+                if fields and "shards" in fields:
+                    self.referee.confirm_count(name, fields["shards"])
+            was_confirmed = name in self.referee.counts
+            with suppress(LeaderLeaseError):
+                spec, _ = await client.declaration(name)
+                if (count := spec.shards if spec else 0) or was_confirmed:
+                    self.referee.confirm_count(name, count)
+
+    async def _change_members(self) -> None:
+        machines, spares = self.machines, list(SPARES)
+        async with self._connect("administrator") as client:
+            while await self._goes_on(15):
+                if not spares or self.chance.random() < 0.5:
+                    await self._insist(client.quorum.compact)
+                    self.referee.note("compacted")
+                    continue
+                removed = self.chance.sample(machines.in_service, self.chance.randint(0, 1))
+                added = spares.pop(0)
+                machines.add_learner(added)
+                await self._insist(partial(client.quorum.change, add=[added], remove=removed))
+                self.referee.note("member replaced" if removed else "member added", added, *removed)
+                for member in removed:
+                    machines.retire(member)
+
+
+def run_seed(seed: int) -> Referee:
+    """Run one simulation.
+
+    Raises:
+        Violation: A check has failed. The message begins with its name.
+    """
+
+    async def scenario(machines: Machines) -> Referee:
+        chance = random.Random(f"product {seed}")
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            monkeypatch.setattr(random, "random", chance.random)
+            monkeypatch.setattr(secrets, "token_hex", lambda size: chance.randbytes(size).hex())
+            return await World(machines, random.Random(seed)).run()
+
+    return simulate(scenario, Machines)
