@@ -213,7 +213,8 @@ paths:
           $ref: "#/components/responses/Forbidden"
           description: >-
             The lease is not declared with keys, is paused, or does not admit this pod. Or the port is read-only, or a
-            browser sent the request from another site.
+            browser sent the request from another site. The nodes also refuse if they are too old, or have too many
+            keys.
         "404": {$ref: "#/components/responses/Error", description: "`--locks` does not name that lease."}
         "423":
           description: Another caller held the key until the end of `wait`.
@@ -231,7 +232,7 @@ paths:
           description: The sidecar has 1,000 locks, 64 requests that wait for a key, or 256 unanswered ones.
         "503":
           $ref: "#/components/responses/Error"
-          description: No majority answered, the nodes are too old, or the application fails its health check.
+          description: No majority answered, or the application fails its health check.
         default: {$ref: "#/components/responses/Error"}
 
   /v1/locks/{id}/refresh:
