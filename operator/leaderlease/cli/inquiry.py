@@ -18,10 +18,12 @@ from leaderlease.client.queries import read_details
 from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.explanation import Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts
+from leaderlease.diagnosis.sets import Parts, read_parts
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import terms_in
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.net.reasons import NO_MAJORITY, reason_at
+from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, Details, LeaseInfo, NodeStatus
 
 STRAGGLERS_S: Final = 1.5
@@ -39,6 +41,7 @@ class _Answer(msgspec.Struct, frozen=True):
     details: Details | None = None
     is_old: bool = False
     failure: str = ""
+    parts: Parts | None = None
 
 
 async def ask_nodes(connection: Connection, name: str) -> Facts:
@@ -62,6 +65,8 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         )
     details = [one.details for one in confirmed if one.details is not None]
     latest = max(confirmed, key=_recency)
+    # A node of an earlier release reports a set as a single lease.
+    details.sort(key=lambda one: one.spec is None or not one.spec.is_set)
     lease = _lease_facts(latest.info, details)
     terms = [term for one in details for term in terms_in(one.transitions)]
     if (info := latest.info) is not None:
@@ -71,10 +76,11 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
     names: frozenset[str] = frozenset()
     if lease.spec is None and lease.holder is None:
         may_be_automatic = lease.is_automatic or latest.is_old
-        names = await _other_names(connection, latest.endpoint, name, may_be_automatic=may_be_automatic)
+        names = await _other_names(connection, latest.endpoint, split_part(name)[0], may_be_automatic=may_be_automatic)
     return Facts(
         name=name,
         lease=lease,
+        parts=next((one.parts for one in (latest, *confirmed) if one.parts is not None), None),
         nodes=tuple(NodeFacts(one.endpoint, one.status, failure=one.failure) for one in answers),
         unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
@@ -115,9 +121,15 @@ async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer
                 return _Answer(endpoint, status, failure=NO_MAJORITY)
             info = await client.get(name)
             try:
-                return _Answer(endpoint, status, info, await read_details(client, name))
+                details = await read_details(client, name)
             except LeaseRefused:
                 return _Answer(endpoint, status, info, await _details_at_old_node(client, name, info), is_old=True)
+            parent, part = split_part(name)
+            spec = details.spec
+            is_vacant = info is None or info.holder is None
+            if spec is not None and (spec.shards and is_vacant if part else spec.is_set):
+                return _Answer(endpoint, status, info, details, parts=await read_parts(client, parent, spec))
+            return _Answer(endpoint, status, info, details)
     except (ConfigError, LeaseRefused):
         raise
     except LeaderLeaseError as error:

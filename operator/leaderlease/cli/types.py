@@ -13,7 +13,7 @@ import click
 from click.core import ParameterSource
 
 from leaderlease.bounds import WIRE_INTEGER_MAX
-from leaderlease.parsing.names import parse_lease, plain_identity
+from leaderlease.parsing.names import parse_declarable_name, parse_lease, plain_identity
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
 from leaderlease.parsing.values import LOG_FORMATS, parse_restriction, parse_switch, refuse
 
@@ -115,6 +115,14 @@ def positive(name: str, most: int) -> Parsed:
     return Parsed(name, read)
 
 
+def _lease_or_parts(value: str, field: str) -> str:
+    name = value.strip()
+    if name.endswith("/") and "/" in name[:-1]:
+        parse_declarable_name(name[:-1])
+        return name
+    return parse_lease(name)
+
+
 def restriction(item: str) -> Parsed:
     """Return an option type that parses each occurrence of an allowlist option into a list.
 
@@ -128,6 +136,8 @@ DURATION = Parsed("duration", lambda value, field: format_duration(parse_duratio
 """The option type for a lease duration. The command receives it as a string."""
 LEASE = Parsed("lease", lambda value, field: parse_lease(value))
 """The option type for a full lease name."""
+LEASE_OR_PARTS = Parsed("lease", _lease_or_parts)
+"""The same, or ``namespace/name/`` for all parts of a set."""
 TERM = positive("term", WIRE_INTEGER_MAX)
 """The option type for a lease term (fencing token). Only the nodes can check whether it is current."""
 IDENTITY = Parsed("text", lambda value, field: value and plain_identity(value, field))

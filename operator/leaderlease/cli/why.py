@@ -25,6 +25,7 @@ TERMS_MAX: Final = 5
 """How many candidates and terms fit on one screen. JSON and YAML have all."""
 EXIT_CODES: Final = {
     causes.HELD: 0,
+    causes.HEALTHY: 0,
     causes.UNKNOWN: LeaderLeaseError.exit_code,
     causes.UNREACHABLE: ConnectionFailed.exit_code,
     causes.QUORUM_NOT_FOUND: ConnectionFailed.exit_code,
@@ -47,6 +48,7 @@ def why(name: str, connection: Connection, output: str) -> None:
     use `kubectl leaderlease why`, which looks at the pods, too. `leaderlease help why` lists all reasons.
 
     The exit code is 0 if somebody leads, 77 if nobody does, 75 without a majority, and 69 if no node answers.
+    For a set of keys or shards, it is 0 if the set is healthy.
 
     \b
     leaderlease why shop/billing
@@ -86,7 +88,7 @@ def _given_flags() -> tuple[str, ...]:
 
 
 def _print_screen(explanation: Explanation) -> None:
-    colour = "green" if explanation.holder is not None else "yellow"
+    colour = "green" if explanation.reason in (causes.HELD, causes.HEALTHY, causes.FREE) else "yellow"
     click.echo(f"{explanation.name}: {click.style(explanation.reason, fg=colour, bold=True)}")
     _print_text(explanation.message, indent="  ")
     if explanation.candidates:

@@ -9,10 +9,13 @@ from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts
 from leaderlease.diagnosis.refusals import relayed_causes
+from leaderlease.diagnosis.sets import counted, kind_of
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.diagnosis.similar import MISSING_MAX, similar_leases, similar_words
 from leaderlease.wire.session import Applicant
 
+OWNERS_MAX: Final = 256
+"""Maximum number of holders that are listed for a set. Each key can have another one."""
 LABEL: Final = "leaderlease.dev/inject"
 OTHER_LABELS: Final = ("leaderlease.dev/role", "leaderlease.dev/lease")
 """The labels of the operator, which resemble ``LABEL`` without being a mistake."""
@@ -38,6 +41,10 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
     if lease is not None and lease.leader is not None:
         found.append((lease.leader.name, Cause(causes.HELD, f"leads, term {lease.term}")))
         seen.add(lease.leader.pod_uid)
+    if facts.parts is not None:
+        owners = sorted(facts.parts.owners.items(), key=lambda one: (-one[1], one[0].name))
+        found += [(owner.name, _owner_cause(facts, count)) for owner, count in owners[:OWNERS_MAX]]
+        seen.update(owner.pod_uid for owner, _ in owners)
     others: list[tuple[str, Cause]] = []
     # A client that has moved to another node can have an old refusal at the first one.
     for who in sorted(facts.applicants or (), key=lambda who: bool(who.refusal)):
@@ -53,6 +60,14 @@ def candidate_causes(facts: Facts) -> list[tuple[str, Cause]]:
         if pod.uid not in seen and pod.name not in names and (cause := _pod_cause(facts, pod)) is not None:
             others.append((pod.name, cause))
     return found + sorted(others, key=lambda one: one[0])
+
+
+def _owner_cause(facts: Facts, count: int) -> Cause:
+    if facts.spec is not None and facts.spec.keys:
+        return Cause(causes.HELD, f"holds {counted(count, 'key')}")
+    if not count:
+        return Cause(causes.WAITING, "has a seat, and no shard")
+    return Cause(causes.HELD, f"owns {counted(count, 'shard')}")
 
 
 def workload_causes(facts: Facts) -> Iterator[tuple[str, Cause]]:
@@ -85,6 +100,8 @@ def _needs_report(facts: Facts, pod: PodFacts) -> bool:
     lease = facts.lease
     if lease is not None and lease.holder is not None and lease.holder.pod_uid == pod.uid:
         return lease.is_copy or lease.is_in_lock_delay or bool(pod.serves)
+    if facts.parts is not None and any(owner.pod_uid == pod.uid for owner in facts.parts.owners):
+        return False
     is_queued = any(who.pod_uid == pod.uid and not who.refusal for who in facts.applicants or ())
     return not is_queued and _exclusion(facts, pod) is None
 
@@ -108,6 +125,8 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
     if spec is None:
         is_automatic = facts.lease is not None and facts.lease.is_automatic
         return None if is_automatic else Cause(causes.NOT_DECLARED, "was refused, because the lease is not declared")
+    if spec.is_set and (refused := _refused_by_set(facts, who.refusal)) is not None:
+        return (pod and _wrong_kind(facts, pod)) or refused
     if spec.identities and who.identity not in spec.identities:
         message = f"was refused, because the declaration admits only {', '.join(spec.identities)}"
         command = commands.declare(facts, replace(spec, identities=(*spec.identities, who.identity)))
@@ -118,6 +137,17 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
     if is_unlisted or (spec.pods is not None and who.pod_uid not in spec.pods):
         edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if facts.is_managed else ""
         return Cause(causes.NOT_ADMITTED, f"was refused: {who.refusal}", "Correct the candidates of the lease", edit)
+    return None
+
+
+def _refused_by_set(facts: Facts, refusal: str) -> Cause | None:
+    """Return the cause of a refusal that only a set has (P1, P11)."""
+    message = f"was refused: {refusal}"
+    if "is a set of" in refusal or "is not a shard of" in refusal:
+        return Cause(causes.SET_MISMATCH, message, "Correct the candidate, and start it again")
+    if "quorum compact" in refusal:
+        preview = commands.own(facts, "quorum", "compact", "--dry-run")
+        return Cause(causes.NOT_ADMITTED, message, "Compact the quorum. To see what that would do", preview)
     return None
 
 
@@ -136,6 +166,8 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
         return mismatch
     if pod.sidecar == DIRECT:
         return _direct_cause(facts, pod)
+    if (mismatch := _wrong_kind(facts, pod)) is not None:
+        return mismatch
     if pod.not_running:
         describe = commands.kubectl(facts, "describe", "pod", pod.name)
         message = f"has a sidecar that is not running: {pod.not_running}"
@@ -152,6 +184,27 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
     if spec is not None and spec.mode != "Active":
         return Cause(spec.mode, "waits until the mode is Active")
     return endpoints.standby(facts, pod) or _without_obstacle(facts, pod)
+
+
+def _wrong_kind(facts: Facts, pod: PodFacts) -> Cause | None:
+    """Return the mistake of an injected sidecar that asks for another kind than the declared one."""
+    spec, short = facts.spec, facts.short_name
+    # The settings of a sidecar that the pod defines itself can come from anywhere.
+    if spec is None or pod.sidecar != "injected":
+        return None
+    needed = "shards" if spec.shards else "locks" if spec.keys else ""
+    given = pod.sets.get(short, "")
+    if given == needed:
+        return None
+    message = f"{'has' if given else 'lacks'} the annotation leaderlease.dev/{given or needed}: {short}"
+    steps = [f"remove {short} from leaderlease.dev/{given}"] if given else []
+    steps += [f"add {short} to leaderlease.dev/{needed}"] if needed else []
+    return Cause(
+        causes.SET_MISMATCH,
+        f"{message}, although that is declared as {kind_of(spec)}",
+        f"In the annotations of the pod template, {' and '.join(steps)}",
+        commands.edit_template(facts, pod),
+    )
 
 
 def _direct_cause(facts: Facts, pod: PodFacts) -> Cause:
@@ -260,7 +313,7 @@ def _is_closest(facts: Facts, missing: str) -> bool:
     """Return whether this lease is the one that a name without a lease resembles most."""
     if facts.spec is None or not similar_words(missing, [facts.short_name]):
         return False
-    return similar_leases(f"{facts.namespace}/{missing}", (facts.name, *facts.names))[0] == facts.name
+    return similar_leases(f"{facts.namespace}/{missing}", (facts.parent, *facts.names))[0] == facts.parent
 
 
 def _label_advice(facts: Facts) -> str:

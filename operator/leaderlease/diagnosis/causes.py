@@ -23,6 +23,11 @@ LOCKS_WAITING: Final = "LocksWaiting"
 ELECTING: Final = "Electing"
 NO_CANDIDATE: Final = "NoCandidate"
 
+# A set of keys or shards, and its parts.
+HEALTHY: Final = "Healthy"
+FREE: Final = "Free"
+SET_MISMATCH: Final = "SetMismatch"
+
 # A lease that replaces a Kubernetes Lease.
 API_SERVER_ELECTS: Final = "ApiServerElects"
 WAITING_FOR_HOLDER: Final = "WaitingForHolder"
@@ -70,6 +75,7 @@ OBSTACLES: Final = (
     OTHER_CLUSTER,
     TOKEN_REFUSED,
     CANNOT_CONNECT,
+    SET_MISMATCH,
     REPLACES_MISMATCH,
     OTHER_LEASE,
     DURATION_UNFIT,

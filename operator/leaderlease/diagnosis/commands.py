@@ -50,7 +50,7 @@ def declare(facts: Facts, spec: Spec) -> str:
     """
     if facts.is_kubectl or spec.service_accounts or spec.pods is not None or spec.source:
         return ""
-    words = ["declare", facts.name, "--duration", format_duration(spec.duration_ms)]
+    words = ["declare", facts.parent, "--duration", format_duration(spec.duration_ms)]
     if spec.is_set:
         words += ["--keys"] if spec.keys else ["--shards", str(spec.shards)]
     for field in (LOCK_DELAY, MODE, *EXTRA_FIELDS):

@@ -27,6 +27,7 @@ from leaderlease.diagnosis.seal import (
     without_api_server_time,
     without_unsealer,
 )
+from leaderlease.diagnosis.sets import Parts, counted, is_seat, kind_of, provides
 from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases
 from leaderlease.diagnosis.terms import combined
@@ -44,6 +45,8 @@ LAST_SEEN_CLOSED: Final = (
     "an endpoint's last answer was NotOpen; unless the Lease has just been sealed, the status is out of date, so check "
     "that the operator is running"
 )
+MAY_LOCK: Final = (causes.HELD, causes.WAITING, causes.UNKNOWN)
+"""The reasons of a candidate that may be able to lock a key. An idle one is unknown to the nodes."""
 
 Named = list[tuple[str, Cause]]
 
@@ -53,14 +56,25 @@ def explain(facts: Facts) -> Explanation:
     facts = without_unsealer(_with_fresher_holder(facts))
     lease = facts.lease
     candidates = [*candidate_causes(facts), *workload_causes(facts)]
-    cause = _unread_cause(facts) if lease is None else _lease_cause(facts, lease, candidates)
+    spec = facts.spec
+    if lease is None:
+        cause = _unread_cause(facts)
+    elif facts.part:
+        cause = _part_cause(facts, lease, candidates)
+    elif spec is not None and spec.is_set:
+        cause = _set_cause(facts, lease, spec, candidates)
+    else:
+        cause = _lease_cause(facts, lease, candidates)
+    if spec is not None and (spec.keys or (facts.part and facts.parts is None)):
+        # Nothing is wrong with a pod that does not ask for this part, or for any key.
+        candidates = [(name, one) for name, one in candidates if one.reason != causes.UNKNOWN]
     holder = lease.holder if lease is not None and cause.reason == causes.HELD else None
     term = lease.term if lease is not None else 0
     terms = facts.terms
     if lease is not None and lease.is_in_lock_delay:
         terms = (*terms, Term(term, "", ended_at_ms=lease.expired_at_ms, ended_by="expired"))
     terms = combined(terms, term if holder is not None else None) if lease is not None else ()
-    if holder is None:
+    if holder is None and facts.parts is None:
         candidates = [(name, one) for name, one in candidates if one.reason != causes.HELD]
     return Explanation(
         name=facts.name,
@@ -87,7 +101,7 @@ def _endpoint_notes(facts: Facts, cause: Cause) -> list[str]:
     if endpoints.doubts_status(facts):
         notes.append(LAST_SEEN_CLOSED)
     # A closed declaration does not show that its LeaderLease replaces a Lease.
-    may_replace = facts.has_resource is None and facts.is_managed
+    may_replace = facts.has_resource is None and facts.is_managed and not (facts.spec and facts.spec.is_set)
     if facts.pods is None and may_replace and cause.reason in (causes.NO_CANDIDATE, causes.ELECTING):
         notes.append(NODES_SEE_NO_ENDPOINT)
     return notes
@@ -156,6 +170,107 @@ def _lease_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     return _candidates_cause(facts, lease, candidates)
 
 
+def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
+    spec = lease.spec
+    about_set = commands.own(facts, "why", facts.parent)
+    if lease.leader is not None:
+        return _held(facts, lease, lease.leader, candidates)
+    if spec is None:
+        return _not_declared(facts)
+    if not provides(spec, facts.name):
+        has = f"only the shards 0 to {spec.shards - 1}" if spec.shards else "no keys or shards: it is a single lease"
+        advice = f"Correct the name where it is used, or look at {facts.parent}"
+        return Cause(causes.NOT_DECLARED, f"{facts.parent} has {has}", advice, about_set)
+    if lease.is_copy:
+        message = "only the nodes know the holder of a key or shard"
+        return Cause(causes.UNKNOWN, message, "Ask as a viewer of the quorum, or look at the set", about_set)
+    if lease.is_in_lock_delay and spec.mode == "Active":
+        return _lock_delay(facts, lease)
+    if spec.shards and not is_seat(spec, facts.name):
+        cause = _other_kind(facts, spec) or _unowned(facts, spec, facts.parts or Parts({}), candidates)
+        return replace(cause, message=f"the shard has no owner: {cause.message}")
+    if spec.mode != "Active":
+        return _not_active(facts, spec)
+    waiting = [who.identity for who in facts.applicants or () if not who.refusal]
+    if waiting or lease.is_changing:
+        return _electing(facts, waiting)
+    return _despite(Cause(causes.FREE, f"nobody holds or waits for this {'key' if spec.keys else 'seat'}"), candidates)
+
+
+def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -> Cause:
+    parts = facts.parts
+    summary = _holdings(spec, parts)
+    if lease.leader is not None:
+        message = f"{lease.leader.name} still leads as if this were a single lease, term {lease.term}; {summary}"
+        return Cause(causes.HELD, message, "Stop that leader, because it does not exclude the holders in the set")
+    if (cause := _other_kind(facts, spec)) is None and spec.mode != "Active":
+        cause = _not_active(facts, spec)
+    if cause is None and spec.shards:
+        if parts is None:
+            return _unread_cause(facts)
+        cause = _unowned(facts, spec, parts, candidates) if parts.held < spec.shards else None
+    elif cause is None and facts.pods and not any(one.reason in MAY_LOCK for _, one in candidates):
+        cause = _commonest_obstacle(candidates)
+    if cause is not None:
+        return replace(cause, message=f"{summary}; {cause.message}")
+    listing = () if lease.is_copy else ("To list the holders", commands.own(facts, "get", facts.name))
+    return _despite(Cause(causes.HEALTHY, summary, *listing), candidates)
+
+
+def _holdings(spec: Spec, parts: Parts | None) -> str:
+    """Return how many parts of a set are held, and by whom."""
+    if parts is None:
+        return f"this is a set of {kind_of(spec)}"
+    owners = _listed([f"{name} ({count})" for name, count in parts.ranked()])
+    by = f", by {owners}" if owners else ""
+    if spec.shards:
+        return f"{parts.held} of {kind_of(spec)} owned{by}"
+    at_least = "at least " if parts.has_more else ""
+    return f"this is a set of locks by key: {at_least}{counted(parts.held, 'key')} held{by}"
+
+
+def _other_kind(facts: Facts, spec: Spec) -> Cause | None:
+    """Return the mistake of a LeaderLease that was created again with another kind or count (P12)."""
+    wanted = facts.wanted
+    if wanted is None or (wanted.keys, wanted.shards) == (spec.keys, spec.shards):
+        return None
+    return Cause(
+        causes.SET_MISMATCH,
+        f"the LeaderLease asks for {kind_of(wanted)}, but the nodes keep this name for {kind_of(spec)}",
+        f"Create the LeaderLease under a new name, or again with {kind_of(spec)}. To see its conditions",
+        commands.kubectl(facts, "describe", "leaderlease", facts.short_name),
+    )
+
+
+def _unowned(facts: Facts, spec: Spec, parts: Parts, candidates: Named) -> Cause:
+    """Return why some shards have no owner."""
+    again = commands.own(facts, "why", facts.name)
+    if spec.mode != "Active":
+        return _not_active(facts, spec)
+    if parts.delayed and not facts.part:
+        message = f"the lock delay of {counted(parts.delayed, 'shard')} has not passed"
+        advice = f"Wait up to {format_duration(spec.lock_delay_ms)}, then check again"
+        return Cause(causes.LOCK_DELAY, message, advice, again)
+    if parts.seats or (parts.seats is None and parts.held):
+        advice = "If this lasts, read the log of the candidate with the fewest shards. To check again"
+        return Cause(causes.ELECTING, "the candidates take vacant shards within seconds", advice, again)
+    unknown = [(name, cause) for name, cause in candidates if cause.reason == causes.UNKNOWN]
+    if (obstacle := _commonest_obstacle(candidates)) is not None or unknown:
+        return obstacle or _about(unknown)
+    message = "no candidate has a seat"
+    if facts.is_kubectl or facts.is_managed:
+        advice = f"Check that pods have the label {LABEL} and the annotation leaderlease.dev/shards: {facts.short_name}"
+        return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))
+    return Cause(causes.NO_CANDIDATE, message, "Start a sidecar with --shards, or a program that calls shards()")
+
+
+def _despite(cause: Cause, candidates: Named) -> Cause:
+    """Add the commonest obstacle of the candidates to a finding that it does not change."""
+    if (obstacle := _commonest_obstacle(candidates)) is None:
+        return cause
+    return replace(obstacle, reason=cause.reason, message=f"{cause.message}, but {obstacle.message}")
+
+
 def _leases_to_seal(facts: Facts) -> list[str]:
     """Return the Kubernetes Leases that the endpoints of this lease serve only while they are sealed."""
     return sorted({pod.serves for pod in facts.pods or () if endpoints.needs_seal(pod) and facts.is_named_by(pod)})
@@ -212,6 +327,8 @@ def _holders_obstacle(facts: Facts, holder: Leader, pod: PodFacts | None) -> Cau
 
 def _not_declared(facts: Facts) -> Cause:
     if facts.has_resource:
+        if facts.reported is not None and facts.reported.reason == causes.SET_MISMATCH:
+            return facts.reported
         return Cause(
             causes.NOT_DECLARED,
             "the LeaderLease exists, but the operator has not declared it at the nodes",
@@ -219,7 +336,9 @@ def _not_declared(facts: Facts) -> Cause:
             commands.kubectl(facts, "describe", "leaderlease", facts.short_name),
         )
     message = "there is no such LeaderLease" if facts.has_resource is False else "the lease is not declared"
-    similar = similar_leases(facts.name, facts.names)
+    if facts.part:
+        message = f"the set {facts.parent} is not declared"
+    similar = similar_leases(facts.parent, facts.names)
     stopped = next((one for one in facts.workloads if facts.short_name in one.leases and one.failure), None)
     if stopped is not None:
         message += f" (similar names: {', '.join(similar)})" if similar else ""
@@ -229,7 +348,14 @@ def _not_declared(facts: Facts) -> Cause:
     if facts.is_kubectl:
         replacing = "".join(f" and with replaces: {lease}" for lease in _leases_to_seal(facts)[:1])
         advice = f"Create a LeaderLease with this name{replacing}, or choose one of those that exist"
+        if facts.part:
+            advice = f"Create the LeaderLease {facts.short_name} with keys or shards, or choose one of those that exist"
         return Cause(causes.NOT_DECLARED, message, advice, commands.kubectl(facts, "get", "leaderleases"))
+    if facts.part:
+        advice = f"Declare it, {RESTART}. For shards, replace --keys with --shards COUNT"
+        return Cause(
+            causes.NOT_DECLARED, message, advice, commands.declare(facts, Spec(DURATION_DEFAULT_MS, keys=True))
+        )
     return Cause(
         causes.NOT_DECLARED, message, f"Declare it, {RESTART}", commands.declare(facts, Spec(DURATION_DEFAULT_MS))
     )
@@ -246,6 +372,10 @@ def _not_active(facts: Facts, spec: Spec) -> Cause:
     command = commands.patch(facts, mode=active.mode) if facts.is_managed else commands.declare(facts, active)
     message = f"the mode is {spec.mode}, which admits no new holder"
     advice = "Find out who set the mode. Then set it to Active"
+    if spec.shards and not facts.is_managed:
+        message += ". A set of shards is also paused when it is withdrawn, or its LeaderLease is deleted"
+        if facts.is_kubectl:
+            return Cause(spec.mode, message, f"To use it again, create the LeaderLease with shards: {spec.shards}")
     return Cause(spec.mode, message, advice if facts.is_managed else f"{advice}, {RESTART}", command)
 
 

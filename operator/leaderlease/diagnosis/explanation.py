@@ -44,7 +44,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     """Who holds a lease, or why nobody does.
 
     Attributes:
-        reason: ``Held``, or the cause that must be removed first.
+        reason: ``Held``, ``Healthy`` for a set, or the cause that must be removed first.
         advice: What to do next. It ends with ``command``, if there is one.
         command: The next command to run, quoted for a POSIX shell. May be empty.
         holder: The current leader, or None if nobody is known to lead.

@@ -4,6 +4,8 @@ import msgspec
 
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Leader, Term
+from leaderlease.diagnosis.sets import Parts
+from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec
 from leaderlease.wire.standing import Standing
 
@@ -137,6 +139,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
         serves: If its sidecar is a Lease endpoint, the Lease that it serves.
         annotated_lease: The value of its annotation ``leaderlease.dev/lease-endpoint``.
         running_ms: How long both its endpoint and its program have been running. None if one of them is not.
+        sets: The option of its sidecar that names each set: ``locks`` or ``shards``.
     """
 
     name: str
@@ -156,6 +159,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     serves: str = ""
     annotated_lease: str = ""
     running_ms: int | None = 0
+    sets: dict[str, str] = {}
 
 
 class WorkloadFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -182,8 +186,10 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """The input of ``explain``.
 
     Attributes:
-        name: The lease, as ``namespace/name``.
-        lease: None if the lease could not be read.
+        name: The lease, as ``namespace/name`` or ``namespace/name/part``.
+        lease: None if the lease could not be read. A part has the declaration of its set.
+        parts: The holders in a set, or in the set of a shard. None if they are unknown.
+        wanted: The declaration that the LeaderLease asks for, if that is known.
         nodes: The nodes that were asked.
         unasked: The members whose candidates are unknown.
         endpoints: The nodes of the lease's quorum, as its sidecars should name them. Empty if unknown.
@@ -206,6 +212,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     lease: LeaseFacts | None = None
+    parts: Parts | None = None
+    wanted: Spec | None = None
     nodes: tuple[NodeFacts, ...] = ()
     unasked: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = ()
@@ -232,8 +240,18 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def short_name(self) -> str:
-        """The name of the lease within its namespace."""
-        return self.name.partition("/")[2]
+        """The name of the lease, or of its set, within its namespace."""
+        return self.parent.partition("/")[2]
+
+    @property
+    def parent(self) -> str:
+        """The name whose declaration covers the lease."""
+        return split_part(self.name)[0]
+
+    @property
+    def part(self) -> str:
+        """The key, shard or seat, or an empty string."""
+        return split_part(self.name)[1]
 
     @property
     def spec(self) -> Spec | None:

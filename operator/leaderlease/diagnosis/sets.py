@@ -1,8 +1,84 @@
-"""Describes sets of keys and shards, and their parts."""
+"""Describes sets of keys and shards, and reads who holds their parts."""
 
+from collections import Counter
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from leaderlease.conventions.sets import seat_of, shard_of
+from leaderlease.diagnosis.explanation import Leader
+from leaderlease.parsing.names import split_part
 from leaderlease.wire.spec import Spec
+
+if TYPE_CHECKING:
+    from leaderlease.client.sdk import Client
+
+PAGES_MAX: Final = 15
+"""How many pages of a set's parts are read. Up to ten can be filled by the vacant keys that a node keeps in memory."""
+
+
+class Parts(msgspec.Struct, frozen=True):
+    """One node's view of the parts of a set.
+
+    Attributes:
+        owners: How many shards or keys each candidate holds. One that has only a seat holds 0.
+        seats: The number of held seats, or None if it is unknown.
+        delayed: The number of shards whose owner's time has run out, but not their lock delay.
+        has_more: Whether further keys were not counted.
+    """
+
+    owners: dict[Leader, int]
+    seats: int | None = None
+    delayed: int = 0
+    has_more: bool = False
+
+    @property
+    def held(self) -> int:
+        """The number of shards or keys that have a holder."""
+        return sum(self.owners.values())
+
+    def ranked(self) -> list[tuple[str, int]]:
+        """Return the name and the count of each holder, the highest count first."""
+        counts = [(who.name, count) for who, count in self.owners.items() if count]
+        return sorted(counts, key=lambda one: (-one[1], one[0]))
+
+
+async def read_parts(client: "Client", name: str, spec: Spec) -> Parts:
+    """Count the held parts of the set ``name``."""
+    from leaderlease.client.queries import list_first
+
+    found, has_more = await list_first(client, f"{name}/", PAGES_MAX)
+    owners: Counter[Leader] = Counter()
+    seats = delayed = 0
+    for info in found:
+        if info.holder is None or not provides(spec, info.name):
+            continue
+        is_work = not is_seat(spec, info.name)
+        if info.is_in_lock_delay:
+            delayed += is_work
+        else:
+            owners[Leader(info.holder.name, info.holder.pod_uid)] += is_work
+            seats += not is_work
+    return Parts(owners, seats=seats, delayed=delayed, has_more=has_more)
+
+
+def is_seat(spec: Spec, name: str) -> bool:
+    """Return whether a lease is a seat of a set of shards. A key may have the same name."""
+    return spec.shards > 0 and seat_of(split_part(name)[1]) is not None
+
+
+def provides(spec: Spec, name: str) -> bool:
+    """Return whether a declaration has the part ``name`` (P1)."""
+    return spec.keys or is_seat(spec, name) or shard_of(split_part(name)[1], spec.shards) is not None
 
 
 def kind_of(spec: Spec) -> str:
-    """Return what a set consists of, such as ``16 shards``."""
-    return "locks by key" if spec.keys else f"{spec.shards} shard{'s' * (spec.shards != 1)}"
+    """Return what a declaration provides, such as ``16 shards``."""
+    if not spec.is_set:
+        return "a single lease"
+    return "locks by key" if spec.keys else counted(spec.shards, "shard")
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a number with its noun, such as ``1 key`` or ``2 keys``."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"

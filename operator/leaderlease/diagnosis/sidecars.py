@@ -30,12 +30,17 @@ _LOG_LINE: Final = re.compile(
 )
 
 
-def parse_report(body: bytes) -> SidecarReport | None:
-    """Return the report in a response to ``GET /v1/leases/NAME``, or None if it is not a sidecar's."""
+def parse_report(body: bytes, *, is_shards: bool = False) -> SidecarReport | None:
+    """Return the report in a response to ``GET /v1/leases/NAME``, or None if it is not a sidecar's.
+
+    With ``is_shards``, it is the response to ``GET /v1/shards/NAME``, which has a cause but no state.
+    """
     try:
         report = msgspec.json.decode(body[:REPORT_BYTES_MAX], type=SidecarReport)
     except (ValueError, RecursionError):
         return None
+    if is_shards and report.cause is not None:
+        report = replace(report, state="waiting")
     if not report.state:
         return None
     endpoint = report.endpoint

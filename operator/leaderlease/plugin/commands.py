@@ -10,7 +10,7 @@ from typing import Any, Final
 import click
 
 from leaderlease import cli
-from leaderlease.cli import leases
+from leaderlease.cli import leases, types
 from leaderlease.cli import quorum as cli_quorum
 from leaderlease.cli import status as cli_status
 from leaderlease.cli import ui as cli_ui
@@ -19,11 +19,12 @@ from leaderlease.cli.connection import Connection
 from leaderlease.cli.output import show
 from leaderlease.diagnosis.explanation import Explanation
 from leaderlease.errors import ConfigError, LeaderLeaseError
+from leaderlease.parsing.names import is_label, split_part
 from leaderlease.plugin.access import connect
 from leaderlease.plugin.adopt import adopt_workload, manifest
 from leaderlease.plugin.advice import Adviser
-from leaderlease.plugin.kubectl import NAMESPACE_DEFAULT
-from leaderlease.plugin.quorums import DEFAULT, choose_quorum
+from leaderlease.plugin.kubectl import NAMESPACE_DEFAULT, KubectlError
+from leaderlease.plugin.quorums import DEFAULT, LEASES, choose_quorum
 from leaderlease.plugin.settings import Settings, shared_options
 from leaderlease.plugin.why import explain_in_cluster
 from leaderlease.version import __version__
@@ -57,9 +58,9 @@ def _connection(settings: Settings, about: str = "", *, is_administrator: bool =
     """Yield a connection for a command of the CLI, whose coroutines then share the event loop of the forwards.
 
     Args:
-        about: The lease as ``namespace/name``, or ``namespace/``, or empty. It chooses the quorum.
+        about: The full name of a lease, or a prefix that ends with a slash, or empty. It chooses the quorum.
     """
-    namespace, _, lease = about.partition("/")
+    namespace, _, lease = split_part(about)[0].partition("/")
     stack = contextlib.AsyncExitStack()
     with asyncio.Runner() as runner:
         try:
@@ -83,14 +84,36 @@ def _call(command: click.Command, about: str = "", *, is_administrator: bool = F
         ctx.invoke(command, connection=connection, output=settings.output, **given)
 
 
+@contextlib.contextmanager
+def _lease(settings: Settings, text: str) -> Iterator[str]:
+    """Yield the full name of a lease. If the command fails, and the user may have meant SET/KEY, say how to name it."""
+    try:
+        yield asyncio.run(settings.lease(text))
+    except KubectlError:
+        raise
+    except (LeaderLeaseError, click.exceptions.Exit):
+        with contextlib.suppress(LeaderLeaseError):
+            asyncio.run(_warn_if_key(settings, text.strip()))
+        raise
+
+
+async def _warn_if_key(settings: Settings, text: str) -> None:
+    first = text.partition("/")[0]
+    if text.count("/") != 1 or not is_label(first) or (namespace := await settings.chosen_namespace()) in ("", first):
+        return
+    spec = (await settings.kubectl.json("get", f"--namespace={namespace}", "--", LEASES, first)).get("spec") or {}
+    if spec.get("keys") or spec.get("shards"):
+        cli.warn(f"{text} is read as NAMESPACE/NAME; for the set {first} in {namespace}, use {namespace}/{text}")
+
+
 @click.group(cls=cli.Program, context_settings=cli.root.context_settings)
 @shared_options
 @click.version_option(__version__, prog_name="kubectl-leaderlease")
 def root() -> None:
     """Show who leads and why, and operate the quorum, with the rights of your kubeconfig.
 
-    A lease is NAME or NAMESPACE/NAME. Options can come before or after the command. `leaderlease help kubectl` says how
-    to grant the rights.
+    A lease is NAME or NAMESPACE/NAME, and a key or shard is NAMESPACE/NAME/KEY. Options can come before or after the
+    command. `leaderlease help kubectl` says how to grant the rights.
     """
 
 
@@ -104,13 +127,16 @@ def get(settings: Settings, name: str | None, is_watching: bool) -> None:
     For NAME, a majority of the nodes answers. The list and the changes of --watch come from one node and can be
     out of date. WAITING has the candidates of all nodes that answer.
 
+    For a set of keys or shards, NAME lists the held leases, and NAMESPACE/NAME/ also the vacant ones and the seats.
+
     \b
     kubectl leaderlease get -A
     kubectl leaderlease get billing -n shop -w
     """
     if name is not None:
-        name = asyncio.run(settings.lease(name))
-        _call(leases.get, name, name=name, is_watching=is_watching)
+        slash = "/" if name.endswith("/") and name.count("/") > 1 else ""
+        with _lease(settings, name.removesuffix(slash)) as lease:
+            _call(leases.get, lease, name=types.LEASE_OR_PARTS(lease + slash), is_watching=is_watching)
         return
     namespace = asyncio.run(settings.chosen_namespace())
     prefix = namespace and f"{namespace}/"
@@ -128,12 +154,17 @@ def why(settings: Settings, name: str) -> None:
     comes from that namespace's objects. `leaderlease help why` lists all reasons.
 
     The exit code is 0 if somebody leads, 77 if nobody does, 75 without a majority, and 69 if no node answers.
+    For a set of keys or shards, it is 0 if the set is healthy.
 
     \b
     kubectl leaderlease why billing -n shop
     """
-    name = asyncio.run(settings.lease(name))
-    namespace, _, lease = name.partition("/")
+    with _lease(settings, name) as lease:
+        cli_why.report(asyncio.run(_explain(settings, lease)), settings.output)
+
+
+async def _explain(settings: Settings, name: str) -> Explanation:
+    namespace, _, lease = split_part(name)[0].partition("/")
 
     @contextlib.asynccontextmanager
     async def connect_to(named: str) -> AsyncIterator[Connection]:
@@ -144,8 +175,7 @@ def why(settings: Settings, name: str) -> None:
         async with connect(settings.kubectl, chosen, timeout_s=settings.timeout_s) as connection:
             yield connection
 
-    explanation = asyncio.run(explain_in_cluster(settings.kubectl, name, connect_to, quorum=settings.quorum))
-    cli_why.report(explanation, settings.output)
+    return await explain_in_cluster(settings.kubectl, name, connect_to, quorum=settings.quorum)
 
 
 @root.command(short_help=cli_ui.ui.short_help)
@@ -198,8 +228,8 @@ def transfer(settings: Settings, /, name: str, **given: Any) -> None:
     \b
     kubectl leaderlease transfer billing -n shop --to billing-1
     """
-    name = asyncio.run(settings.lease(name))
-    _call(leases.transfer, name, is_administrator=True, name=name, **given)
+    with _lease(settings, name) as lease:
+        _call(leases.transfer, lease, is_administrator=True, name=lease, **given)
 
 
 @root.command(
@@ -215,8 +245,8 @@ def verify(settings: Settings, name: str, term: int) -> None:
     \b
     kubectl leaderlease verify billing 7 -n shop
     """
-    name = asyncio.run(settings.lease(name))
-    _call(leases.verify, name, name=name, term=term)
+    with _lease(settings, name) as lease:
+        _call(leases.verify, lease, name=lease, term=term)
 
 
 @root.command(short_help="Print what moves a controller's election to the quorum.")

@@ -43,7 +43,7 @@ class Settings:
         return "" if self.all_namespaces else self.namespace or await self.kubectl.namespace()
 
     async def lease(self, text: str) -> str:
-        """Return ``namespace/name`` for a lease that the user gave as ``NAME`` or ``NAMESPACE/NAME``.
+        """Return the full name of a lease given as ``NAME``, ``NAMESPACE/NAME`` or ``NAMESPACE/NAME/PART``.
 
         Raises:
             ConfigError: The name is invalid, or contradicts ``-n`` or ``-A``.

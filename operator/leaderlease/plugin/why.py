@@ -17,20 +17,23 @@ from msgspec.structs import replace
 
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.inquiry import ask_nodes
-from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, SEALED, TRUE, find
+from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, SEALED, STALLED, TRUE, find
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import DIRECT, POD, SIDECAR, Json
 from leaderlease.controller.kube.specs import LeaseSpec, Selector, declaration, lease_spec
 from leaderlease.controller.leases.facts import cause_in, pod_facts, replacement_of, terms_of, workload_facts
+from leaderlease.controller.leases.status import SET_CONFLICT
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Explanation, Leader, Term
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, NodeFacts, SidecarReport
+from leaderlease.diagnosis.sets import Parts
 from leaderlease.diagnosis.sidecars import SILENT, parse_report, report_in_log
 from leaderlease.errors import ConnectionFailed
+from leaderlease.parsing.names import split_part
 from leaderlease.plugin.kubectl import BadSettings, Forbidden, Kubectl, KubectlError, NotFound
 from leaderlease.plugin.quorums import DEFAULT, LEASES, QUORUMS
 
@@ -50,14 +53,15 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
     """Explain a lease with everything that the user may read.
 
     Args:
-        name: The lease, as ``namespace/name``.
+        name: The lease, as ``namespace/name`` or ``namespace/name/part``.
         connect: Opens a connection to the quorum with the given name.
         quorum: The quorum that the user has chosen. By default, it is that of the LeaderLease.
 
     Raises:
         KubectlError: The cluster cannot be used, or the user may read neither the nodes nor the LeaderLease.
     """
-    namespace, _, short = name.partition("/")
+    namespace, _, short = split_part(name)[0].partition("/")
+    is_part = bool(split_part(name)[1])
     resources, pod_list = await asyncio.gather(_list(kubectl, namespace, LEASES), _list(kubectl, namespace, "pods"))
     by_name = {} if isinstance(resources, Forbidden) else {one["metadata"]["name"]: one for one in resources}
     body = by_name.get(short)
@@ -73,14 +77,19 @@ async def explain_in_cluster(kubectl: Kubectl, name: str, connect: Connect, *, q
         if isinstance(error, BadSettings) or (is_chosen and not isinstance(error, Forbidden)):
             raise
         lease = _copied_lease(body, spec, pods)
-        facts = Facts(name=name, lease=lease, notes=(f"the nodes were not asked: {error}", FROM_STATUS))
+        if lease is not None and is_part:
+            lease = LeaseFacts(spec=lease.spec, is_copy=True)
+        unasked = (f"the nodes were not asked: {error}", FROM_STATUS)
+        parts = _copied_parts(body, pods) if lease is not None else None
+        facts = Facts(name=name, lease=lease, parts=parts, notes=unasked)
     now_ms = round(time.time() * 1_000)
     unread = (str(one) for one in (resources, pod_list) if isinstance(one, Forbidden))
     facts = replace(
         facts,
         pods=None if isinstance(pod_list, Forbidden) else pod_facts(pods, spec, {}, now_ms),
         names=facts.names | {f"{namespace}/{other}" for other in by_name},
-        terms=(*facts.terms, *_copied_terms(body, facts)),
+        terms=facts.terms if is_part else (*facts.terms, *_copied_terms(body, facts)),
+        wanted=declaration(spec, pods) if spec is not None and facts.spec is not None and facts.spec.is_set else None,
         reported=_reported_cause(body),
         has_resource=None if isinstance(resources, Forbidden) else body is not None,
         is_excluded=await _is_excluded(kubectl, namespace) if any(pod.sidecar == "wanted" for pod in pods) else None,
@@ -153,8 +162,18 @@ def _copied_lease(body: Json | None, spec: LeaseSpec | None, pods: list[Pod]) ->
     )
 
 
+def _copied_parts(body: Json | None, pods: list[Pod]) -> Parts | None:
+    """Return the owners of shards as the status shows them, or None if it does not."""
+    status = (body or {}).get("status") or {}
+    uids = {pod.name: pod.uid for pod in pods}
+    owners = {Leader(one["identity"], uids.get(one["identity"], "")): one["shards"] for one in status.get("owners", ())}
+    return Parts(owners) if "held" in status else None
+
+
 def _spec_notes(body: Json | None) -> list[str]:
     if body is None or (body.get("status") or {}).get("observedGeneration") == body["metadata"].get("generation"):
+        return []
+    if find(body.get("status") or {}, STALLED).get("reason") == SET_CONFLICT:
         return []
     return ["the latest spec of the LeaderLease has not reached the nodes; check that the operator is running"]
 
@@ -171,6 +190,8 @@ def _reported_cause(body: Json | None) -> Cause | None:
     available = find(status, QUORUM_AVAILABLE)
     if available.get("status") == FALSE:
         return Cause(available["reason"], available.get("message", ""))
+    if (stalled := find(status, STALLED)).get("reason") == SET_CONFLICT:
+        return Cause(causes.SET_MISMATCH, stalled.get("message", ""))
     return cause_in(find(status, LEADER_ELECTED).get("message", ""))
 
 
@@ -196,10 +217,12 @@ async def _ask_sidecars(kubectl: Kubectl, lease: str, pods: list[Pod]) -> tuple[
 async def _ask_sidecar(kubectl: Kubectl, lease: str, pod: Pod) -> SidecarReport | str:
     """Return the report of a sidecar, or else the reason why there is none."""
     if pod.container.port:
-        path = POD.path(pod.namespace, f"{pod.name}:{pod.container.port}", f"proxy/v1/leases/{lease}")
+        is_shards = pod.container.sets.get(lease) == "shards"
+        route = f"proxy/v1/{'shards' if is_shards else 'leases'}/{lease}"
+        path = POD.path(pod.namespace, f"{pod.name}:{pod.container.port}", route)
         with contextlib.suppress(KubectlError):
             answer = await kubectl.run("get", f"--raw={path}", f"--request-timeout={PROXY_TIMEOUT_S}s")
-            if (report := parse_report(answer)) is not None:
+            if (report := parse_report(answer, is_shards=is_shards)) is not None:
                 return report
     where = (f"--namespace={pod.namespace}", f"--container={SIDECAR}", f"--request-timeout={LOG_TIMEOUT_S}s")
     try:

@@ -6,6 +6,7 @@
 - A node that has just restarted lists former holders. So the first list is merged with those of a majority, and
   whenever the node is behind the table, a majority is asked about that lease.
 - A request that the nodes have refused is not repeated, because they count refusals.
+- The parts of a set are counted with each list. They are not watched, because keys can change at any rate.
 - A frozen node sends no changes. So the table is not current while its node is late, or too many others are.
 """
 
@@ -19,10 +20,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.client.sdk import Client
+from leaderlease.diagnosis.sets import read_parts
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.paxos.quorum import majority
 from leaderlease.ui.probe import Probe
-from leaderlease.ui.table import LEASES_MAX, Row, Table
+from leaderlease.ui.table import LEASES_MAX, Row, SetRow, Table
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
 from leaderlease.wire.spec import Spec
 
@@ -37,6 +39,11 @@ WITNESS_TIMEOUT_S: Final = 10.0
 """How long the first list waits for that of another node."""
 READS_MAX: Final = 100
 """Maximum number of leases that one list reads from a majority. The others keep their rows."""
+SETS_MAX: Final = 200
+SETS_AT_ONCE_MAX: Final = 8
+"""Maximum number of sets whose parts one list counts: in all, and concurrently. The others show only their kind."""
+OWNERS_MAX: Final = 16
+"""Maximum number of holders that the row of a set names."""
 
 
 class TableFeed:
@@ -186,6 +193,7 @@ class TableFeed:
                 infos[other.name] = other
                 self._needs_list.set()
         specs = await self._read_declarations(client)
+        sets = await _count_parts(client, specs)
         behind = [name for name, info in infos.items() if self._is_behind(name, info, version)]
         for name in behind[:READS_MAX]:
             infos[name] = await client.get(name)
@@ -194,9 +202,9 @@ class TableFeed:
         for name in sorted(table.rows.keys() | infos.keys() | specs.keys()):
             known, info, spec = table.rows.get(name), infos.get(name), specs.get(name)
             if known is not None and (name in kept or table.version_of(name) > version):
-                table.put(_with_settings(known, info, spec))
+                table.put(_with_settings(known, info, spec, sets.get(name)))
             elif info is not None or spec is not None:
-                table.put(_with_settings(_listed(name, info, known), info, spec))
+                table.put(_with_settings(_listed(name, info, known), info, spec, sets.get(name)))
             elif known is not None:
                 table.remove(name)
         self._cluster = cluster
@@ -224,6 +232,21 @@ class TableFeed:
             except LeaseRefused as error:
                 self._refusal_of_declarations = str(error)
         return {}
+
+
+async def _count_parts(client: Client, specs: dict[str, Spec]) -> dict[str, SetRow]:
+    """Return a summary of each set. Shards come first, because their count can show a fault."""
+    rows = {name: SetRow(spec.shards) for name, spec in specs.items() if spec.is_set}
+    names = sorted(rows, key=lambda name: specs[name].keys)[:SETS_MAX]
+
+    async def count(name: str) -> None:
+        parts = await read_parts(client, name, specs[name])
+        owners = tuple(parts.ranked()[:OWNERS_MAX])
+        rows[name] = replace(rows[name], held=parts.held, owners=owners, has_more=parts.has_more)
+
+    for first in range(0, len(names), SETS_AT_ONCE_MAX):
+        await asyncio.gather(*map(count, names[first : first + SETS_AT_ONCE_MAX]))
+    return rows
 
 
 def _is_steady(probe: Probe, since_s: float) -> bool:
@@ -256,11 +279,12 @@ def _listed(name: str, info: LeaseInfo | None, known: Row | None) -> Row:
     return Row(name, holder=holder, term=info.term, since_ms=since_ms, is_in_lock_delay=info.is_in_lock_delay)
 
 
-def _with_settings(row: Row, info: LeaseInfo | None, spec: Spec | None) -> Row:
-    """Add the mode, and the duration of the current grant or else of the declaration."""
+def _with_settings(row: Row, info: LeaseInfo | None, spec: Spec | None, parts: SetRow | None) -> Row:
+    """Add the mode, the parts of a set, and the duration of the current grant or else of the declaration."""
     source = (info or spec) if row.holder else (spec or info)
     return replace(
         row,
         duration_ms=source.duration_ms if source is not None else row.duration_ms,
         is_paused=spec is not None and spec.mode == "Paused",
+        parts=parts,
     )

@@ -17,8 +17,24 @@ BATCH_ROWS_MAX: Final = 2_000
 """Maximum number of changes in one response."""
 
 
+class SetRow(msgspec.Struct, frozen=True, gc=False):
+    """What the row of a set shows in place of a holder.
+
+    Attributes:
+        shards: 0 for a set of keys.
+        held: The number of held shards or keys, or None if they were not counted.
+        owners: The first holders, each with its count.
+        has_more: Whether further keys were not counted.
+    """
+
+    shards: int
+    held: int | None = None
+    owners: tuple[tuple[str, int], ...] = ()
+    has_more: bool = False
+
+
 class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
-    """One lease. It has the holder's name only, because the nonce would allow a reader to release the lease.
+    """One lease or set. It has the holder's name only, because the nonce would allow a reader to release a lease.
 
     Attributes:
         term: 0 if the lease has never been held. A term is at most ``TERM_MAX``, so it is exact in JavaScript.
@@ -33,6 +49,7 @@ class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     duration_ms: int | None = 0
     is_paused: bool = False
     is_in_lock_delay: bool = False
+    parts: SetRow | None = None
 
 
 class Batch(msgspec.Struct, frozen=True):

@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from leaderlease import blocking
 from leaderlease.cli.connection import Connection
 from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.leases.facts import cause_in
@@ -104,7 +105,7 @@ class Readers:
         command = [sys.executable, "-m", "leaderlease.plugin", "why", self.app.name, f"--kubeconfig={self.tenant}"]
         ran = subprocess.run([*command, "-o", "json"], capture_output=True, text=True)
         tenants = json.loads(ran.stdout)
-        assert ran.returncode == (0 if tenants["reason"] == "Held" else 77), tenants
+        assert ran.returncode == (0 if tenants["reason"] in ("Held", "Healthy") else 77), tenants
         return [administrators, tenants]
 
     def expect(self, reason: str, words: str) -> None:
@@ -234,3 +235,28 @@ def test_pod_that_needs_no_sidecar_is_not_said_to_lack_one(readers: Readers, wor
         inject(make("billing", {"serviceAccountName": "default"}, sidecar="false"), INJECTION),
     )
     readers.expect("ProgramNotRunning", "not running")
+
+
+@pytest.mark.slow
+def test_set_of_shards_is_explained_with_and_without_the_nodes(readers: Readers, operator: Replica) -> None:
+    world, name = readers.app.world, readers.app.name
+
+    def plugin(*words: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-m", "leaderlease.plugin", f"--kubeconfig={readers.tenant}", *words]
+        return subprocess.run(command, capture_output=True, text=True)
+
+    world.apply(shards=1, leaseDuration="10m")
+    until("the status shows no owner", lambda: world.status().get("held") == "0/1")
+    assert [answer["reason"] for answer in readers.answers()] == ["NoCandidate"] * 2
+    with blocking.connect(readers.nodes, timeout=PATIENCE_S) as client:
+        client.acquire(f"{name}/0", "alice")
+        until("the status shows the owner", lambda: world.status().get("held") == "1/1")
+        assert [(one["reason"], "alice" in one["message"]) for one in readers.answers()] == [("Healthy", True)] * 2
+    assert f"{name}/0: Unknown" in plugin("why", f"{name}/0").stdout
+    assert f"{name}/0" in plugin("get", "billing/0", "-n", world.namespace).stderr
+
+    world.delete()
+    until("the LeaderLease is gone", lambda: not world.lease())
+    world.apply(shards=2)
+    until("the status shows the conflict", lambda: world.status().get("cause") == "SetConflict")
+    assert [answer["reason"] for answer in readers.answers()] == ["SetMismatch"] * 2

@@ -69,6 +69,7 @@ def pod_facts(
             annotated=pod.annotated,
             sidecar=pod.sidecar,
             sidecar_leases=pod.container.leases,
+            sets=pod.container.sets,
             is_selected=selector.matches(pod.labels) if selector is not None else None,
             is_ready=pod.is_ready,
             not_running=pod.container.not_running,

@@ -6,6 +6,7 @@ import { terms } from "./timeline.js";
 
 const PERIOD_MS = 500;
 const TONES = { Held: "good", Waiting: "quiet" };
+const SOUND = ["Held", "Healthy", "Free"];
 
 export class LeasePane {
   #store;
@@ -47,7 +48,7 @@ export class LeasePane {
     if (!this.#name) return;
     const { explanation, error, is_current } = this.#answer ?? {};
     const { phase } = this.#store;
-    const isContradicted = Boolean(explanation?.holder) && ["unavailable", "unreachable"].includes(phase);
+    const isContradicted = SOUND.includes(explanation?.reason) && ["unavailable", "unreachable"].includes(phase);
     const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && phase !== "offline" && !isContradicted;
     // Each part keeps its place, so that a part that appears does not take the focus from a later one.
     const parts = explanation
@@ -61,8 +62,8 @@ export class LeasePane {
       parts.map((part) => h("div.lease-part", {}, part)));
   }
 
-  #verdict({ reason, message, advice, command, holder }, isCurrent) {
-    const tone = !isCurrent ? "quiet" : holder ? "good" : "warn";
+  #verdict({ reason, message, advice, command }, isCurrent) {
+    const tone = !isCurrent ? "quiet" : SOUND.includes(reason) ? "good" : "warn";
     const shownAdvice = command && advice.endsWith(command) ? advice.slice(0, -command.length).trimEnd() : advice;
     return h(`div.verdict.${tone}`, {},
       h("p.reason", { role: "status" }, badge(tone, isCurrent ? reason : "Out of date")),

@@ -7,13 +7,13 @@ import { List } from "./list.js";
 
 const FILTERS = [
   ["All", () => true],
-  ["Held", (lease) => lease.holder !== ""],
-  ["No leader", (lease) => lease.holder === ""],
-  ["Never held", (lease) => lease.term === 0],
+  ["Held", (lease) => lease.holder !== "" || lease.parts?.held > 0],
+  ["No leader", (lease) => (lease.parts ? lacksOwners(lease.parts) : lease.holder === "")],
+  ["Never held", (lease) => lease.term === 0 && !lease.parts],
   ["Paused", (lease) => lease.is_paused],
 ];
 const TAIL_CHARS = 5;
-const LEASE_NAME = /^[^/\s]+\/[^/\s]+$/;
+const LEASE_NAME = /^[^/\s]+(\/[^/\s]+){1,2}$/;
 
 export class LeasesView {
   #store;
@@ -78,6 +78,7 @@ export class LeasesView {
     this.#list.items = this.#shown = groups[this.#states.querySelector(":checked").value];
     const highest = matching.reduce((term, lease) => Math.max(term, lease.term), 0);
     this.#grid.style.setProperty("--term-digits", String(highest).length);
+    this.#grid.classList.toggle("has-sets", matching.some((lease) => lease.parts));
     this.#filteredAt = this.#store.version;
   }
 
@@ -90,7 +91,7 @@ export class LeasesView {
     const isUnlisted = !this.#shown.length && LEASE_NAME.test(typed) && !leases.has(typed);
     return [
       h("p", {}, summary, " ", state?.leases_note, " ",
-        isUnlisted && h("a", { href: addressOf(typed) }, `Ask why nobody holds ${typed}`)),
+        isUnlisted && h("a", { href: addressOf(typed) }, `Ask ${typed.split("/").length > 2 ? "who" : "why nobody"} holds ${typed}`)),
       h("p.keys", {}, h("kbd", {}, "/"), " filter ", h("kbd", {}, "↑"), h("kbd", {}, "↓"), " move ",
         h("kbd", {}, "Enter"), " open ", h("kbd", {}, "Esc"), " close"),
     ];
@@ -108,7 +109,7 @@ export class LeasesView {
 }
 
 function addressOf(name) {
-  return `#/leases/${encodeURIComponent(name).replace("%2F", "/")}`;
+  return `#/leases/${encodeURIComponent(name).replaceAll("%2F", "/")}`;
 }
 
 function head(isLive) {
@@ -126,6 +127,7 @@ function cells(lease, isLive) {
     term: lease.term || NOTHING,
     age: isLive && lease.since_ms ? since(lease.since_ms) : NOTHING,
     duration,
+    ...(lease.parts && { holder: owners(lease.parts), term: NOTHING, age: NOTHING }),
   };
   return Object.entries(contents).map(([kind, content]) => h(`div.${kind}`, { role: "gridcell" }, content));
 }
@@ -138,7 +140,29 @@ function identity(name) {
   return h("bdi", { title: name }, isLong ? parts : name);
 }
 
+function owners({ owners, held }) {
+  if (!owners.length) return h("span.muted", {}, NOTHING);
+  const rest = held - owners.reduce((sum, [, number]) => sum + number, 0);
+  const all = rest ? [...owners, ["others", rest]] : owners;
+  const title = all.map(([name, number]) => `${name} (${count(number)})`).join("\n");
+  return h("span", { title }, all.map(([name, number], index) =>
+    h("span", {}, index > 0 && ", ", h("bdi", {}, name), ` (${count(number)})`)));
+}
+
+function lacksOwners({ shards, held }) {
+  return held !== null && held < shards;
+}
+
+function stateOfSet({ parts, is_paused }) {
+  const { shards, held, has_more } = parts;
+  if (is_paused) return badge("quiet", "Paused");
+  if (held === null) return badge("quiet", shards ? plural(shards, "shard") : "Keys");
+  if (shards) return badge(lacksOwners(parts) ? "warn" : "good", `${held}/${shards} owned`);
+  return badge("good", has_more ? `${count(held)}+ keys` : `${plural(held, "key")} held`);
+}
+
 function stateOf(lease) {
+  if (lease.parts) return stateOfSet(lease);
   if (lease.holder) return lease.is_paused ? badge("good", "Held, paused") : badge("good", "Held");
   if (lease.is_paused) return badge("quiet", "Paused");
   if (lease.is_in_lock_delay) return badge("warn", "Lock delay");

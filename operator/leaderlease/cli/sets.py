@@ -1,0 +1,49 @@
+"""What the lease commands say about a set, whose own name is not a lease (P1)."""
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from leaderlease.diagnosis.sets import is_seat, kind_of
+from leaderlease.errors import LeaderLeaseError
+from leaderlease.parsing.names import split_part
+from leaderlease.wire.spec import Spec
+
+if TYPE_CHECKING:
+    from leaderlease.client.sdk import Client
+    from leaderlease.wire.session import LeaseInfo
+
+TIMEOUT_S: Final = 3.0
+"""How long a command waits to learn which names are sets. Without the answer or the right to it, it continues."""
+
+
+async def read_set(client: "Client", name: str) -> Spec | None:
+    """Return the declaration of ``name`` if it is known to be a set."""
+    if not split_part(name)[1]:
+        with contextlib.suppress(LeaderLeaseError, TimeoutError):
+            spec = (await asyncio.wait_for(client.declaration(name), TIMEOUT_S)).spec
+            return spec if spec is not None and spec.is_set else None
+    return None
+
+
+async def read_sets(client: "Client", prefix: str) -> dict[str, Spec]:
+    """Return the known sets whose names begin with ``prefix``."""
+    if prefix.count("/") <= 1:
+        with contextlib.suppress(LeaderLeaseError, TimeoutError):
+            specs = await asyncio.wait_for(client.declared(prefix), TIMEOUT_S)
+            return {name: spec for name, spec in specs.items() if spec.is_set}
+    return {}
+
+
+async def held_parts(client: "Client", name: str, spec: Spec) -> "list[LeaseInfo]":
+    """Return the held keys by name, or the owned shards by number."""
+    found = await client.list(f"{name}/", recent=True)
+    held = [info for info in found if info.holder is not None and not is_seat(spec, info.name)]
+    return sorted(held, key=lambda info: len(info.name)) if spec.shards else held
+
+
+async def advice_if_set(client: "Client", name: str) -> str:
+    """Return advice for a user who has named a set instead of a lease, and an empty string otherwise."""
+    if (spec := await read_set(client, name)) is None:
+        return ""
+    return f"it is a set of {kind_of(spec)}; name one of its leases, which `leaderlease get {name}` lists"

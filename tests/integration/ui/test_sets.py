@@ -1,0 +1,75 @@
+"""The rows and explanations of sets, against real nodes."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalQuorum
+from leaderlease.ui.feed import OWNERS_MAX, SETS_MAX
+from support.ui import Tab, Ui
+from support.waiting import PATIENCE_S
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Page
+
+MARKUP = "<img src=x>"
+
+
+@pytest.fixture(scope="module")
+def client(quorum: LocalQuorum) -> Iterator[blocking.Client]:
+    """A client that holds many keys, and all shards but one."""
+    with blocking.connect(quorum.endpoints, timeout=PATIENCE_S) as made:
+        made.declare("shop/idle", keys=True)
+        made.declare("shop/jobs", keys=True, duration="10m")
+        made.declare("shop/queues", shards=16, duration="10m")
+        for key in range(OWNERS_MAX + 1):
+            made.acquire(f"shop/jobs/{key}", f"worker-{key}")
+        for part in ("seat-0", *range(15)):
+            made.acquire(f"shop/queues/{part}", "alice" if part else MARKUP)
+        yield made
+
+
+def test_set_has_one_row_with_its_counts(ui: Ui, client: blocking.Client) -> None:
+    tab = Tab(ui)
+    counts = {"shop/idle": 0, "shop/jobs": OWNERS_MAX + 1, "shop/queues": 15}
+    tab.until(
+        "live", lambda: {name: row["parts"]["held"] for name, row in tab.leases.items() if "shop" in name} == counts
+    )
+    assert tab.leases["shop/queues"]["parts"]["owners"] == [["alice", 14], [MARKUP, 1]]
+    assert len(tab.leases["shop/jobs"]["parts"]["owners"]) == OWNERS_MAX
+    assert ui.why("shop/jobs/3", "Held")["holder"]["name"] == "worker-3"
+
+
+@pytest.mark.slow
+def test_page_warns_only_about_shards_without_an_owner(page: "Page", ui: Ui, client: blocking.Client) -> None:
+    from playwright.sync_api import expect
+
+    from support.browser import assert_accessible, row_of
+
+    page.goto(f"{ui.url}#/leases/shop/queues")
+    page.get_by_role("searchbox").fill("shop/")
+    expect(page.locator(".list-body .warn")).to_have_text(["15/16 owned"])
+    expect(row_of(page, "shop/queues")).to_contain_text(f"alice (14), {MARKUP} (1)")
+    last = client.acquire("shop/queues/15", "alice")
+    expect(page.locator(".list-body .good")).to_have_text(["0 keys held", "17 keys held", "16/16 owned"])
+    expect(page.locator(".verdict.good")).to_contain_text("Healthy")
+    expect(page.get_by_role("radio", name="No leader 0")).to_be_attached()
+    assert_accessible(page)
+    last.release()
+
+    page.get_by_role("searchbox").fill("shop/jobs/3")
+    page.get_by_role("link", name="Ask who holds shop/jobs/3").click()
+    expect(page.locator(".verdict.good")).to_contain_text("worker-3")
+
+
+@pytest.mark.slow
+def test_of_too_many_sets_the_shards_are_counted_first(ui: Ui, client: blocking.Client) -> None:
+    for number in range(SETS_MAX):
+        client.declare(f"web/keys-{number}", keys=True)
+    client.declare("web/queues", shards=1)
+    tab = Tab(ui)
+    tab.until("live", lambda: "web/queues" in tab.leases)
+    assert tab.leases["web/queues"]["parts"]["held"] == 0
+    assert sum(row["parts"]["held"] is not None for row in tab.leases.values()) == SETS_MAX

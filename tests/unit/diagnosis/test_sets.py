@@ -1,0 +1,74 @@
+"""Which cause ``explain`` reports for the pods and the LeaderLease of a set."""
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.diagnosis.candidates import OWNERS_MAX
+from leaderlease.diagnosis.explanation import Leader
+from leaderlease.diagnosis.facts import LeaseFacts, PodFacts
+from leaderlease.diagnosis.sets import Parts
+from leaderlease.diagnosis.sidecars import parse_report
+from leaderlease.wire.session import Applicant, Spec
+from unit.diagnosis.test_explain import VACANT, explained, pod
+
+SHARDS = LeaseFacts(spec=Spec(3_000, source="kubernetes", shards=4))
+KEYS = LeaseFacts(spec=Spec(3_000, source="kubernetes", keys=True))
+AS_SHARDS = {"billing": "shards"}
+AS_LOCKS = {"billing": "locks"}
+NOBODY = Parts({}, seats=0)
+OWNED = Parts({Leader("web-0", "uid-web-0"): 4}, seats=1)
+UNHEALTHY = parse_report(b'{"count": 4, "reason": "status 500", "cause": "HealthCheckFailing"}', is_shards=True)
+
+
+@pytest.mark.parametrize(
+    ("lease", "candidate", "reason", "words"),
+    [
+        (SHARDS, pod(), "SetMismatch", "leaderlease.dev/shards"),
+        (SHARDS, pod(sets=AS_LOCKS), "SetMismatch", "leaderlease.dev/locks"),
+        (SHARDS, pod(sets=AS_SHARDS, is_selected=False), "NotAdmitted", "podSelector"),
+        (SHARDS, pod(sets=AS_SHARDS, report=UNHEALTHY), "HealthCheckFailing", "status 500"),
+        (SHARDS, pod(sidecar="direct"), "Unknown", "web-0"),
+        (KEYS, pod(), "SetMismatch", "leaderlease.dev/locks"),
+        (KEYS, pod(sets=AS_LOCKS), "Healthy", "0 keys"),
+        (KEYS, pod(sidecar="direct"), "Healthy", "0 keys"),
+        (VACANT, pod(sets=AS_SHARDS), "SetMismatch", "single lease"),
+    ],
+)
+def test_only_pod_decides_the_reason(lease: LeaseFacts, candidate: PodFacts, reason: str, words: str) -> None:
+    found = explained(candidate, lease=lease, parts=NOBODY)
+    assert (found.reason, words in found.message) == (reason, True), found
+
+
+@pytest.mark.parametrize("lease", [SHARDS, KEYS])
+def test_working_set_is_healthy_and_names_a_pod_that_cannot_take_part(lease: LeaseFacts) -> None:
+    found = explained(pod(), pod("web-1"), lease=lease, parts=OWNED)
+    assert (found.reason, "web-1" in found.message) == ("Healthy", True)
+
+
+def test_other_count_of_the_leaderlease_comes_before_the_pause_that_it_cannot_end() -> None:
+    paused = LeaseFacts(spec=Spec(3_000, mode="Paused", shards=4))
+    assert explained(lease=paused, parts=OWNED, wanted=Spec(3_000, shards=8)).reason == "SetMismatch"
+    assert "shards: 4" in explained(lease=paused, parts=OWNED, has_resource=False).advice
+
+
+def test_shards_in_their_lock_delay_are_not_being_granted() -> None:
+    assert explained(lease=SHARDS, parts=Parts({}, seats=1, delayed=4)).reason == "LockDelay"
+
+
+def test_refusal_of_new_keys_leads_to_a_compaction() -> None:
+    refused = Applicant("alice", refusal="new keys are refused; drop them: leaderlease quorum compact")
+    assert "quorum compact" in explained(lease=KEYS, parts=NOBODY, applicants=(refused,)).command
+
+
+def test_of_very_many_holders_all_are_counted_and_some_are_listed() -> None:
+    found = explained(lease=KEYS, parts=Parts({Leader(f"job-{number}"): 1 for number in range(1_000)}))
+    assert ("1000 keys" in found.message, len(found.candidates)) == (True, OWNERS_MAX)
+
+
+def test_key_is_not_called_free_without_the_nodes() -> None:
+    assert explained(name="shop/billing/a", lease=replace(KEYS, is_copy=True)).reason == "Unknown"
+
+
+def test_command_for_a_part_names_the_leaderlease_of_its_set() -> None:
+    paused = LeaseFacts(spec=replace(KEYS.spec, mode="Paused"))
+    assert "leaderlease billing " in explained(name="shop/billing/a", lease=paused).command
