@@ -40,8 +40,9 @@ def sidecar_answer(tmp_path, page, *options, having):
 
 
 def test_documented_key_is_locked_by_command_sdk_and_sidecar_in_turn(tmp_path):
-    (tmp_path / "report").symlink_to("/usr/bin/env")
-    assert "LEADERLEASE_TERM=1\n" in type_in(shown("locks.md", "declare"), tmp_path)
+    (tmp_path / "report").write_text('#!/bin/sh\necho "report of term $LEASE_TERM"\n')
+    (tmp_path / "report").chmod(0o755)
+    assert "report of term 1\n" in type_in(shown("locks.md", "declare"), tmp_path)
     with running(tmp_path, sys.executable, "-c", block("locks.md", "python")) as program:
         assert (program.exit_code(), program.output) == (0, "locked under term 2\n")
     answer = sidecar_answer(tmp_path, "locks.md", "--locks", "shop/jobs", having='"id"')
