@@ -18,7 +18,6 @@ from leaderlease.client.core import balance
 from leaderlease.node.engine.requests import declaring
 from simulation.sets.world import run_seed
 from support.checkers.history import Violation
-from support.tables import first_in_ci
 
 SEEDS = (3,)
 FIRST = int(os.environ.get("SIM_FIRST") or secrets.randbelow(1 << 40))
@@ -84,7 +83,8 @@ BROKEN: dict[str, tuple[Any, str, Any]] = {
 """For each check, a change of the product that it must notice."""
 
 
-@pytest.mark.parametrize("check", first_in_ci(BROKEN))
+@pytest.mark.slow
+@pytest.mark.parametrize("check", BROKEN)
 def test_check_of_sets_fails_for_a_broken_product(check: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*BROKEN[check])
     with pytest.raises(Violation, match=f"^{check}:"):
