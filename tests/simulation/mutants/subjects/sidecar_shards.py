@@ -1,4 +1,4 @@
-"""Mutants of the shards in a sidecar."""
+"""Mutants of the shards in a sidecar, and of the balancer that it shares with the SDK."""
 
 from simulation.mutants.mutant import Mutant
 
@@ -21,4 +21,7 @@ MUTANTS = (
     Mutant("a short grant of a shard stays in leader.json", "P7 H23", "ShardSets.publish",
            "self._rewrite_at_ms = 0.0", "pass",
            ("test_p7_grant_that_ends_within_one_batch_also_leaves_the_file_first",)),
+    Mutant("an owner continues with another count", "P12", "Balancer._read_declaration",
+           "self.count in (0, spec.shards)", "True",
+           ("test_p12_another_count_drains_everything_and_raises",)),
 )  # fmt: skip
