@@ -1,0 +1,161 @@
+"""The examples of shards and of locks by key. No two pods may ever work on one shard or key."""
+
+import json
+import os
+import re
+import signal
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from e2e.harness import kube, plugin
+from e2e.harness.pod_logs import Follower, following, process_in
+from e2e.harness.reigns import Reign, boottime_ms, check_reigns
+from e2e.harness.work import example
+
+SHARDS = 16
+WORK = re.compile(r"def work\((\w+), term\):\n")
+LOGGED_WORK = r'\g<0>    print(f"work {\1} {term} {now() * 1000}")\n'
+ACTION = re.compile(r"^(\S+)/app .* work (\S+) (\d+) ([\d.]+)$", re.MULTILINE)
+RECENT_MS = 2_000
+POLL_S = 0.5
+
+
+class Examples:
+    """The examples in one namespace. They are changed only so that ``work`` logs each call."""
+
+    def __init__(self, space: str, logs: Follower) -> None:
+        self.space = space
+        self._logs = logs
+
+    def apply(self, file: str) -> None:
+        lease, program, deployment = example(file, self.space)
+        program["data"]["app.py"] = WORK.sub(LOGGED_WORK, program["data"]["app.py"])
+        kube.apply(lease, program, deployment)
+
+    def kubectl(self, *arguments: str) -> str:
+        return kube.kubectl(*arguments, "-n", self.space)
+
+    def pods(self, app: str = "workers") -> dict[str, str]:
+        """Return the UID of each pod by its name."""
+        found = kube.get("pods", "-n", self.space, "-l", f"app={app}") or []
+        return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in found}
+
+    def log(self, pod: str = "") -> str:
+        return self._logs.log(pod, "app")
+
+    def reigns(self) -> list[Reign]:
+        """Return the time from the first to the last action of each pod under each term of a part."""
+        found: dict[tuple[str, str, str], Reign] = {}
+        for pod, part, term, at_ms in ACTION.findall(self.log()):
+            first = Reign(part, pod, uid=pod, term=int(term), since_ms=float(at_ms))
+            found.setdefault((pod, part, term), first).until_ms = float(at_ms)
+        return sorted(found.values(), key=lambda one: one.since_ms)
+
+    def shares(self) -> Counter[str]:
+        """Return how many shards each pod works on."""
+        since_ms = boottime_ms() - RECENT_MS
+        owners = {one.lease: one.pod for one in self.reigns() if one.lease.isdigit() and one.until_ms > since_ms}
+        return Counter(owners.values())
+
+    def status(self) -> dict[str, Any]:
+        return kube.get("ll", "queues", "-n", self.space).get("status", {})
+
+    def wait_for_condition(self, kind: str, reason: str) -> None:
+        path = f'{{.status.conditions[?(@.type=="{kind}")].reason}}'
+        self.kubectl("wait", "ll/queues", f"--for=jsonpath={path}={reason}", "--timeout=120s")
+
+    def wait_for_shares(self, *counts: int) -> None:
+        """Wait until the existing pods work on these numbers of shards."""
+
+        def is_even() -> bool:
+            shares = self.shares()
+            return sorted(shares.values()) == sorted(counts) and shares.keys() == self.pods().keys()
+
+        kube.until(f"the pods work on {counts} shards", is_even, poll_s=POLL_S)
+
+    def wait_for_status(self) -> None:
+        def is_current() -> bool:
+            status = self.status()
+            owners = {one["identity"]: one["shards"] for one in status.get("owners", ())}
+            return status.get("held") == f"{SHARDS}/{SHARDS}" and owners == self.shares()
+
+        kube.until("the status shows the owners", is_current, poll_s=POLL_S)
+        self.kubectl("wait", "ll/queues", "--for=condition=FullyOwned", "--timeout=120s")
+
+    def why(self, name: str) -> tuple[int, str]:
+        ran = plugin.run("why", name, "-n", self.space, "-o", "json")
+        return ran.code, json.loads(ran.out)["reason"]
+
+
+@pytest.fixture
+def examples(space: str) -> Iterator[Examples]:
+    """Apply the example of shards. At teardown, check overlap and terms."""
+    with following(space) as logs:
+        made = Examples(space, logs)
+        made.apply("shards.yaml")
+        yield made
+    print(*(line for line in logs.log().splitlines() if not ACTION.match(line)), sep="\n")
+    check_reigns(made.reigns)
+
+
+def test_pods_share_shards_evenly_and_take_turns_with_a_lock(examples: Examples) -> None:
+    examples.apply("locks.yaml")
+    examples.wait_for_shares(5, 5, 6)
+    examples.kubectl("scale", "deploy/workers", "--replicas=5")
+    examples.wait_for_shares(3, 3, 3, 3, 4)
+    examples.wait_for_status()
+    assert "I released shard" in examples.log()
+
+    one, other = examples.pods("reporters")
+    kube.until("both pods have held the lock", lambda: {one, other} <= {reign.pod for reign in examples.reigns()})
+    kube.until("a pod is told who holds the lock", lambda: re.search(rf" 423 .*{other}", examples.log(one)))
+
+
+@pytest.mark.slow
+def test_five_owners_are_even_after_a_rolling_update_and_a_force_deletion(examples: Examples) -> None:
+    examples.kubectl("scale", "deploy/workers", "--replicas=5")
+    examples.wait_for_shares(3, 3, 3, 3, 4)
+    old, before = examples.pods(), len(examples.reigns())
+    examples.kubectl("rollout", "restart", "deploy/workers")
+    kube.until("the old pods are gone", lambda: not old.keys() & examples.pods().keys(), poll_s=POLL_S)
+    examples.wait_for_shares(3, 3, 3, 3, 4)
+    print(f"moves for each shard: {(len(examples.reigns()) - before) / SHARDS:.2f}")
+
+    pod, uid = min(examples.pods().items())
+    os.kill(process_in(uid, "/app/app.py"), signal.SIGSTOP)  # so the application releases nothing
+    examples.kubectl("delete", "pod", pod, "--force", "--grace-period=0")
+    examples.wait_for_shares(3, 3, 3, 3, 4)
+    examples.wait_for_status()
+
+
+@pytest.mark.slow
+def test_recreated_set_is_refused_with_another_count_and_works_with_the_same(examples: Examples) -> None:
+    examples.wait_for_shares(5, 5, 6)
+    lease = example("shards.yaml", examples.space)[0]
+    examples.kubectl("delete", "ll", "queues")
+    kube.apply(lease | {"spec": {"shards": 2 * SHARDS}})
+    examples.wait_for_condition("Ready", "SetConflict")
+    examples.kubectl("scale", "deploy/workers", "--replicas=4")
+    examples.kubectl("rollout", "status", "deploy/workers", "--timeout=120s")
+    assert examples.why("queues") == (77, "SetMismatch")
+
+    examples.kubectl("delete", "ll", "queues")
+    kube.apply(lease)
+    examples.wait_for_shares(4, 4, 4, 4)
+    examples.wait_for_status()
+    assert {int(one.lease) for one in examples.reigns()} == set(range(SHARDS))
+
+
+@pytest.mark.slow
+def test_why_explains_a_set_and_a_shard_with_and_without_owners(examples: Examples) -> None:
+    names = ("queues", f"{examples.space}/queues/3")
+    examples.wait_for_shares(5, 5, 6)
+    examples.wait_for_status()
+    assert [examples.why(name) for name in names] == [(0, "Healthy"), (0, "Held")]
+    examples.kubectl("scale", "deploy/workers", "--replicas=0")
+    examples.wait_for_shares()
+    examples.wait_for_condition("FullyOwned", "NoCandidate")
+    assert [examples.why(name) for name in names] == [(77, "NoPods")] * 2
