@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from leaderlease.cli.layout import shorten_middle
+from leaderlease.cli.sets import held_parts, read_sets
 from leaderlease.client.sdk import Client, NodeClient
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.local.quorum import LocalNode, LocalQuorum
@@ -57,11 +58,14 @@ def _draw(console: Console, quorum: LocalQuorum, leases: list[LeaseInfo]) -> Gro
 
 
 async def _read(client: Client) -> list[LeaseInfo]:
-    """Return the leases known to one node, or an empty list if the node is unreachable."""
+    """Return the leases and held parts known to one node, or an empty list if the node is unreachable."""
     if not client.endpoint:
         return []
     try:
-        return await client.list(recent=True)
+        found = await client.list(recent=True)
+        for name, spec in (await read_sets(client, "")).items():
+            found += await held_parts(client, name, spec)
+        return found
     except LeaderLeaseError:
         return []
 

@@ -1,5 +1,6 @@
 """The commands with sets of keys and shards, and with their parts, at real nodes."""
 
+import asyncio
 import json
 import subprocess
 import sys
@@ -9,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from integration.cli.test_why import follow, lacks, until_reason, why
-from leaderlease import LeaseRefused, blocking
+from leaderlease import LeaseRefused, blocking, connect
+from leaderlease.cli import dev_board
 from leaderlease.client import queries
 from leaderlease.diagnosis.sets import PAGES_MAX
 from leaderlease.local.quorum import LocalQuorum
@@ -181,3 +183,14 @@ def test_watch_of_a_set_shows_the_transfer_of_a_key(ask: Cli, client: blocking.C
                 assert any("bob" in line for line in watch.stdout)
         finally:
             watch.kill()
+
+
+def test_table_of_dev_has_the_held_keys(client: blocking.Client, endpoints: str) -> None:
+    async def listed() -> list[str]:
+        async with connect(endpoints) as reader:
+            return [info.name for info in await dev_board._read(reader) if info.name.startswith("board/")]
+
+    client.declare("board/jobs", keys=True, duration=LONG_LEASE)
+    client.acquire("board/jobs/done", "alice").release()
+    with client.acquire("board/jobs/running", "alice"):
+        until("only the held key is listed", lambda: asyncio.run(listed()) == ["board/jobs/running"])
