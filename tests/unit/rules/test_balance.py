@@ -69,10 +69,6 @@ def test_p15_excess_is_drained_longest_held_first() -> None:
     assert moves(view(4, "seat-1"), Holdings(0, (3, 0, 2, 1))) == Moves(drain=(3, 0))
 
 
-def test_p15_attempts_count_as_owned() -> None:
-    assert moves(view(4, "seat-1"), Holdings(0, (0,), asked=frozenset({1}))) == Moves()
-
-
 def test_p15_draining_shards_do_not_count_and_are_not_tried() -> None:
     assert moves(view(4, "seat-1"), Holdings(0, (0,), draining=frozenset({1, 2}))) == Moves(take=(3,))
 

@@ -26,13 +26,11 @@ class Holdings(NamedTuple):
 
     Attributes:
         owned: The shards that it works on, longest held first.
-        asked: The shards that it has requested, without an answer so far.
         draining: The shards whose work is ending.
     """
 
     seat: int | None
     owned: tuple[int, ...] = ()
-    asked: frozenset[int] = frozenset()
     draining: frozenset[int] = frozenset()
 
 
@@ -76,9 +74,9 @@ def step(view: ShardView, own: Holdings, *, is_paused: bool, seed: float) -> Mov
     """Return the moves that bring a candidate to its quota (P15). ``seed`` selects among the vacant shards."""
     if own.seat is None or is_paused:
         return Moves()
-    lacking = quota(view, own.seat) - len(own.owned) - len(own.asked)
+    lacking = quota(view, own.seat) - len(own.owned)
     if lacking <= 0:
         return Moves(drain=own.owned[:-lacking])
-    taken = {*view.owners, *own.owned, *own.asked, *own.draining}
+    taken = {*view.owners, *own.owned, *own.draining}
     vacant = [shard for shard in range(view.total) if shard not in taken]
     return Moves(take=tuple(random.Random(seed).sample(vacant, min(lacking, len(vacant)))))
