@@ -23,7 +23,6 @@ from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import DIRECT, POD, SIDECAR, Json
 from leaderlease.controller.kube.specs import LeaseSpec, Selector, declaration, lease_spec
 from leaderlease.controller.leases.facts import cause_in, pod_facts, replacement_of, terms_of, workload_facts
-from leaderlease.controller.leases.status import SET_CONFLICT
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import pods_to_ask
 from leaderlease.diagnosis.causes import Cause
@@ -173,7 +172,7 @@ def _copied_parts(body: Json | None, pods: list[Pod]) -> Parts | None:
 def _spec_notes(body: Json | None) -> list[str]:
     if body is None or (body.get("status") or {}).get("observedGeneration") == body["metadata"].get("generation"):
         return []
-    if find(body.get("status") or {}, STALLED).get("reason") == SET_CONFLICT:
+    if find(body.get("status") or {}, STALLED).get("reason") == causes.SET_MISMATCH:
         return []
     return ["the latest spec of the LeaderLease has not reached the nodes; check that the operator is running"]
 
@@ -190,7 +189,7 @@ def _reported_cause(body: Json | None) -> Cause | None:
     available = find(status, QUORUM_AVAILABLE)
     if available.get("status") == FALSE:
         return Cause(available["reason"], available.get("message", ""))
-    if (stalled := find(status, STALLED)).get("reason") == SET_CONFLICT:
+    if (stalled := find(status, STALLED)).get("reason") == causes.SET_MISMATCH:
         return Cause(causes.SET_MISMATCH, stalled.get("message", ""))
     return cause_in(find(status, LEADER_ELECTED).get("message", ""))
 

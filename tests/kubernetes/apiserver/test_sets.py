@@ -48,7 +48,7 @@ def test_p5_shards_are_reported_and_keep_their_count(world: World, own_operator:
     withdrawn = client.declaration(name)
     for other in ({"shards": 4}, {}):
         world.apply(**other)
-        until("stalled", lambda: condition(world.lease(), "Stalled") == ("True", "SetConflict"))
+        until("stalled", lambda: condition(world.lease(), "Stalled") == ("True", "SetMismatch"))
         assert condition(world.lease(), "WriteFailed") == ("", "")
         world.delete()
     assert client.declaration(name) == withdrawn
@@ -102,7 +102,7 @@ def test_p12_set_that_is_recreated_without_an_operator_is_withdrawn_first(
     assert client.try_acquire(f"{world.namespace}/jobs", "a")
     assert client.try_acquire(f"{world.namespace}/single/0", "a")
     stalled = ("billing", "sealed")
-    until("stalled", lambda: all(world.status(short).get("cause") == "SetConflict" for short in stalled))
+    until("stalled", lambda: all(world.status(short).get("cause") == "SetMismatch" for short in stalled))
     until("paused", lambda: {client.declaration(f"{world.namespace}/{x}").spec.mode for x in stalled} == {"Paused"})
 
 

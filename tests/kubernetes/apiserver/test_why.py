@@ -258,5 +258,5 @@ def test_set_of_shards_is_explained_with_and_without_the_nodes(readers: Readers,
     world.delete()
     until("the LeaderLease is gone", lambda: not world.lease())
     world.apply(shards=2)
-    until("the status shows the conflict", lambda: world.status().get("cause") == "SetConflict")
+    until("the status shows the conflict", lambda: world.status().get("cause") == "SetMismatch")
     assert [answer["reason"] for answer in readers.answers()] == ["SetMismatch"] * 2

@@ -42,12 +42,11 @@ from leaderlease.controller.leases.history import events, holder_of, latest_term
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import vacant_condition
 from leaderlease.controller.seals.views import served_lease
-from leaderlease.diagnosis.causes import NOT_DECLARED
+from leaderlease.diagnosis.causes import NOT_DECLARED, SET_MISMATCH
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
 """The reasons of ``Sealed`` with which a LeaderLease is ready."""
-SET_CONFLICT: Final = "SetConflict"
 
 
 def plan_status(seen: Observed) -> list[Action]:
@@ -237,7 +236,7 @@ def _elected_condition(seen: Observed, sealed: Condition | None) -> Condition:
         return Condition(LEADER_ELECTED, UNKNOWN, "QuorumNotAvailable", message, cause=quorum.reason)
     history = seen.history
     if history.holder is None and seen.conflict:
-        return Condition(LEADER_ELECTED, FALSE, SET_CONFLICT, seen.conflict, cause=SET_CONFLICT)
+        return Condition(LEADER_ELECTED, FALSE, SET_MISMATCH, seen.conflict, cause=SET_MISMATCH)
     if history.holder is None and sealed is not None and sealed.status != TRUE:
         status = FALSE if sealed.reason in (SealReason.SEALING, SealReason.UNSEALING) else UNKNOWN
         return replace(vacant_condition(seen, sealed), status=status, reason=sealed.reason)
@@ -254,7 +253,7 @@ def _stalled_condition(seen: Observed, sealed: Condition | None) -> Condition | 
         found = _quorum_condition(seen)
         return Condition(STALLED, TRUE, found.reason, found.message)
     if seen.conflict:
-        return Condition(STALLED, TRUE, SET_CONFLICT, seen.conflict)
+        return Condition(STALLED, TRUE, SET_MISMATCH, seen.conflict)
     if sealed is not None and sealed.reason in SEAL_REFUSALS:
         return Condition(STALLED, TRUE, sealed.reason, sealed.message)
     service = seen.spec.leader_service

@@ -64,7 +64,7 @@ def test_p3_refusal_of_old_nodes_is_the_message_of_ready() -> None:
 def test_p12_former_set_is_not_replaced_by_another_kind_or_count(spec: Any) -> None:
     seen = observed(spec=spec, declared=Spec(3_000, mode="Paused", shards=4))
     assert of(Declare, plan(seen)) == []
-    assert (condition(seen, "Stalled"), status(seen)["cause"]) == (("True", "SetConflict"), "SetConflict")
+    assert (condition(seen, "Stalled"), status(seen)["cause"]) == (("True", "SetMismatch"), "SetMismatch")
     assert plan(done(seen)) == []
 
 
