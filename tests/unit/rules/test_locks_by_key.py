@@ -282,7 +282,10 @@ async def test_p10_denial_that_no_majority_confirms_is_not_reported_as_locked(po
     assert (await pod.lock(wait=wait))["status"] == 503
 
 
-async def test_free_key_takes_one_request(pod: Pod, quorum: FakeQuorum) -> None:
+async def test_free_key_takes_one_request_once_the_kind_is_known(pod: Pod, quorum: FakeQuorum) -> None:
+    declared = (("shop/jobs", wire.Spec(DURATION_S * 1000, keys=True)),)
+    pod.node.answers[wire.SpecsRequest] = lambda at, asked: at.push(wire.DeclaredSpecs(asked.request, declared))
+    await pod.lock("b")
     await settle()
     quorum.log.clear()
     await pod.lock(wait=5)

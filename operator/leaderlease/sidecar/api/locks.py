@@ -37,6 +37,7 @@ WAITING_MAX: Final = 64
 REQUESTS_MAX: Final = 256
 """Maximum number of unanswered requests for a lock. Each has a connection, outside the limit of the server."""
 WAIT_MAX_S: Final = 60.0
+NO_ANSWER: Final = f"the quorum did not respond within {QUORUM_TIMEOUT_S:g} s"
 RESULTS: Final = {200: "granted", 403: "refused", 423: "locked", 429: "too_many", 503: "unavailable"}
 """The label of each status in the metrics."""
 
@@ -56,6 +57,7 @@ class LocksApi:
         self._client = client
         self._config = config
         self._sets = {alias: name for name in config.locks for alias in (name, parse_name(name)[1])}
+        self._with_keys: set[str] = set()
         self._requests = 0
         self._waiting: Counter[str] = Counter()
         self._answers: Counter[tuple[str, int]] = Counter()
@@ -149,6 +151,7 @@ class LocksApi:
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + wait_s
         try:
+            await self._check_kind(split_part(name)[0])
             if lease := await self._client.try_acquire(name, self._config.identity, timeout=QUORUM_TIMEOUT_S):
                 return lease
         except (ConnectionFailed, OutcomeUnknown, QuorumUnavailable):
@@ -156,6 +159,20 @@ class LocksApi:
                 raise
         left_s = give_up_at - loop.time()
         return await self._wait_in_queue(name, left_s) if left_s > 0 else None
+
+    async def _check_kind(self, name: str) -> None:
+        """Refuse a set of shards, whose parts a node would grant. Nothing is read once the set was seen with keys."""
+        if name in self._with_keys:
+            return
+        try:
+            async with asyncio.timeout(QUORUM_TIMEOUT_S):
+                spec = (await self._client.declaration(name)).spec
+        except TimeoutError:
+            raise OutcomeUnknown(NO_ANSWER) from None
+        if spec is not None and spec.shards:
+            raise LeaseRefused(f"{name} has shards, not keys; use --shards, or the annotation leaderlease.dev/shards")
+        if spec is not None and spec.keys:
+            self._with_keys.add(name)
 
     async def _wait_in_queue(self, name: str, wait_s: float) -> Lease | None:
         if self._waiting.total() >= WAITING_MAX:
@@ -182,6 +199,6 @@ class LocksApi:
             async with asyncio.timeout(QUORUM_TIMEOUT_S):
                 info = await self._client.get(name)
         except TimeoutError:
-            return error_response(503, f"the quorum did not respond within {QUORUM_TIMEOUT_S:g} s")
+            return error_response(503, NO_ANSWER)
         holder = "" if info is None or info.holder is None else info.holder.name
         return error_response(423, f"{name} is locked by {holder or 'another caller'}", details={"holder": holder})

@@ -290,3 +290,14 @@ def test_sidecar_that_is_idle_or_has_no_locks_says_so(sidecars: Sidecars, jobs: 
         refused(post(plain.port, path, "0"), 404, "--locks")
     assert "leaderlease.sidecar.agent" in plain.output
     assert "leaderlease.sidecar.locks" not in plain.output
+
+
+@pytest.mark.slow
+def test_shards_and_seats_are_not_handed_out_as_locks(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    sidecar = start(sidecars, "mistaken")
+    assert lock(sidecar, "mistaken/1").status == 403
+    with blocking.connect(nodes.endpoints) as client:
+        client.declare("test/mistaken", shards=4)
+    for key in ("1", "seat-0", "report"):
+        reply = lock(sidecar, f"mistaken/{key}", wait="5s")
+        assert (reply.status, "--shards" in reply.json.get("error", "")) == (403, True)
