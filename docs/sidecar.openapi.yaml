@@ -528,7 +528,7 @@ components:
           description: >-
             A stable code for `reason`, as in why.md. Empty if there is none. Later releases can add codes to these:
             `DnsFailure`, `UntrustedCA`, `TokenRefused`, `OtherCluster`, `CannotConnect`, `NoMajority`, `NotDeclared`,
-            `Paused`, `ObserveOnly`, `NotAdmitted`, `HealthCheckFailing`, `InjectionMissed` and `Unknown`.
+            `Paused`, `ObserveOnly`, `NotAdmitted`, `HealthCheckFailing`, `InjectionMissed`, `SetMismatch` and `Unknown`.
     Event:
       type: object
       required: [id, event, data]

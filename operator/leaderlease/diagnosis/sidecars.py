@@ -18,7 +18,8 @@ from leaderlease.diagnosis.facts import EndpointReport, Facts, LogRecord, PodFac
 from leaderlease.log_fields import LogEvent
 from leaderlease.parsing.values import printable_line
 
-REPORT_BYTES_MAX: Final = 16 << 10
+REPORT_BYTES_MAX: Final = 128 << 10
+"""Enough for the owners of 256 shards, with the longest names of pods."""
 UNHEALTHY: Final = "unhealthy"
 SILENT: Final = "silent"
 FORMER: Final = "former leader"

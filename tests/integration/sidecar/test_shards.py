@@ -14,6 +14,7 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.conventions.sets import SHARDS_MAX
+from leaderlease.diagnosis.sidecars import parse_report
 from leaderlease.local.quorum import LocalQuorum
 from support.application import Application
 from support.durations import LONG_LEASE
@@ -109,3 +110,24 @@ def test_terminating_sidecar_leaves_its_seat_and_keeps_its_shards_until_the_appl
 def test_code_for_shards_is_not_imported_by_default() -> None:
     code = "import sys, leaderlease.cli.sidecar, leaderlease.sidecar.agent; print(*sys.modules)"
     assert "leaderlease.sidecar.shards" not in subprocess.check_output([sys.executable, "-c", code], text=True)
+
+
+@pytest.mark.slow
+def test_sidecar_reports_that_a_name_has_another_kind(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    with blocking.connect(nodes.endpoints) as client:
+        client.declare("test/keyed", keys=True)
+    sidecar = sidecars.start("pod-a", "keyed", "--shards", "keyed")
+    until("it has read the declaration", lambda: "not a set of shards" in status(sidecar, "keyed")["reason"])
+    assert status(sidecar, "keyed")["cause"] == "SetMismatch"
+
+
+@pytest.mark.slow
+def test_restarted_sidecar_reports_that_its_former_shards_must_expire(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    declare(nodes, "again", SHARDS_MAX)
+    identity = "p" * 63
+    first = sidecars.start(identity, "again", "--shards", "again")
+    until_owned(first, "again", SHARDS_MAX)
+    first.kill()
+    second = sidecars.start(identity, "again", "--shards", "again")
+    until("it has listed the owners", lambda: len(status(second, "again")["owners"]) == SHARDS_MAX)
+    assert "expire" in parse_report(second.ask("GET", "/v1/shards/again").body, is_shards=True).reason

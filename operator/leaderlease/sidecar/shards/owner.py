@@ -14,7 +14,7 @@ from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.sets import shard_name
 from leaderlease.conventions.sidecar import shortened_reason
-from leaderlease.errors import CauseCode
+from leaderlease.errors import CauseCode, ConfigError
 from leaderlease.pod.client import Trouble, trouble_of
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.driver import UNCHECKED, first_state
@@ -25,6 +25,7 @@ from leaderlease.sidecar.view import View
 
 DRAINED: Final = "this sidecar has more than its share of the shards"
 WAITING: Final = "waiting for a share of the shards"
+EARLIER_PROCESS: Final = f"{WAITING}; another process has some under this identity, and they expire if it has ended"
 
 
 class ShardOwner:
@@ -91,16 +92,16 @@ class ShardOwner:
             for number, shard in sorted(self.shards.items())
             if (remaining_ms := int(shard.view.remaining_ms())) > 0
         ]
-        trouble = self._obstacle()
-        if trouble is None and (error := self.balancer.trouble) is not None:
-            trouble = trouble_of(error, self.balancer.declaration)
-        cause, reason = trouble or Trouble(reason="" if mine else WAITING)
+        owners = self._owners()
+        is_restarted = not self.shards and any(one["name"] == self._config.identity for one in owners)
+        waiting = EARLIER_PROCESS if is_restarted else WAITING
+        cause, reason = self._obstacle() or self._failure() or Trouble(reason="" if mine else waiting)
         return {
             "lease": self.name,
             "identity": self._config.identity,
             "count": self.balancer.count,
             "mine": mine,
-            "owners": self._owners(),
+            "owners": owners,
             "reason": shortened_reason(reason),
             "cause": cause,
         }
@@ -118,6 +119,13 @@ class ShardOwner:
     def _stale_after_ms(self) -> float:
         # With a shorter limit, the owners would vanish between two lists.
         return max(self._config.stale_after_s, 2 * LIST_PERIOD_S) * 1000
+
+    def _failure(self) -> Trouble | None:
+        """Return why the balancer's latest step failed, if it did."""
+        error = self.balancer.trouble
+        if isinstance(error, ConfigError):
+            return Trouble(CauseCode.SET_MISMATCH, str(error))
+        return None if error is None else trouble_of(error, self.balancer.declaration)
 
     def _obstacle(self) -> Trouble | None:
         """Return why the application cannot work on further shards, if it cannot."""
