@@ -194,3 +194,9 @@ def test_table_of_dev_has_the_held_keys(client: blocking.Client, endpoints: str)
     client.acquire("board/jobs/done", "alice").release()
     with client.acquire("board/jobs/running", "alice"):
         until("only the held key is listed", lambda: asyncio.run(listed()) == ["board/jobs/running"])
+
+
+def test_withdrawn_keys_can_become_a_single_lease(ask: Cli, client: blocking.Client) -> None:
+    for line in ("declare changed/jobs --keys", "withdraw changed/jobs", "declare changed/jobs"):
+        ask(*line.split())
+    assert client.acquire("changed/jobs", "alice").release()
