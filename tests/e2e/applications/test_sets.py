@@ -137,7 +137,7 @@ def test_recreated_set_is_refused_with_another_count_and_works_with_the_same(exa
     lease = example("shards.yaml", examples.space)[0]
     examples.kubectl("delete", "ll", "queues")
     kube.apply(lease | {"spec": {"shards": 2 * SHARDS}})
-    examples.wait_for_condition("Ready", "SetConflict")
+    examples.wait_for_condition("Ready", "SetMismatch")
     examples.kubectl("scale", "deploy/workers", "--replicas=4")
     examples.kubectl("rollout", "status", "deploy/workers", "--timeout=120s")
     assert examples.why("queues") == (77, "SetMismatch")
