@@ -151,7 +151,8 @@ class LockTable:
         name = split_part(lease.name)[0]
         self.held[name] -= 1
         self.ended[name, ending] += 1
-        log.debug("%s: term %d was %s", lease.name, lease.term, ending, extra=about(lease.name, term=lease.term))
+        extra = about(lease.name, term=lease.term, holder=lease.identity)
+        log.debug("%s: term %d was %s", lease.name, lease.term, ending, extra=extra)
         return lease
 
     def _start_release(self, lease: Lease) -> None:
