@@ -14,6 +14,7 @@ from leaderlease.sidecar import agent, file
 from leaderlease.sidecar.api.leases import Api
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.lease import events
+from leaderlease.sidecar.shards.owner import REST_MS
 from support.holder_fixtures import virtual_time
 from support.served import ServedCluster, endpoint
 from support.slow_disk import SlowDisk
@@ -203,7 +204,7 @@ async def test_p7_writes_of_the_file_do_not_grow_with_the_shards(
 async def test_p16_late_release_does_not_end_a_later_term(pod: Pod) -> None:
     first = pod.mine()[0]
     assert await pod.release(0, first) == 200
-    await asyncio.sleep(SETTLE_S)
+    await asyncio.sleep(REST_MS / 1000 + SETTLE_S)
     later = pod.mine()
     assert later[0] > first
     assert await pod.release(0, first) == 409
@@ -302,8 +303,25 @@ async def test_p17_terminating_pod_keeps_its_shards_but_does_not_take_a_released
     (pod.directory / "terminating").touch()
     await asyncio.sleep(SETTLE_S)
     assert await pod.release(0, pod.mine()[0]) == 200
-    await asyncio.sleep(SETTLE_S)
+    await asyncio.sleep(REST_MS / 1000 + SETTLE_S)
     assert await pod.held() == ALL - {"0"}
+
+
+async def test_p17_application_that_stops_before_the_hook_has_run_does_not_get_its_shards_back(pod: Pod) -> None:
+    for shard, term in pod.mine().items():
+        assert await pod.release(shard, term) == 200
+    await asyncio.sleep(SETTLE_S)
+    assert not await pod.held()
+
+
+async def test_p17_late_release_or_one_of_a_drained_shard_keeps_the_seat(pod: Pod) -> None:
+    before = pod.mine()
+    await pod.meet_rival()
+    kept = pod.mine()
+    for shard, term in before.items():
+        await pod.release(shard, term + (shard in kept))
+    await asyncio.sleep(SETTLE_S)
+    assert await pod.held() == {"seat-0", *map(str, kept)}
 
 
 async def test_p17_sidecar_does_not_drain_into_a_paused_set(pod: Pod) -> None:

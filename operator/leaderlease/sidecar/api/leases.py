@@ -334,10 +334,9 @@ class Api:
         return await self._confirm_release(candidate.releases, released, name)
 
     async def _release_shard(self, owner: "ShardOwner", *, number: int, term: int) -> Answer:
-        shard = owner.shards.get(number)
-        if shard is None or (released := await shard.release_term(term)) is None:
+        if (released := await owner.release(number, term)) is None:
             raise HttpError(409, f"this sidecar does not hold term {term} of shard {number} of {owner.name}")
-        return await self._confirm_release(shard.releases, released, owner.name, shard=number)
+        return await self._confirm_release(owner.shards[number].releases, released, owner.name, shard=number)
 
     async def _confirm_release(self, releases: Releases, released: Released, name: str, **part: int) -> Answer:
         """Return the answer to a release.

@@ -20,9 +20,15 @@ from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.driver import UNCHECKED, first_state
 from leaderlease.sidecar.lease import events, machine
 from leaderlease.sidecar.lease.state import Phase, StepContext
+from leaderlease.sidecar.releases import Released
 from leaderlease.sidecar.shards.shard import Shard
 from leaderlease.sidecar.view import View
 
+REST_MS: Final = 3_000
+"""How long the sidecar holds no seat after its application has released a shard that was not draining (P17).
+
+The application may be shutting down, and the ``preStop`` hook can arrive seconds after its SIGTERM.
+"""
 DRAINED: Final = "this sidecar has more than its share of the shards"
 WAITING: Final = "waiting for a share of the shards"
 EARLIER_PROCESS: Final = f"{WAITING}; another process has some under this identity, and they expire if it has ended"
@@ -52,6 +58,7 @@ class ShardOwner:
         self._unhealthy = UNCHECKED
         self._is_port_closed = False
         self._stopped: Trouble | None = None
+        self._rest_until_ms = 0.0
         self._listed: ShardView | None = None
         self._listed_at = clock()
 
@@ -84,6 +91,15 @@ class ShardOwner:
         """Give up the seat permanently, and keep the shards."""
         self._stopped = why
         self.balancer.wake()
+
+    async def release(self, number: int, term: int) -> Released | None:
+        """Release a term whose work has ended. Return None if this sidecar does not hold it."""
+        if (shard := self.shards.get(number)) is None:
+            return None
+        if shard.phase is Phase.LEADING and shard.term == term:
+            self._rest_until_ms = self._clock().boot_ms + REST_MS
+            self.balancer.wake()
+        return await shard.release_term(term)
 
     def document(self) -> dict[str, Any]:
         """Return the answer to ``GET /v1/shards/NAME``."""
@@ -140,6 +156,8 @@ class ShardOwner:
             return Trouble(reason=machine.LOCK_FREED)
         if self._is_port_closed:
             return Trouble(reason=f"the application does not listen on port {self._config.app_port} (--app-port)")
+        if self._clock().boot_ms < self._rest_until_ms:
+            return Trouble(reason="the application has just given up a shard")
         return None
 
     # --- calls from the balancer -----------------------------------------------------------------------------
