@@ -38,7 +38,7 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(204)
         self.end_headers()
 
-    def log_message(self, *unused: object) -> None:
+    def log_message(self, *unused: object, **named: object) -> None:
         """Print no line for each request."""
 
 
