@@ -70,7 +70,7 @@ async def _webhook(stack: contextlib.AsyncExitStack, address: str, pem: Path) ->
 
 
 async def _operator(stack: contextlib.AsyncExitStack, address: str, pem: Path) -> int:
-    web = Web(SimpleNamespace(metrics=Metrics()))
+    web = Web(SimpleNamespace(metrics=Metrics(), leases=SimpleNamespace(shards=SimpleNamespace(counts=dict))))
     stack.push_async_callback(web.stop)
     await web.start(*parse_listen(address, "--listen-http"))
     return web._runner.addresses[0][1]

@@ -177,6 +177,7 @@ IN_THE_POD = ((together(IDLE, sidecar), BLOCKED), (together(IDLE, operator), BLO
 NO_CONNECTION = ((together(IDLE, partial(sidecar, is_connected=False)), BLOCKED), (operator, BLOCKED))
 NO_SIDECAR = ((together(IDLE, operator), BLOCKED),)
 SILENT_PROGRAM = ((together(IDLE, endpoint), BLOCKED), (partial(operator, sealed=SealReason.QUORUM_ELECTS), BLOCKED))
+IDLE_KEYS = partial(declared, Spec(HOUR_MS, keys=True), is_asked=False)
 NO_LABEL = ((together(IDLE, partial(operator, label=None)), QUIET),)
 """No pod has the label, so to every running part the lease looks like one that nobody wants."""
 
@@ -207,6 +208,9 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
         (partial(in_lock_delay, is_asked=False), QUIET),
         (partial(operator, quorum="theirs"), QUIET),
     ),
+    causes.HEALTHY: ((IDLE_KEYS, QUIET),),
+    causes.FREE: ((IDLE_KEYS, QUIET),),
+    causes.SET_MISMATCH: ((together(partial(declared, Spec(HOUR_MS, keys=True)), sidecar), BLOCKED),),
     causes.UNKNOWN: IN_THE_POD,
     causes.UNREACHABLE: (
         (partial(sidecar, is_connected=False), BLOCKED),
