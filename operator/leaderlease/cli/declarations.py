@@ -16,7 +16,6 @@ from leaderlease.client import arguments
 from leaderlease.diagnosis.sets import kind_of
 from leaderlease.errors import ConfigError, LeaderLeaseError
 from leaderlease.parsing.files import decode, read_text
-from leaderlease.parsing.names import parse_declarable_name
 from leaderlease.parsing.times import format_duration
 from leaderlease.wire.spec import Spec, check_spec, closed
 
@@ -208,6 +207,4 @@ def _read_item(item: object) -> tuple[str, Spec]:
     spec = Spec(**fields)
     check_spec(spec)
     normalize_spec(spec)
-    name = arguments.lease_name(item["name"])
-    parse_declarable_name(name)
-    return name, spec
+    return arguments.declarable_name(item["name"]), spec
