@@ -30,6 +30,13 @@ VARIABLE_POD_LABEL: Final = "LEADERLEASE_POD_LABEL"
 REASON_CHARS_MAX: Final = 512
 
 
+def set_option(*, keys: bool, shards: int) -> str:
+    """Return the option of the sidecar for a set, or an empty string for a single lease."""
+    if shards:
+        return "shards"
+    return "locks" if keys else ""
+
+
 def shortened_reason(reason: str) -> str:
     """Remove the middle of a long reason. A connection error lists all endpoints first, and ends with the cause."""
     if len(reason) <= REASON_CHARS_MAX:

@@ -5,6 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from leaderlease.conventions.sidecar import set_option
 from leaderlease.diagnosis import causes, commands, endpoints
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts
@@ -192,7 +193,7 @@ def _wrong_kind(facts: Facts, pod: PodFacts) -> Cause | None:
     # The settings of a sidecar that the pod defines itself can come from anywhere.
     if spec is None or pod.sidecar != "injected":
         return None
-    needed = "shards" if spec.shards else "locks" if spec.keys else ""
+    needed = set_option(keys=spec.keys, shards=spec.shards)
     given = pod.sets.get(short, "")
     if given == needed:
         return None

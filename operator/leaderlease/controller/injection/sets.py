@@ -2,18 +2,12 @@
 
 from leaderlease.controller.injection.parameters import PREFIX
 from leaderlease.controller.kube.specs import LeaseSpec
-
-
-def set_option(spec: LeaseSpec) -> str:
-    """Return the option of the sidecar for a set, or an empty string for a single lease."""
-    if spec.shards:
-        return "shards"
-    return "locks" if spec.keys else ""
+from leaderlease.conventions.sidecar import set_option
 
 
 def wrong_option(name: str, spec: LeaseSpec, option: str) -> str:
     """Return what to change in a pod that names a LeaderLease in ``option``, or an empty string if that fits."""
-    right = set_option(spec)
+    right = set_option(keys=spec.keys, shards=spec.shards)
     if option == right:
         return ""
     kind = {"shards": "has shards", "locks": "has keys", "": "has neither keys nor shards"}[right]
