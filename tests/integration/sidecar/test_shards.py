@@ -13,11 +13,15 @@ from typing import Any
 import pytest
 
 from leaderlease import blocking
+from leaderlease.controller.injection.inject import VOLUME_SHARED, inject
+from leaderlease.controller.injection.sizing import quantity
 from leaderlease.conventions.sets import SHARDS_MAX
+from leaderlease.conventions.sidecar import LEASES_MAX
 from leaderlease.diagnosis.sidecars import parse_report
 from leaderlease.local.quorum import LocalQuorum
 from support.application import Application
 from support.durations import LONG_LEASE
+from support.pods import INJECTION, make
 from support.sidecars import Sidecar, Sidecars, ask
 from support.waiting import PATIENCE_S, until
 
@@ -87,6 +91,18 @@ def test_crash_releases_256_shards_and_a_stream_gets_every_event(
         assert counts == {b"state": 1, b"elected": SHARDS_MAX, b"released": SHARDS_MAX}
         application.start(lock)
         until_owned(sidecar, "many", SHARDS_MAX)
+
+
+@pytest.mark.slow
+def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: LocalQuorum, sidecars: Sidecars) -> None:
+    declare(nodes, "large", SHARDS_MAX)
+    sidecar = sidecars.start("p" * 200, "large", "--shards", "large")
+    until_owned(sidecar, "large", SHARDS_MAX)
+    until("the file has all owners", lambda: sidecar.file.read_text().count('"name"') == SHARDS_MAX)
+    pod = inject(make("s0", shards=",".join(f"s{n}" for n in range(LEASES_MAX))), INJECTION)
+    (volume,) = (one for one in pod["spec"]["volumes"] if one["name"] == VOLUME_SHARED)
+    versions = 3  # the current one, the next one, and one that a reader still has open
+    assert quantity(volume["emptyDir"]["sizeLimit"]) > versions * LEASES_MAX * sidecar.file.stat().st_size
 
 
 @pytest.mark.slow
