@@ -13,6 +13,7 @@ from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.sets import counted, kind_of
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.diagnosis.similar import MISSING_MAX, similar_leases, similar_words
+from leaderlease.net.reasons import IS_A_SET, NO_NEW_KEYS, NOT_A_SHARD
 from leaderlease.wire.session import Applicant
 
 OWNERS_MAX: Final = 256
@@ -144,9 +145,9 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
 def _refused_by_set(facts: Facts, refusal: str) -> Cause | None:
     """Return the cause of a refusal that only a set has (P1, P11)."""
     message = f"was refused: {refusal}"
-    if "is a set of" in refusal or "is not a shard of" in refusal:
+    if IS_A_SET in refusal or NOT_A_SHARD in refusal:
         return Cause(causes.SET_MISMATCH, message, "Correct the candidate, and start it again")
-    if "quorum compact" in refusal:
+    if NO_NEW_KEYS in refusal:
         preview = commands.own(facts, "quorum", "compact", "--dry-run")
         return Cause(causes.NOT_ADMITTED, message, "Compact the quorum. To see what that would do", preview)
     return None

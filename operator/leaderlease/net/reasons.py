@@ -13,6 +13,10 @@ NOT_DECLARED: Final = "is not declared"
 
 After a cluster recovery, clients that receive this error wait instead of failing.
 """
+IS_A_SET: Final = "is a set of"
+NOT_A_SHARD: Final = "is not a shard of"
+NO_NEW_KEYS: Final = "new keys are refused"
+"""Texts in the refusals that only a set has (P1, P11). ``why`` matches on them."""
 NO_MAJORITY: Final = "it cannot reach a majority of the nodes"
 DISK_STALLED: Final = "its disk does not answer"
 """The reason that a node gives when it redirects clients because its disk has stalled.

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.errors import ConfigError
-from leaderlease.net.reasons import NOT_DECLARED
+from leaderlease.net.reasons import NO_NEW_KEYS, NOT_DECLARED
 from leaderlease.node.engine.core.background import STEP_ITEMS
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
@@ -269,7 +269,7 @@ class Admission:
         if LEASE + name in acceptor.registers or acceptor.is_unloaded(LEASE + name):
             return ""
         return (
-            f"{name}: new keys are refused while the nodes store {VACANT_MAX:,} vacant leases or more; drop them: "
+            f"{name}: {NO_NEW_KEYS} while the nodes store {VACANT_MAX:,} vacant leases or more; drop them: "
             "leaderlease quorum compact"
         )
 
