@@ -150,6 +150,22 @@ def test_recreated_set_is_refused_with_another_count_and_works_with_the_same(exa
 
 
 @pytest.mark.slow
+def test_cause_follows_the_pods_of_a_set_that_was_created_with_the_wrong_kind(examples: Examples) -> None:
+    def cause() -> str:
+        return examples.kubectl("get", "ll", "jobs", "-o=jsonpath={.status.cause}")
+
+    examples.wait_for_shares(5, 5, 6)
+    lease, program, pods = example("locks.yaml", examples.space)
+    kube.apply(program, pods)
+    examples.kubectl("rollout", "status", "deploy/reporters", "--timeout=120s")
+    kube.apply(lease | {"spec": {"shards": 2}})
+    examples.kubectl("wait", "ll/jobs", "--for=condition=Ready")
+    kube.until("the cause names the pods' mistake", lambda: cause() == "SetMismatch")
+    examples.kubectl("scale", "deploy/reporters", "--replicas=0")
+    kube.until("the pods no longer count", lambda: cause() == "NoCandidate")
+
+
+@pytest.mark.slow
 def test_why_explains_a_set_and_a_shard_with_and_without_owners(examples: Examples) -> None:
     names = ("queues", f"{examples.space}/queues/3")
     examples.wait_for_shares(5, 5, 6)

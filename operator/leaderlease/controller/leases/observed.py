@@ -74,6 +74,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         now: The current timestamp, with millisecond precision.
         is_in_lock_delay: Whether the holder's time has run out, although the nodes do not grant the lease yet.
         related_pods: The pods that may explain why nobody leads. This and the following are set only in that case.
+            For a set, the pods that ask for it and are not ending.
         lease_names: The LeaderLeases that these pods could have meant, as ``namespace/name``.
         node_endpoints: The endpoints of the quorum.
         reports: What the sidecars say, by the UID of the pod. None until they have been asked.

@@ -36,13 +36,15 @@ from leaderlease.controller.kube.conditions import (
     merge,
 )
 from leaderlease.controller.kube.endpoint_names import SEAL_REFUSALS, SealReason
+from leaderlease.controller.kube.pods import is_admitted
 from leaderlease.controller.kube.resource import LEADER_LEASE, Json
 from leaderlease.controller.leases.failures import failed_condition, failed_event, stops_traffic
 from leaderlease.controller.leases.history import events, holder_of, latest_term, transitions
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import vacant_condition
 from leaderlease.controller.seals.views import served_lease
-from leaderlease.diagnosis.causes import NOT_DECLARED, SET_MISMATCH
+from leaderlease.conventions.sidecar import set_option
+from leaderlease.diagnosis.causes import NO_CANDIDATE, NOT_ADMITTED, NOT_DECLARED, SET_MISMATCH
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
@@ -114,6 +116,8 @@ def _build_status(seen: Observed) -> Json:
 
 
 def _shard_fields(seen: Observed, old: Json) -> Json:
+    if seen.conflict:
+        return {}  # A count of 0 would hide the owners of the former set.
     found = seen.ownership
     if found is None:
         # An operator that has just become active keeps its predecessor's finding until it has its own.
@@ -126,13 +130,34 @@ def _shard_fields(seen: Observed, old: Json) -> Json:
 def _cause(seen: Observed, status: Json, conditions: list[Condition]) -> str:
     """Return in one word why the status shows no leader, or an empty string if it shows one."""
     if seen.spec.is_set:
-        return next((one.reason for one in conditions if one.type in (READY, FULLY_OWNED) and one.status == FALSE), "")
+        return _set_cause(seen, conditions)
     elected = next(one for one in conditions if one.type == LEADER_ELECTED)
     if elected.status == TRUE or ("holder" in status and not seen.is_quorum_available):
         return ""
     if seen.declared is None and find(status, READY)["reason"] == NOT_DECLARED:
         return NOT_DECLARED
     return elected.cause
+
+
+def _set_cause(seen: Observed, conditions: list[Condition]) -> str:
+    """Return why shards are vacant or no pod can lock a key, or an empty string."""
+    reason = next((one.reason for one in conditions if one.type in (READY, FULLY_OWNED) and one.status == FALSE), "")
+    if reason == NO_CANDIDATE or (seen.spec.keys and not reason):
+        return _set_obstacle(seen) or reason
+    return reason
+
+
+def _set_obstacle(seen: Observed) -> str:
+    """Return what keeps all pods from using a declared set, or an empty string."""
+    if seen.spec.mode != "Active":
+        return seen.spec.mode
+    admitted = [pod for pod in seen.related_pods if is_admitted(seen.wanted, pod)]
+    if not admitted:
+        return NOT_ADMITTED if seen.related_pods else ""
+    name = seen.body["metadata"]["name"]
+    option = set_option(keys=seen.spec.keys, shards=seen.spec.shards)
+    is_wrong = all(pod.sidecar == "injected" and pod.container.sets.get(name) != option for pod in admitted)
+    return SET_MISMATCH if is_wrong else ""
 
 
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
@@ -194,7 +219,7 @@ def _owned_condition(seen: Observed, ready: Condition) -> Condition:
         return Condition(FULLY_OWNED, FALSE, ready.reason, ready.message)
     if seen.spec.mode != "Active":
         return Condition(FULLY_OWNED, FALSE, seen.spec.mode, f"{message}; only the mode Active grants the others")
-    reason = "ShardsVacant" if found.has_candidates else "NoCandidate"
+    reason = "ShardsVacant" if found.has_candidates else NO_CANDIDATE
     return Condition(FULLY_OWNED, FALSE, reason, f"{message}; if that lasts, run: kubectl leaderlease why {seen.name}")
 
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from leaderlease.client.core.balance import view_of
 from leaderlease.controller.actions import Declare, PatchStatus
+from leaderlease.controller.kube.sidecar_container import SidecarContainer
 from leaderlease.controller.leases.observed import Ownership
 from leaderlease.controller.leases.shard_plan import ownership_of, plan_step_downs
 from leaderlease.wire.session import LeaseInfo, Spec
@@ -46,6 +47,20 @@ def test_p5_status_shows_the_held_shards(mode: str, ownership: Ownership, held: 
     assert plan(done(seen)) == []
 
 
+@pytest.mark.parametrize(("kind", "option"), [({"keys": True}, "locks"), (SHARDS, "shards")])
+def test_cause_says_why_no_pod_can_use_a_set(kind: Any, option: str) -> None:
+    def cause(*pods: Any, **spec: Any) -> str | None:
+        return status(observed(spec=kind | spec, ownership=Ownership(), related_pods=pods)).get("cause")
+
+    wrong = pod(sidecar="injected", container=SidecarContainer(leases=frozenset({"billing"})))
+    right = replace(wrong, container=replace(wrong.container, sets={"billing": option}))
+    assert cause(wrong) == "SetMismatch"
+    assert cause(right, candidates={"serviceAccountNames": ["other"]}) == "NotAdmitted"
+    assert cause(wrong, mode="Paused") == "Paused"
+    usual = "NoCandidate" if option == "shards" else None
+    assert cause() == cause(wrong, right) == cause(pod(sidecar="direct")) == usual
+
+
 def test_owners_are_kept_until_the_first_list_but_not_without_a_majority() -> None:
     seen = replace(done(observed(spec=SHARDS, ownership=FULL)), ownership=None)
     assert plan(seen) == []
@@ -62,8 +77,9 @@ def test_p3_refusal_of_old_nodes_is_the_message_of_ready() -> None:
 
 @pytest.mark.parametrize("spec", [{}, {"keys": True}, {"shards": 8}], ids=str)
 def test_p12_former_set_is_not_replaced_by_another_kind_or_count(spec: Any) -> None:
-    seen = observed(spec=spec, declared=Spec(3_000, mode="Paused", shards=4))
+    seen = observed(spec=spec, declared=Spec(3_000, mode="Paused", shards=4), ownership=Ownership())
     assert of(Declare, plan(seen)) == []
+    assert status(seen).keys().isdisjoint({"held", "owners"}), "the former owners may still work"
     assert (condition(seen, "Stalled"), status(seen)["cause"]) == (("True", "SetMismatch"), "SetMismatch")
     assert plan(done(seen)) == []
 
