@@ -113,7 +113,7 @@ spec:
                 - rule: "(has(self.keys) && self.keys) == (has(oldSelf.keys) && oldSelf.keys)"
                   message: >-
                     keys cannot be added, changed or removed, because a single lease and the lock on a key do not exclude each other:
-                    create a LeaderLease with another name
+                    stop the pods, and create a LeaderLease with another name
                 - rule: "!(has(self.shards) && has(self.keys) && self.keys)"
                   message: 'keys cannot be used with shards: create one LeaderLease for each'
                 - rule: "!(has(self.shards) || (has(self.keys) && self.keys)) || self.preference.policy == 'None'"

@@ -227,7 +227,7 @@ class Balancer:
             raise ConfigError(f"{name} is not a set of shards; use a name that is declared with `shards`")
         raise ConfigError(
             f"{name} is now declared with {spec.shards or 'no'} shards, but this candidate began with {self.count}; "
-            "use a new name for another count"
+            "for another count, stop all owners and use a new name"
         )
 
     # --- the seat --------------------------------------------------------------------------------------------

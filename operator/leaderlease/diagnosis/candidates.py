@@ -201,10 +201,17 @@ def _wrong_kind(facts: Facts, pod: PodFacts) -> Cause | None:
     message = f"{'has' if given else 'lacks'} the annotation leaderlease.dev/{given or needed}: {short}"
     steps = [f"remove {short} from leaderlease.dev/{given}"] if given else []
     steps += [f"add {short} to leaderlease.dev/{needed}"] if needed else []
+    advice = f"In the annotations of the pod template, {' and '.join(steps)}"
+    if not needed:
+        field = "keys" if given == "locks" else "shards"
+        advice = (
+            f"Stop any leader, and create the LeaderLease again with spec.{field}. "
+            f"If you want one leader instead, {steps[0]} in the pod template"
+        )
     return Cause(
         causes.SET_MISMATCH,
-        f"{message}, although that is declared as {kind_of(spec)}",
-        f"In the annotations of the pod template, {' and '.join(steps)}",
+        f"{message}, although {short} is declared as {kind_of(spec)}",
+        advice,
         commands.edit_template(facts, pod),
     )
 

@@ -237,7 +237,8 @@ def _other_kind(facts: Facts, spec: Spec) -> Cause | None:
     return Cause(
         causes.SET_MISMATCH,
         f"the LeaderLease asks for {kind_of(wanted)}, but the nodes keep this name for {kind_of(spec)}",
-        f"Create the LeaderLease under a new name, or again with {kind_of(spec)}. To see its conditions",
+        f"Stop all its holders and use a new name, or create the LeaderLease again with {kind_of(spec)}. "
+        "To see its conditions",
         commands.kubectl(facts, "describe", "leaderlease", facts.short_name),
     )
 

@@ -51,6 +51,15 @@ def test_other_count_of_the_leaderlease_comes_before_the_pause_that_it_cannot_en
     assert "shards: 4" in explained(lease=paused, parts=OWNED, has_resource=False).advice
 
 
+def test_advice_for_another_count_begins_with_stopping_the_owners() -> None:
+    assert explained(lease=SHARDS, parts=OWNED, wanted=Spec(3_000, shards=8)).advice.startswith("Stop all")
+
+
+@pytest.mark.parametrize(("sets", "field"), [(AS_LOCKS, "spec.keys"), (AS_SHARDS, "spec.shards")])
+def test_advice_names_the_field_that_the_leaderlease_may_lack(sets: dict[str, str], field: str) -> None:
+    assert field in explained(pod(sets=sets), lease=VACANT).advice
+
+
 def test_shards_in_their_lock_delay_are_not_being_granted() -> None:
     assert explained(lease=SHARDS, parts=Parts({}, seats=1, delayed=4)).reason == "LockDelay"
 

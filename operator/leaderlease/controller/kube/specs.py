@@ -189,10 +189,10 @@ def set_conflict(name: str, declared: Spec | None, wanted: LeaseSpec | Spec) -> 
     if declared is None or not declared.is_set or (declared.keys, declared.shards) == (wanted.keys, wanted.shards):
         return ""
     if declared.keys:
-        return f"{name} is declared with keys at the quorum: withdraw that declaration, or choose another name"
+        return f"{name} is declared with keys at the quorum: stop its holders, then withdraw it or choose another name"
     return (
         f"{name} has {declared.shards} shards at the quorum, and keeps that number because their owners may still "
-        f"work: choose another name, or create the LeaderLease again with shards: {declared.shards}"
+        f"work: stop them and choose another name, or create the LeaderLease again with shards: {declared.shards}"
     )
 
 

@@ -116,7 +116,7 @@ def _refusal(current: Exact, spec: Spec | None) -> str:
         return "replaces: the declaration comes from before a recovery; declare the lease without replaces first"
     if before is None or not spec.is_set or (spec.source and not before.is_set):
         return ""
-    advice = "use a new name" if before.shards else "use a new name, or stop its holders and withdraw it first"
+    advice = "stop its holders, then use a new name" + ("" if before.shards else " or withdraw it first")
     if (spec.keys, spec.shards) != (before.keys, before.shards):
         return f"{_field(spec)}: it is declared as {_kind(before)}, and cannot become {_kind(spec)}; {advice}"
     try:

@@ -86,7 +86,7 @@ def _check_pod(pod: Principal, name: str, pod_uid: str) -> str:
 def _check_namespace(pod: Principal, wanted: str) -> str:
     if wanted.startswith(f"{pod.namespace}/"):
         return ""
-    return f"{wanted or 'all leases'}: {pod} may use only leases of its own namespace"
+    return f"{wanted or 'all leases'}: {pod} may use only leases of its own namespace, as {pod.namespace}/NAME"
 
 
 # --- viewers ---------------------------------------------------------------------------------------------------
