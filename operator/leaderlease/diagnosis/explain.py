@@ -255,9 +255,9 @@ def _unowned(facts: Facts, spec: Spec, parts: Parts, candidates: Named) -> Cause
     if parts.seats or (parts.seats is None and parts.held):
         advice = "If this lasts, read the log of the candidate with the fewest shards. To check again"
         return Cause(causes.ELECTING, "the candidates take vacant shards within seconds", advice, again)
-    unknown = [(name, cause) for name, cause in candidates if cause.reason == causes.UNKNOWN]
-    if (obstacle := _commonest_obstacle(candidates)) is not None or unknown:
-        return obstacle or _about(unknown)
+    if (cause := _obstacle_or_unknown(facts, candidates)) is not None:
+        # The operator's message already begins with the summary that the caller adds.
+        return replace(cause, message=cause.message.removeprefix(f"{_holdings(spec, parts)}; "))
     message = "no candidate has a seat"
     if facts.is_kubectl or facts.is_managed:
         advice = f"Check that pods have the label {LABEL} and the annotation leaderlease.dev/shards: {facts.short_name}"
@@ -435,14 +435,19 @@ def _plugins_why(facts: Facts) -> str:
     return commands.own(plugin, "why", facts.name)
 
 
-def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
+def _obstacle_or_unknown(facts: Facts, candidates: Named) -> Cause | None:
+    """Return the commonest obstacle. If the state of a candidate is unknown, rely on what the operator has found."""
     if (obstacle := _commonest_obstacle(candidates)) is not None:
         return obstacle
     unknown = [(name, cause) for name, cause in candidates if cause.reason == causes.UNKNOWN]
     if (unknown or facts.pods is None) and facts.reported is not None and facts.reported.reason in causes.OBSTACLES:
         return facts.reported
-    if unknown:
-        return _about(unknown)
+    return _about(unknown) if unknown else None
+
+
+def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
+    if (found := _obstacle_or_unknown(facts, candidates)) is not None:
+        return found
     if unsealed := [(name, cause) for name, cause in candidates if cause.reason == causes.NOT_SEALED]:
         return _about(unsealed)
     if facts.replaces and facts.pods is None:

@@ -17,7 +17,16 @@ from msgspec.structs import replace
 
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.inquiry import ask_nodes
-from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, QUORUM_AVAILABLE, SEALED, STALLED, TRUE, find
+from leaderlease.controller.kube.conditions import (
+    FALSE,
+    FULLY_OWNED,
+    LEADER_ELECTED,
+    QUORUM_AVAILABLE,
+    SEALED,
+    STALLED,
+    TRUE,
+    find,
+)
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import DIRECT, POD, SIDECAR, Json
@@ -191,7 +200,7 @@ def _reported_cause(body: Json | None) -> Cause | None:
         return Cause(available["reason"], available.get("message", ""))
     if (stalled := find(status, STALLED)).get("reason") == causes.SET_MISMATCH:
         return Cause(causes.SET_MISMATCH, stalled.get("message", ""))
-    return cause_in(find(status, LEADER_ELECTED).get("message", ""))
+    return cause_in((find(status, LEADER_ELECTED) or find(status, FULLY_OWNED)).get("message", ""))
 
 
 async def _endpoints(kubectl: Kubectl, quorum: str) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ import re
 import signal
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -163,6 +164,22 @@ def test_cause_follows_the_pods_of_a_set_that_was_created_with_the_wrong_kind(ex
     kube.until("the cause names the pods' mistake", lambda: cause() == "SetMismatch")
     examples.kubectl("scale", "deploy/reporters", "--replicas=0")
     kube.until("the pods no longer count", lambda: cause() == "NoCandidate")
+
+
+@pytest.mark.slow
+def test_status_names_a_failing_health_check_to_a_user_who_cannot_see_pods(examples: Examples, tmp_path: Path) -> None:
+    examples.wait_for_shares(5, 5, 6)
+    failing = {"metadata": {"annotations": {"leaderlease.dev/health-http": "8080/healthz"}}}  # answers 501
+    examples.kubectl("patch", "deploy/workers", "-p", json.dumps({"spec": {"template": failing}}))
+    kube.until("the cause names the check", lambda: examples.status().get("cause") == "HealthCheckFailing")
+    with plugin.user("reader", examples.space, tmp_path) as reader:
+        examples.kubectl("create", "role", "reader", "--verb=list", "--resource=leaderleases")
+        examples.kubectl("create", "rolebinding", "reader", "--role=reader", f"--user={reader.name}")
+        kube.until("why repeats it", lambda: "HealthCheckFailing" in plugin.run("why", "queues", user=reader).out)
+    examples.kubectl("rollout", "undo", "deploy/workers")
+    examples.wait_for_shares(5, 5, 6)
+    examples.wait_for_status()
+    assert "cause" not in examples.status()
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.diagnosis.candidates import OWNERS_MAX
+from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Leader
 from leaderlease.diagnosis.facts import LeaseFacts, PodFacts
 from leaderlease.diagnosis.sets import Parts
@@ -58,6 +59,12 @@ def test_advice_for_another_count_begins_with_stopping_the_owners() -> None:
 @pytest.mark.parametrize(("sets", "field"), [(AS_LOCKS, "spec.keys"), (AS_SHARDS, "spec.shards")])
 def test_advice_names_the_field_that_the_leaderlease_may_lack(sets: dict[str, str], field: str) -> None:
     assert field in explained(pod(sets=sets), lease=VACANT).advice
+
+
+def test_finding_of_the_operator_is_used_if_the_sidecars_cannot_be_asked() -> None:
+    direct = explained(pod(sets=AS_SHARDS, report=UNHEALTHY), lease=SHARDS, parts=NOBODY)
+    copied = explained(pod(sets=AS_SHARDS), lease=SHARDS, parts=NOBODY, reported=Cause(direct.reason, direct.message))
+    assert (copied.reason, copied.message) == ("HealthCheckFailing", direct.message)
 
 
 def test_shards_in_their_lock_delay_are_not_being_granted() -> None:

@@ -135,7 +135,7 @@ def milliseconds(timestamp: str | None) -> int | None:
 
 
 def condition_message(explanation: Explanation) -> str:
-    """Return the message of the condition ``LeaderElected`` for a lease without a leader."""
+    """Return the message of ``LeaderElected`` or ``FullyOwned`` that explains a vacancy."""
     return f"{explanation.reason}: {explanation.message}{NEXT}{explanation.advice}"
 
 

@@ -82,8 +82,7 @@ class Observer:
             seen = without_migration(seen)
         if spec.is_set:
             # A single lease may have had this name before. A set has no history and no other objects (P5).
-            asking = tuple(pod for pod in pods if name in pod.injected and not (pod.is_over or pod.is_terminating))
-            return msgspec.structs.replace(seen, history=EMPTY, related_pods=asking)
+            return msgspec.structs.replace(seen, history=EMPTY)
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
         failures: list[Failure] = []

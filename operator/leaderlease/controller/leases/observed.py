@@ -74,7 +74,6 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         now: The current timestamp, with millisecond precision.
         is_in_lock_delay: Whether the holder's time has run out, although the nodes do not grant the lease yet.
         related_pods: The pods that may explain why nobody leads. This and the following are set only in that case.
-            For a set, the pods that ask for it and are not ending.
         lease_names: The LeaderLeases that these pods could have meant, as ``namespace/name``.
         node_endpoints: The endpoints of the quorum.
         reports: What the sidecars say, by the UID of the pod. None until they have been asked.
@@ -140,10 +139,11 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         return self.quorum is not None and self.quorum.is_available and self.is_history_known
 
     @property
-    def is_leaderless(self) -> bool:
-        """Whether it is known that nobody leads a single lease."""
-        is_vacant = self.history.holder is None or self.is_in_lock_delay
-        return self.is_quorum_available and is_vacant and not self.spec.is_set
+    def needs_diagnosis(self) -> bool:
+        """Whether nobody leads or has a seat. Keys are never listed, so a set of keys always counts as unused."""
+        if self.spec.shards:
+            return self.ownership is not None and self.ownership.is_known and not self.ownership.has_candidates
+        return self.spec.keys or (self.is_quorum_available and (self.history.holder is None or self.is_in_lock_delay))
 
     @property
     def floor(self) -> int:

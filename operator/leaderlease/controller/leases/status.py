@@ -36,15 +36,14 @@ from leaderlease.controller.kube.conditions import (
     merge,
 )
 from leaderlease.controller.kube.endpoint_names import SEAL_REFUSALS, SealReason
-from leaderlease.controller.kube.pods import is_admitted
 from leaderlease.controller.kube.resource import LEADER_LEASE, Json
+from leaderlease.controller.leases.facts import cause_in
 from leaderlease.controller.leases.failures import failed_condition, failed_event, stops_traffic
 from leaderlease.controller.leases.history import events, holder_of, latest_term, transitions
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
-from leaderlease.controller.leases.vacancy import vacant_condition
+from leaderlease.controller.leases.vacancy import keys_cause, unowned_condition, vacant_condition
 from leaderlease.controller.seals.views import served_lease
-from leaderlease.conventions.sidecar import set_option
-from leaderlease.diagnosis.causes import NO_CANDIDATE, NOT_ADMITTED, NOT_DECLARED, SET_MISMATCH
+from leaderlease.diagnosis.causes import NOT_DECLARED, SET_MISMATCH
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
@@ -141,23 +140,10 @@ def _cause(seen: Observed, status: Json, conditions: list[Condition]) -> str:
 
 def _set_cause(seen: Observed, conditions: list[Condition]) -> str:
     """Return why shards are vacant or no pod can lock a key, or an empty string."""
-    reason = next((one.reason for one in conditions if one.type in (READY, FULLY_OWNED) and one.status == FALSE), "")
-    if reason == NO_CANDIDATE or (seen.spec.keys and not reason):
-        return _set_obstacle(seen) or reason
-    return reason
-
-
-def _set_obstacle(seen: Observed) -> str:
-    """Return what keeps all pods from using a declared set, or an empty string."""
-    if seen.spec.mode != "Active":
-        return seen.spec.mode
-    admitted = [pod for pod in seen.related_pods if is_admitted(seen.wanted, pod)]
-    if not admitted:
-        return NOT_ADMITTED if seen.related_pods else ""
-    name = seen.body["metadata"]["name"]
-    option = set_option(keys=seen.spec.keys, shards=seen.spec.shards)
-    is_wrong = all(pod.sidecar == "injected" and pod.container.sets.get(name) != option for pod in admitted)
-    return SET_MISMATCH if is_wrong else ""
+    failed = next((one for one in conditions if one.type in (READY, FULLY_OWNED) and one.status == FALSE), None)
+    if failed is not None:
+        return failed.cause or failed.reason
+    return keys_cause(seen) if seen.spec.keys else ""
 
 
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
@@ -209,7 +195,8 @@ def _owned_condition(seen: Observed, ready: Condition) -> Condition:
         return Condition(FULLY_OWNED, UNKNOWN, "QuorumNotAvailable", _quorum_condition(seen).message)
     found, total = seen.ownership, seen.spec.shards
     if found is None and (old := find(seen.body.get("status") or {}, FULLY_OWNED)):
-        return Condition(FULLY_OWNED, old["status"], old["reason"], old["message"])
+        before = cause_in(old["message"])
+        return Condition(FULLY_OWNED, old["status"], old["reason"], old["message"], before.reason if before else "")
     if found is None or not found.is_known:
         return Condition(FULLY_OWNED, UNKNOWN, "NotReadYet", "the operator has no current list of the shards")
     message = f"{found.held} of {total} shards have an owner"
@@ -219,8 +206,10 @@ def _owned_condition(seen: Observed, ready: Condition) -> Condition:
         return Condition(FULLY_OWNED, FALSE, ready.reason, ready.message)
     if seen.spec.mode != "Active":
         return Condition(FULLY_OWNED, FALSE, seen.spec.mode, f"{message}; only the mode Active grants the others")
-    reason = "ShardsVacant" if found.has_candidates else NO_CANDIDATE
-    return Condition(FULLY_OWNED, FALSE, reason, f"{message}; if that lasts, run: kubectl leaderlease why {seen.name}")
+    if not found.has_candidates:
+        return unowned_condition(seen)
+    advice = f"if that lasts, run: kubectl leaderlease why {seen.name}"
+    return Condition(FULLY_OWNED, FALSE, "ShardsVacant", f"{message}; {advice}")
 
 
 def _quorum_condition(seen: Observed) -> Condition:

@@ -103,10 +103,13 @@ def _activity(report: SidecarReport) -> tuple[object, ...]:
 
 async def _ask(session: aiohttp.ClientSession, pod: Pod, lease: str) -> SidecarReport | None:
     host = bracketed(pod.ip)
-    url = f"http://{host}:{pod.container.port}/v1/leases/{lease}"
+    is_shards = pod.container.sets.get(lease) == "shards"
+    url = f"http://{host}:{pod.container.port}/v1/{'shards' if is_shards else 'leases'}/{lease}"
     try:
         async with session.get(url, allow_redirects=False) as response:
             is_short = 0 < (response.content_length or 0) <= REPORT_BYTES_MAX
-            return parse_report(await response.read()) if response.status == 200 and is_short else None
+            if response.status != 200 or not is_short:
+                return None
+            return parse_report(await response.read(), is_shards=is_shards)
     except (aiohttp.ClientError, TimeoutError):
         return None

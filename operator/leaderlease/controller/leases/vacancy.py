@@ -1,4 +1,4 @@
-"""Builds the condition ``LeaderElected`` for a lease without a leader. Performs no I/O.
+"""Explains in the status why a lease has no leader, or why no pod uses a set. Performs no I/O.
 
 - The message comes from ``diagnosis``, like the answer of ``why``. The reason is coarser, because programs have
   compared its values since the first release.
@@ -8,7 +8,7 @@
 
 from msgspec.structs import replace
 
-from leaderlease.controller.kube.conditions import FALSE, LEADER_ELECTED, Condition, find
+from leaderlease.controller.kube.conditions import FALSE, FULLY_OWNED, LEADER_ELECTED, Condition, find
 from leaderlease.controller.kube.pods import is_admitted
 from leaderlease.controller.leases.facts import (
     cause_in,
@@ -20,10 +20,11 @@ from leaderlease.controller.leases.facts import (
 )
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.diagnosis import causes
-from leaderlease.diagnosis.candidates import pods_to_ask
+from leaderlease.diagnosis.candidates import SIDECARS, pods_to_ask
 from leaderlease.diagnosis.explain import explain
 from leaderlease.diagnosis.explanation import Leader
 from leaderlease.diagnosis.facts import Facts, LeaseFacts, PodFacts, SidecarReport
+from leaderlease.diagnosis.sets import Parts
 
 
 def facts_of(seen: Observed) -> Facts:
@@ -51,25 +52,47 @@ def facts_of(seen: Observed) -> Facts:
 def vacant_condition(seen: Observed, sealed: Condition | None = None) -> Condition:
     """Return the condition for a lease that is vacant or in its lock delay, given the new condition ``Sealed``."""
     facts = replace(facts_of(seen), replacement=replacement_of(seen.body, sealed))
+    return _explained(seen, facts, LEADER_ELECTED, _reason(seen))
+
+
+def unowned_condition(seen: Observed) -> Condition:
+    """Return the condition for a set with vacant shards, in which no candidate has a seat."""
+    counts = seen.ownership.counts if seen.ownership is not None else {}
+    parts = Parts({Leader(identity, ""): count for identity, count in counts.items()}, seats=0)
+    return _explained(seen, replace(facts_of(seen), parts=parts), FULLY_OWNED, causes.NO_CANDIDATE)
+
+
+def keys_cause(seen: Observed) -> str:
+    """Return what keeps all pods from locking a key, or an empty string."""
+    facts = facts_of(seen)
+    reason = explain(replace(facts, pods=tuple(map(_as_waiting, facts.pods or ())))).reason
+    return "" if reason == causes.HEALTHY else reason
+
+
+def _explained(seen: Observed, facts: Facts, kind: str, reason: str) -> Condition:
     unasked = pods_to_ask(facts) if seen.reports is None else set()
     pods = (_before_survey(facts, pod) if pod.uid in unasked else pod for pod in facts.pods or ())
     explanation = explain(replace(facts, pods=tuple(filter(None, pods))))
     cause, message = explanation.reason, condition_message(explanation)
-    old = find(seen.body.get("status") or {}, LEADER_ELECTED).get("message", "")
+    old = find(seen.body.get("status") or {}, kind).get("message", "")
     is_open_question = unasked and explanation.reason in (causes.NO_CANDIDATE, causes.ELECTING)
     if is_open_question and (before := cause_in(old)) is not None and before.reason in causes.OBSTACLES:
         # An operator that has just become active keeps its predecessor's finding until it has its own.
         cause, message = before.reason, old
-    return Condition(LEADER_ELECTED, FALSE, _reason(seen), message, cause)
+    return Condition(kind, FALSE, reason, message, cause)
 
 
 def _before_survey(facts: Facts, pod: PodFacts) -> PodFacts | None:
     """Return what to assume about a pod whose sidecar has not been asked yet, or None to ignore the pod.
 
-    A Lease endpoint counts as a waiting candidate, because its program may only be sleeping between two attempts.
+    A Lease endpoint counts as a waiting candidate, because its program may only be sleeping between two attempts. So
+    does a sidecar of a set of shards, so that a missing annotation shows at once.
     """
-    if not pod.serves or facts.is_closed:
-        return None
+    is_waiting = not facts.is_closed if pod.serves else facts.parts is not None and pod.sidecar in SIDECARS
+    return _as_waiting(pod) if is_waiting else None
+
+
+def _as_waiting(pod: PodFacts) -> PodFacts:
     return replace(pod, not_running="", running_ms=0, report=SidecarReport("waiting"))
 
 

@@ -186,9 +186,10 @@ class LeaseReconciler:
     def _look_into_vacancy(self, key: Key, seen: Observed) -> Observed:
         """If nobody leads, add the facts that explain it, and come back while there are sidecars to ask."""
         silent: set[str] = set()
-        if seen.is_leaderless and seen.spec.mode == "Active":
+        if seen.needs_diagnosis and seen.spec.mode == "Active":
             seen = self._observer.observe_vacancy(key, seen)
-            silent = pods_to_ask(facts_of(seen))
+            if not seen.spec.keys:  # a sidecar has no report about keys
+                silent = pods_to_ask(facts_of(seen))
         if not silent:
             self._survey.forget(key)
             return seen

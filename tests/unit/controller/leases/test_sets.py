@@ -7,11 +7,14 @@ from msgspec.structs import replace
 
 from leaderlease.client.core.balance import view_of
 from leaderlease.controller.actions import Declare, PatchStatus
+from leaderlease.controller.kube.conditions import find
+from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.sidecar_container import SidecarContainer
 from leaderlease.controller.leases.observed import Ownership
 from leaderlease.controller.leases.shard_plan import ownership_of, plan_step_downs
 from leaderlease.wire.session import LeaseInfo, Spec
 from support.observations import HEALTHY, condition, done, holder, observed, of, plan, pod, status
+from unit.controller.leases.test_vacancy import SICK, candidate
 
 SHARDS = {"shards": 4}
 FULL = Ownership({"b": 1, "a": 3}, has_candidates=True)
@@ -47,18 +50,38 @@ def test_p5_status_shows_the_held_shards(mode: str, ownership: Ownership, held: 
     assert plan(done(seen)) == []
 
 
+def user(option: str, name: str = "billing-0", **container: Any) -> Pod:
+    """Return a pod whose sidecar asks for ``locks`` or ``shards``, or else for a single lease."""
+    return candidate(name, container=SidecarContainer(sets={"billing": option}, **container))
+
+
 @pytest.mark.parametrize(("kind", "option"), [({"keys": True}, "locks"), (SHARDS, "shards")])
 def test_cause_says_why_no_pod_can_use_a_set(kind: Any, option: str) -> None:
-    def cause(*pods: Any, **spec: Any) -> str | None:
+    def cause(*pods: Pod, **spec: Any) -> str | None:
         return status(observed(spec=kind | spec, ownership=Ownership(), related_pods=pods)).get("cause")
 
-    wrong = pod(sidecar="injected", container=SidecarContainer(leases=frozenset({"billing"})))
-    right = replace(wrong, container=replace(wrong.container, sets={"billing": option}))
-    assert cause(wrong) == "SetMismatch"
-    assert cause(right, candidates={"serviceAccountNames": ["other"]}) == "NotAdmitted"
-    assert cause(wrong, mode="Paused") == "Paused"
+    assert cause(user("")) == "SetMismatch"
+    assert cause(user(option), candidates={"serviceAccountNames": ["other"]}) == "NotAdmitted"
+    assert cause(user(""), mode="Paused") == "Paused"
+    assert cause(candidate(sidecar="wanted")) == "InjectionMissed"
+    assert cause(candidate(injected=frozenset({"biling"}))) == "LabelTypo"
     usual = "NoCandidate" if option == "shards" else None
-    assert cause() == cause(wrong, right) == cause(pod(sidecar="direct")) == usual
+    starting = user(option, not_running="ContainerCreating")
+    assert cause() == cause(starting) == cause(candidate(sidecar="direct")) == usual
+
+
+def test_set_of_keys_has_no_cause_while_one_pod_can_lock() -> None:
+    pods = (user(""), user("locks", "billing-1"), candidate("billing-2", sidecar="wanted"))
+    assert "cause" not in status(observed(spec={"keys": True}, related_pods=pods))
+
+
+def test_fully_owned_quotes_the_sidecars_and_a_new_operator_keeps_that() -> None:
+    seen = observed(spec=SHARDS, ownership=Ownership(), related_pods=(user("shards"),), reports=SICK)
+    assert (condition(seen, "FullyOwned"), status(seen)["cause"]) == (("False", "NoCandidate"), "HealthCheckFailing")
+    assert "billing-0 fails its health check: status 500" in find(status(seen), "FullyOwned")["message"]
+    unasked = replace(done(seen), reports=None)
+    assert plan(unasked) == plan(replace(unasked, ownership=None)) == []
+    assert "cause" not in status(replace(unasked, ownership=FULL))
 
 
 def test_owners_are_kept_until_the_first_list_but_not_without_a_majority() -> None:
