@@ -225,12 +225,11 @@ async def _ask_sidecars(kubectl: Kubectl, lease: str, pods: list[Pod]) -> tuple[
 async def _ask_sidecar(kubectl: Kubectl, lease: str, pod: Pod) -> SidecarReport | str:
     """Return the report of a sidecar, or else the reason why there is none."""
     if pod.container.port:
-        is_shards = pod.container.sets.get(lease) == "shards"
-        route = f"proxy/v1/{'shards' if is_shards else 'leases'}/{lease}"
+        route = f"proxy{pod.container.report_path(lease)}"
         path = POD.path(pod.namespace, f"{pod.name}:{pod.container.port}", route)
         with contextlib.suppress(KubectlError):
             answer = await kubectl.run("get", f"--raw={path}", f"--request-timeout={PROXY_TIMEOUT_S}s")
-            if (report := parse_report(answer, is_shards=is_shards)) is not None:
+            if (report := parse_report(answer, is_shards=pod.container.has_shards(lease))) is not None:
                 return report
     where = (f"--namespace={pod.namespace}", f"--container={SIDECAR}", f"--request-timeout={LOG_TIMEOUT_S}s")
     try:

@@ -32,6 +32,14 @@ class SidecarContainer(msgspec.Struct, frozen=True):
     serves: str = ""
     sets: dict[str, str] = {}
 
+    def has_shards(self, name: str) -> bool:
+        """Return whether the sidecar uses this name for a set of shards."""
+        return self.sets.get(name) == "shards"
+
+    def report_path(self, name: str) -> str:
+        """Return the path at which its API reports on a lease or a set of shards."""
+        return f"/v1/{'shards' if self.has_shards(name) else 'leases'}/{name}"
+
 
 def read_sidecar(container: Mapping[str, Any], status: Mapping[str, Any]) -> SidecarContainer:
     """Return the facts about a sidecar, given its container and the status of its pod."""

@@ -103,13 +103,12 @@ def _activity(report: SidecarReport) -> tuple[object, ...]:
 
 async def _ask(session: aiohttp.ClientSession, pod: Pod, lease: str) -> SidecarReport | None:
     host = bracketed(pod.ip)
-    is_shards = pod.container.sets.get(lease) == "shards"
-    url = f"http://{host}:{pod.container.port}/v1/{'shards' if is_shards else 'leases'}/{lease}"
+    url = f"http://{host}:{pod.container.port}{pod.container.report_path(lease)}"
     try:
         async with session.get(url, allow_redirects=False) as response:
             is_short = 0 < (response.content_length or 0) <= REPORT_BYTES_MAX
             if response.status != 200 or not is_short:
                 return None
-            return parse_report(await response.read(), is_shards=is_shards)
+            return parse_report(await response.read(), is_shards=pod.container.has_shards(lease))
     except (aiohttp.ClientError, TimeoutError):
         return None
