@@ -87,6 +87,7 @@ EVENTS = (
     "crash between two writes, the first got through",
     "a restart below a ceiling",
     "a restart found a lease released",
+    "a restart found a holder whose term another has won",
     "a life that was cut short",
     "a majority was down",
     "all nodes died at once",
@@ -119,5 +120,7 @@ EVENTS = (
     "a bit flipped on the way",
     "a message over a slow link",
     "said on a link that is cut one way",
+    "one link was cut",
+    "one link was cut in one direction",
     "peer dropped for its silence",
 )

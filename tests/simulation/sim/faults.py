@@ -8,10 +8,12 @@
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.lease.events import ReadFinished, RenewalRejected
+from leaderlease.paxos.lease import Value
+from leaderlease.paxos.messages import Accept
 from simulation.sim.actor import Actor
 from simulation.sim.disk import DAMAGES
 from simulation.sim.engine import Process
@@ -22,6 +24,11 @@ if TYPE_CHECKING:
     from simulation.sim.world import World
 
 ROLLOUT_GAP_MAX_MS = 3_000.0
+LONG_CUT_MS = 6_000.0
+"""Long enough for the nodes at both ends of a link to give up their connections, and to continue without them."""
+UNCHOSEN_MAX_MS = 6_000.0
+"""How long a node with a value that only it has stays cut off, if the others elect nobody."""
+LOOK_MS = 20.0
 
 
 class Faults:
@@ -37,6 +44,8 @@ class Faults:
         self._undo: dict[int, Callable[[], None]] = {}
         self._count = 0
         self.is_over = False
+        self._next_proposal: random.Random | None = None
+        """The random generator of a fault that waits for the next proposal of a new holder."""
 
     def begin(self) -> None:
         """Schedule the first fault."""
@@ -67,11 +76,22 @@ class Faults:
         for number in list(self._undo):
             self._end(number)
 
-    def _for(self, duration_ms: float, undo: Callable[[], None]) -> None:
+    def sent(self, node: Node, message: Any) -> None:
+        """Begin the fault that waits for the proposal of a new holder, before that message leaves its node."""
+        chance = self._next_proposal
+        if chance is None or self.is_over or type(message) is not Accept or message.value.holder is None:
+            return
+        if self.world.referee.is_wanted(message.value.nonce) and not self._is_decided(message.key, message.value):
+            self._next_proposal = None
+            self._cut_off_proposer(node, message, chance)
+
+    def _for(self, duration_ms: float, undo: Callable[[], None]) -> int:
+        """Call ``undo`` after ``duration_ms``. Return the number with which ``_end`` calls it earlier."""
         self._count += 1
         number = self._count
         self._undo[number] = undo
         self.engine.later(duration_ms, lambda: self._end(number))
+        return number
 
     def _end(self, number: int) -> None:
         undo = self._undo.pop(number, None)
@@ -119,6 +139,33 @@ class Faults:
             if self.chance.random() < 0.5:
                 node.platter.stalled_until = self.engine.now + 500 + self._span_ms()
             node.die("killed, for the first time")
+
+    def _restart_unchosen(self) -> None:
+        """Cut off the next node that proposes a new holder, and restart it when the others have decided that term."""
+        self._next_proposal = self.chance
+
+    def _cut_off_proposer(self, node: Node, proposal: Accept, chance: random.Random) -> None:
+        pairs = [pair for other in self._others(node.name) for pair in ((node.name, other), (other, node.name))]
+        if chance.random() < 0.7:
+            # Otherwise its candidate soon asks another node, and often wins the same term there.
+            host = self.world.referee.live_nonces[proposal.value.nonce].process.host
+            pairs += [(host, other) for other in self._others(node.name)]
+        cut = self.cut(pairs, f"{node.name}, which proposes term {proposal.value.term}", UNCHOSEN_MAX_MS)
+
+        def look() -> None:
+            if cut not in self._undo:
+                return
+            if not self._is_decided(proposal.key, proposal.value):
+                self.engine.later(LOOK_MS, look)
+                return
+            node.die("killed while it is cut off", is_silent=True)
+            self._end(cut)
+
+        self.engine.later(LOOK_MS, look)
+
+    def _is_decided(self, key: str, value: Value) -> bool:
+        """Return whether a client has been granted the term of ``value``, or a later one."""
+        return self.world.referee.last_term(key[len(LEASE) :])[0] >= value.term
 
     def _haste(self) -> None:
         """Make nodes start Paxos rounds at arbitrary times. Safety must not depend on a node's local state (R1)."""
@@ -225,8 +272,8 @@ class Faults:
 
     # --- network -------------------------------------------------------------------------------------------------
 
-    def cut(self, pairs: list[tuple[str, str]], text: str, span_ms: float | None = None) -> None:
-        """Temporarily block traffic for each (source, target) pair."""
+    def cut(self, pairs: list[tuple[str, str]], text: str, span_ms: float | None = None) -> int:
+        """Temporarily block traffic for each (source, target) pair. Return the number of the cut."""
         network = self.world.network
         self.engine.say("net", f"cut: {text}")
         for source, target in pairs:
@@ -237,7 +284,7 @@ class Faults:
             for source, target in pairs:
                 network.unblock(source, target)
 
-        self._for(self._span_ms() if span_ms is None else span_ms, undo)
+        return self._for(self._span_ms() if span_ms is None else span_ms, undo)
 
     def _others(self, name: str) -> list[str]:
         return [other for other in self.world.plan.node_names if other != name]
@@ -259,6 +306,15 @@ class Faults:
             self.cut([(name, other) for other in others], f"what {name} says to {others}")
         else:
             self.cut([(other, name) for other in others], f"what {others} say to {name}")
+
+    def _cut_link(self) -> None:
+        """Block the link between two nodes, in one or both directions. One of them often serves a holder."""
+        actor = self._client()
+        one = actor.node if actor is not None and actor.node else self.chance.choice(self.world.plan.node_names)
+        other = self.chance.choice(self._others(one))
+        pairs = self.chance.choice([[(one, other)], [(other, one)], *[[(one, other), (other, one)]] * 2])
+        self.world.counts["one link was cut" if len(pairs) == 2 else "one link was cut in one direction"] += 1
+        self.cut(pairs, f"the link {pairs}", self._span_ms() + self.chance.choice([0.0, LONG_CUT_MS]))
 
     def _split(self) -> None:
         """Partition the nodes and clients into two random groups."""

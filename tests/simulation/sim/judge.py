@@ -504,6 +504,9 @@ class MemberJudge:
         """
         handed = self._handed.pop(node.member, {})
         for record in node.disk.records.values():
+            if (value := record.value) is not None and value.holder is not None:
+                owner = self._key(record.key).owners.get(value.term, value.nonce)
+                self.counts["a restart found a holder whose term another has won"] += owner != value.nonce
             is_vote = not node.driver.acceptor.is_closed or handed.get(record.key) == record.accepted
             self.installed(node, record, is_whole=not record.expired, is_vote=is_vote)
 

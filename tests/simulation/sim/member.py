@@ -340,6 +340,7 @@ class Node:
     def sends(self, member: str, message: Any) -> None:
         """Pass an outgoing peer message to all checkers and observers."""
         self.referee.sent(self, member, message)
+        self.world.faults.sent(self, message)
         if self.world.vacancies:
             self.world.vacancies.checker.sent(self, member, message)
         if self.world.plan.changes:

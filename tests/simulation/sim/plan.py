@@ -39,8 +39,14 @@ FAULTS = (
     "flap",
     "stranger",
     "noise",
+    "cut_link",
+    "restart_unchosen",
 )
 """Every kind of fault; ``faults.py`` has a function for each."""
+FAULT_SHARE = 0.4
+"""The fraction of seeds in which each of ``FAULTS`` is enabled."""
+FAULTS_DRAWN_WITH_PLAN = 26
+"""Each further kind has its own random generator, so adding one changes only the seeds in which it is enabled."""
 STORMS = (
     "minority",
     "minority_and_pause",
@@ -260,12 +266,12 @@ def _rates(draw: random.Random, hosts: list[str], rho: float) -> dict[str, tuple
     return rates
 
 
-def _is_on(deed: str, seed: int) -> bool:
-    """Return whether the given client action is enabled for ``seed``.
+def _is_on(kind: str, seed: int, share: float = DEED_SHARE) -> bool:
+    """Return whether a kind of client action or fault is enabled for ``seed``.
 
-    Each action has its own random generator, so adding an action does not affect the others.
+    Each kind has its own random generator, so adding a kind does not affect the others.
     """
-    return random.Random(f"{deed} {seed}").random() < DEED_SHARE
+    return random.Random(f"{kind} {seed}").random() < share
 
 
 def _add_changes(plan: Plan, cut: Cut) -> None:
@@ -366,7 +372,8 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
     weather = _weather(draw, shortest_ms)
     rates = _rates(draw, hosts, rho_ppm / 1e6)
     fsync_ms = draw.choice([0.05, 0.5, 2.0, 10.0, min(60.0, shortest_ms * 0.2)])
-    faults = tuple(fault for fault in FAULTS if draw.random() < 0.4)
+    faults = tuple(fault for fault in FAULTS[:FAULTS_DRAWN_WITH_PLAN] if draw.random() < FAULT_SHARE)
+    faults += tuple(fault for fault in FAULTS[FAULTS_DRAWN_WITH_PLAN:] if _is_on(fault, seed, FAULT_SHARE))
     seconds = draw.choice([6, 10, 15, 25]) if len(leases) < 20 else 6 if len(leases) < 200 else 3
     plan = Plan(
         seed=seed,
