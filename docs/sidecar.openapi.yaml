@@ -97,13 +97,14 @@ paths:
       operationId: release
       summary: Report that the work has ended, so that the next leader begins at once
       description: >-
-        The sidecar then competes again. An invalid successor is logged and ignored. For a set of shards, the body or
-        the query must name `shard` and `term`, and any successor is ignored.
+        The sidecar then competes again. Name the `term`, or a late or repeated request can end a later one. An invalid
+        successor or term is logged and ignored. For a set of shards, the body or the query must name a valid `shard`
+        and `term`, and any successor is ignored.
       parameters:
         - $ref: "#/components/parameters/Name"
         - $ref: "#/components/parameters/Successor"
         - {name: shard, in: query, description: Only for a set of shards., schema: {$ref: "#/components/schemas/Shard"}}
-        - {name: term, in: query, description: Only for a set of shards., schema: {$ref: "#/components/schemas/Term"}}
+        - $ref: "#/components/parameters/Term"
       requestBody:
         content:
           application/json:
@@ -113,7 +114,7 @@ paths:
               properties:
                 successor: {type: string, description: The identity that should lead next., examples: [billing-1]}
                 shard: {$ref: "#/components/schemas/Shard", description: Only for a set of shards.}
-                term: {$ref: "#/components/schemas/Term", description: Only for a set of shards.}
+                term: {$ref: "#/components/schemas/Term", description: The term whose work has ended.}
       responses:
         "200": {$ref: "#/components/responses/Release", description: A majority has released the lease.}
         "202":
@@ -122,7 +123,9 @@ paths:
         "400": {$ref: "#/components/responses/Error", description: The shard or its term is missing or invalid.}
         "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/UnknownLease"}
-        "409": {$ref: "#/components/responses/Error", description: This sidecar does not hold the lease or that term of the shard.}
+        "409":
+          $ref: "#/components/responses/Error"
+          description: This sidecar holds no term, or another one. An earlier request may have released it. Nothing has changed.
         "504":
           description: The release of a permanent lock is unconfirmed. The error says how to revoke the lock.
           content:
@@ -145,6 +148,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Name"
         - $ref: "#/components/parameters/Successor"
+        - $ref: "#/components/parameters/Term"
       requestBody: {$ref: "#/components/requestBodies/Successor"}
       responses:
         "202": {$ref: "#/components/responses/SteppingDown"}
@@ -165,6 +169,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Name"
         - $ref: "#/components/parameters/Successor"
+        - $ref: "#/components/parameters/Term"
       requestBody: {$ref: "#/components/requestBodies/Successor"}
       responses:
         "202": {$ref: "#/components/responses/SteppingDown"}
@@ -359,6 +364,11 @@ components:
       in: query
       description: The identity that should lead next, unless the body names one.
       schema: {type: string}
+    Term:
+      name: term
+      in: query
+      description: The only term that this request may end, unless the body names one.
+      schema: {$ref: "#/components/schemas/Term"}
     LockId: {name: id, in: path, required: true, description: The `id` of a lock., schema: {type: string}}
 
   requestBodies:
@@ -370,6 +380,7 @@ components:
             additionalProperties: false
             properties:
               successor: {type: string, description: The identity that should lead next., examples: [billing-1]}
+              term: {$ref: "#/components/schemas/Term", description: The only term that this request may end.}
 
   responses:
     Lease:
@@ -455,7 +466,7 @@ components:
         localhost are allowed. A request counts as a browser's if it has an Origin, Referer or Sec-Fetch-Site header.
     NoHolder:
       $ref: "#/components/responses/Error"
-      description: Nobody holds the lease, or the term that this sidecar reports has ended.
+      description: Nobody holds the lease, or not in the term that the request names. Without a term, the one that this sidecar reports has ended.
     NoHandover:
       $ref: "#/components/responses/Error"
       description: >-

@@ -37,8 +37,8 @@ data:
         except (OSError, ValueError):
             return {"name": "", "is_leader": False, "term": 0}
 
-    def release():  # call it when the work has ended: the next pod then leads at once
-        ask("/v1/leases/billing/release", b"")
+    def release(term):  # call it when the work has ended: the next pod then leads at once
+        ask(f"/v1/leases/billing/release?term={term}", b"")
 
     signal.signal(signal.SIGTERM, stop)
     probed = http.server.ThreadingHTTPServer(("", 8080), http.server.BaseHTTPRequestHandler)
@@ -55,9 +55,9 @@ data:
             print(time.strftime("%H:%M:%S"), role, flush=True)
             told = says
         if found.get("state") == "stepping_down":
-            release()
+            release(found["term"])
         time.sleep(0.2)
-    release()
+    release(ask()["term"])
     print("ended", flush=True)
 ---
 apiVersion: apps/v1

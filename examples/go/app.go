@@ -24,6 +24,7 @@ var client = http.Client{Timeout: time.Second}
 
 type status struct {
 	IsLeader    bool   `json:"is_leader"`
+	Term        int64  `json:"term"`
 	Token       int64  `json:"token"`
 	RemainingMs *int64 `json:"remaining_ms"` // nil for a permanent lock
 	State       string `json:"state"`
@@ -67,7 +68,7 @@ func step(isLast bool) error {
 	}
 	if isLast || answer.State == "stepping_down" {
 		// No action is running, so the next leader can begin at once.
-		_, err = ask("POST", "/v1/leases/"+answer.Lease+"/release")
+		_, err = ask("POST", fmt.Sprintf("/v1/leases/%s/release?term=%d", answer.Lease, answer.Term))
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), actionMax)

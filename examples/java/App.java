@@ -53,7 +53,7 @@ public class App {
         String answer = ask("GET", "/");
         if (isLast || field(answer, "state").equals("stepping_down")) {
             // No action is running, so the next leader can begin at once.
-            ask("POST", "/v1/leases/" + field(answer, "lease") + "/release");
+            ask("POST", "/v1/leases/" + field(answer, "lease") + "/release?term=" + field(answer, "term"));
             return;
         }
         if (!field(answer, "is_leader").equals("true")) {

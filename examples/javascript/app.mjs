@@ -24,7 +24,7 @@ async function step(isLast) {
   const answer = await ask("GET", "/");
   if (isLast || answer.state === "stepping_down") {
     // No action is running, so the next leader can begin at once.
-    await ask("POST", `/v1/leases/${answer.lease}/release`);
+    await ask("POST", `/v1/leases/${answer.lease}/release?term=${answer.term}`);
     return;
   }
   const signal = AbortSignal.timeout(ACTION_MAX_MS);

@@ -68,7 +68,7 @@ def release_if_due() -> None:
     if state.get("state") == "stepping_down" or (state.get("is_leader") and exit_at != float("inf")):
         with work:
             work.wait_for(lambda: in_flight == 0)
-            ask(SIDECAR, "POST", f"/v1/leases/{state['lease']}/release")
+            ask(SIDECAR, "POST", f"/v1/leases/{state['lease']}/release?term={state['term']}")
 
 
 def ask(address: str, method: str, path: str) -> bytes | None:

@@ -101,14 +101,18 @@ class LeaseDriver:
         self.handle(events.StepDownRequested(successor, reason))
         return is_held
 
-    async def release(self, successor: str = "") -> Released | None:
+    async def release(self, successor: str = "", number: int | None = None) -> Released | None:
         """Stop leading and release the lease, after the application has reported that it has stopped its work.
 
-        Returns: The outcome of the release, or None if this sidecar has no term to release.
+        Args:
+            number: The term whose work has stopped, because the application may be working in a later one (P16). If
+                None, release whichever term is held.
+
+        Returns: The outcome of the release, or None if this sidecar has no such term to release.
         """
         term = self._state.term
         lease = self.view.lease
-        if term is None:
+        if term is None or number not in (None, term.number):
             return None
         self.handle(events.WorkEnded(successor))
         await self.hold_proof()

@@ -9,7 +9,6 @@
 """
 
 import asyncio
-import logging
 import re
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
@@ -33,11 +32,11 @@ from leaderlease.http.messages import (
 from leaderlease.http.origin import check_origin
 from leaderlease.http.router import GET, POST, Route, Router, split_path
 from leaderlease.http.server import Server
-from leaderlease.log_fields import about
-from leaderlease.parsing.names import parse_identity, parse_term
+from leaderlease.parsing.names import parse_term
 from leaderlease.pod import exposition
 from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
+from leaderlease.sidecar.api.handover import named_successor, successor_if_valid, term_if_valid
 from leaderlease.sidecar.api.shards import shard_and_term
 from leaderlease.sidecar.candidate import Candidate
 from leaderlease.sidecar.config import QUORUM_TIMEOUT_S
@@ -67,15 +66,6 @@ class Parts(Protocol):
     owners: "dict[str, ShardOwner]"
     servers: list[Server]
     locks: "LocksApi | None"
-
-
-log = logging.getLogger("leaderlease.sidecar.api")
-
-
-class Successor(msgspec.Struct, forbid_unknown_fields=True):
-    """The JSON body of a POST request that names a successor. The body is optional unless a successor is required."""
-
-    successor: str = ""
 
 
 class Api:
@@ -267,15 +257,20 @@ class Api:
             number, term = shard_and_term(request, owner.balancer.count)
             return self._release_shard(owner, number=number, term=term)
         candidate = self._named(name)
-        return self._release(candidate, _successor_if_valid(request, candidate.view.name))
+        lease = candidate.view.name
+        return self._release(candidate, successor_if_valid(request, lease), term_if_valid(request, lease))
 
     def _on_step_down(self, request: Request, name: str) -> Awaitable[Answer]:
         self._check_sender(request, "step-down")
-        return self._step_down(self._named(name), _successor(request, is_needed=False))
+        candidate = self._named(name)
+        successor = named_successor(request, is_needed=False)
+        return self._step_down(candidate, successor, term_if_valid(request, candidate.view.name))
 
     def _on_transfer(self, request: Request, name: str) -> Awaitable[Answer]:
         self._check_sender(request, "transfer")
-        return self._step_down(self._named(name), _successor(request, is_needed=True))
+        candidate = self._named(name)
+        successor = named_successor(request, is_needed=True)
+        return self._step_down(candidate, successor, term_if_valid(request, candidate.view.name))
 
     def _on_lock(self, request: Request) -> Awaitable[Answer]:
         return WhileConnected(self._locks(request).acquire(request.body))
@@ -301,19 +296,22 @@ class Api:
             )
         check_origin(request, self._host)
 
-    async def _step_down(self, candidate: Candidate, successor: str) -> Answer:
+    async def _step_down(self, candidate: Candidate, successor: str, term: int | None) -> Answer:
         view = candidate.view
         favour = f" in favour of {successor}" if successor else ""
         lease = view.lease
-        if lease is None:
-            known = view.term if view.leader and not view.is_stale() else None
-        else:
-            known = lease.term
+        if term is not None and term < (1 if lease is None else lease.term):
+            raise HttpError(409, f"{view.name} is not held in term {term}")
+        if term is None and lease is not None:
+            term = lease.term
+        elif term is None and view.leader and not view.is_stale():
+            term = view.term
+        if lease is not None and lease.term == term:
             if not view.is_stepping_down:
                 await self._check_mode(view.name)
             if view.lease is lease and candidate.step_down(successor, f"the application asked to step down{favour}"):
                 return json_response(202, {"lease": view.name, "stepping_down": True, "term": lease.term})
-        term = await _ask(self._parts.client.step_down(view.name, successor, term=known))
+        term = await _ask(self._parts.client.step_down(view.name, successor, term=term))
         return json_response(202, {"lease": view.name, "stepping_down": True, "term": term or view.term})
 
     async def _check_mode(self, name: str) -> None:
@@ -326,11 +324,12 @@ class Api:
         if spec is not None and spec.mode != "Active":
             raise HttpError(503, f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
 
-    async def _release(self, candidate: Candidate, successor: str) -> Answer:
+    async def _release(self, candidate: Candidate, successor: str, term: int | None) -> Answer:
         name = candidate.view.name
-        released = await candidate.release(successor)
+        released = await candidate.release(successor, term)
         if released is None:
-            raise HttpError(409, f"cannot release {name} because this sidecar does not hold it")
+            what = name if term is None else f"term {term} of {name}"
+            raise HttpError(409, f"cannot release {what} because this sidecar does not hold it")
         return await self._confirm_release(candidate.releases, released, name)
 
     async def _release_shard(self, owner: "ShardOwner", *, number: int, term: int) -> Answer:
@@ -385,35 +384,3 @@ def _term(request: Request) -> int:
         return parse_term(request.query.get("term", ""))
     except ConfigError as error:
         raise HttpError(400, f"{error} (for example, ?term=7)") from None
-
-
-def _successor_if_valid(request: Request, lease: str) -> str:
-    """Return the successor named in a release request, or an empty string if it is missing or invalid.
-
-    The application has already stopped its work, so an invalid successor must not prevent the release.
-    """
-    try:
-        return _successor(request, is_needed=False)
-    except HttpError as error:
-        log.warning("%s; releasing the lease without a successor", error, extra=about(lease))
-        return ""
-
-
-def _successor(request: Request, *, is_needed: bool) -> str:
-    successor = request.query.get("successor", "")
-    if request.body.strip():
-        try:
-            named = msgspec.json.decode(request.body, type=Successor).successor
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise HttpError(
-                400, f'invalid request body ({error}); expected JSON such as {{"successor": "pod-b"}}'
-            ) from None
-        successor = named if named.strip() else successor
-    # A name that a script read from a file or a command may still have its line end.
-    successor = successor.rstrip("\r\n")
-    if is_needed and not successor.strip():
-        raise HttpError(400, 'successor is required; specify an identity, for example {"successor": "pod-b"}')
-    try:
-        return parse_identity(successor, "successor") if successor else ""
-    except ConfigError as error:
-        raise HttpError(400, str(error)) from None

@@ -99,7 +99,7 @@ class ShardOwner:
         if shard.phase is Phase.LEADING and shard.term == term:
             self._rest_until_ms = self._clock().boot_ms + REST_MS
             self.balancer.wake()
-        return await shard.release_term(term)
+        return await shard.release(number=term)
 
     def document(self) -> dict[str, Any]:
         """Return the answer to ``GET /v1/shards/NAME``."""

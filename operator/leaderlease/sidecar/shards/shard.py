@@ -6,7 +6,6 @@ from leaderlease.client.lease import Lease
 from leaderlease.sidecar.driver import LeaseDriver
 from leaderlease.sidecar.lease import effects, machine
 from leaderlease.sidecar.lease.state import Application, Phase
-from leaderlease.sidecar.releases import Released
 
 
 class Shard(LeaseDriver):
@@ -32,10 +31,6 @@ class Shard(LeaseDriver):
         """Begin a term. ``application`` is needed because a shard without a term gets no events."""
         self._state = replace(self._state, application=application)
         self._begin_term(lease)
-
-    async def release_term(self, term: int) -> Released | None:
-        """Like :meth:`release`, but only for this term: the application may be working in a later one."""
-        return await self.release() if term == self.term else None
 
     def _carry_out(self, effect: effects.Effect) -> None:
         if isinstance(effect, effects.ReleaseTerm):
