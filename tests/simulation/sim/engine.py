@@ -134,6 +134,8 @@ class Engine:
         self.now = 0.0
         self.events = 0
         self.trace = trace
+        self.after_step: Call = lambda: None
+        """Called after every event, also after one at which a process has crashed instead."""
         self._heap: list[tuple[float, int, Timer]] = []
         self._count = 0
         self._hash = hashlib.blake2b(digest_size=16)
@@ -187,7 +189,9 @@ class Engine:
                     if process.left <= 0:
                         die, process.on_countdown = process.on_countdown, None
                         die()
+                        self.after_step()
                         continue
             self.events += 1
             call()
+            self.after_step()
         self.now = max(self.now, until_ms)

@@ -51,6 +51,7 @@ EVENTS = (
     "another duration was declared while somebody held",
     "a renewal of a hundred leases",
     "a lease that an answer vouched for was guarded",
+    "the invariant was checked",
     # Other client actions.
     "a holder was released by somebody else, at its node",
     "a holder was released by somebody else, at another node",

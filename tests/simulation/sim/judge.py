@@ -23,7 +23,7 @@ from leaderlease.paxos.messages import (
     Renewed,
     SyncPage,
 )
-from leaderlease.paxos.proposer import Acquire
+from leaderlease.paxos.proposer import Acquire, Attempt
 from leaderlease.paxos.register import MissedValue
 from simulation.sim.durability import lost_by_majority, unknown_boots
 from simulation.sim.linearizability import Op
@@ -45,6 +45,14 @@ def _continues(earlier: Value, later: Value) -> bool:
     """Return whether the value ``later`` equals ``earlier``, ends its term, or starts a higher term."""
     is_end = later.term == earlier.term and later.holder is None and not later.body
     return later.term > earlier.term or later == earlier or is_end
+
+
+def _may_replace(attempt: Attempt, copied: Ballot, value: Value) -> bool:
+    """Return whether an attempt may write a value that conflicts with ``value``, above ``copied`` and in its epoch."""
+    if attempt.ballot <= copied or attempt.ballot.epoch != copied.epoch:
+        return False
+    basis = attempt.decision.value if attempt.decision is not None else attempt.seen()[1]
+    return basis is None or not _continues(value, basis)
 
 
 class _Key:
@@ -558,32 +566,19 @@ class MemberJudge:
         """Return whether a disk stores a conflicting value under a higher ballot than ``copied``.
 
         Such a value proves that the value of ``copied`` was never chosen. A higher ballot of the same epoch that is
-        still running may yet write one, at a member that has not heard of the change.
+        still running may yet write one, at a member that has not heard of the change, unless it has found that value.
         """
-        running = (node.driver.attempts.get(name) for node in self.world.nodes.values())
-        ballots = [one.attempt.ballot for one in running if one is not None]
-        if any(ballot > copied and ballot.epoch == copied.epoch for ballot in ballots):
-            return True
-        key = self._key(name)
-        value = key.accepts[copied]
+        value = self._key(name).accepts[copied]
+        for node in self.world.nodes.values():
+            running = node.driver.attempts.get(name)
+            if running is not None and _may_replace(running.attempt, copied, value):
+                return True
         records = (disk.records.get(name) for disk in self.world.disks.values())
         return any(
             record.accepted > copied and not _continues(value, record.value)
             for record in records
             if record is not None and record.value is not None
         )
-
-    def _is_not_superseded(self, actor: "Actor", campaign: Campaign) -> None:
-        """Check that no client begins to believe while a member has a later holder, which any copy may take (K5)."""
-        name = LEASE + campaign.name
-        top = self._key(name).top
-        for node in self.world.nodes.values() if campaign.duration_ms is not None else ():
-            record = node.disk.records.get(name)
-            if record and record.value and record.accepted > top and record.value.term > campaign.term:
-                self.violated(
-                    f"belief: {actor.name} begins term {campaign.term} of {campaign.name}, although {node.name} has "
-                    f"term {record.value.term} under a higher ballot (K5)"
-                )
 
     def _chosen(self, node: "Node", message: Chosen) -> None:
         value = message.value

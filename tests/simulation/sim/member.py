@@ -249,6 +249,7 @@ class Node:
         self.world.epochs.started(self)
         self.storage.on_step = lambda step: self.world.interruptions.reached(self, step)
         self._judge_promises(self.driver.acceptor)
+        self.world.invariant.started(self)
         self._judge_when_alone()
         self.referee.restarted(self)
         self._judge_copies()
@@ -340,6 +341,7 @@ class Node:
     def sends(self, member: str, message: Any) -> None:
         """Pass an outgoing peer message to all checkers and observers."""
         self.referee.sent(self, member, message)
+        self.world.invariant.sent(message)
         self.world.faults.sent(self, message)
         if self.world.vacancies:
             self.world.vacancies.checker.sent(self, member, message)
@@ -371,6 +373,7 @@ class Node:
         """Handle a newly opened epoch, as ``node.Node.on_opened`` does."""
         self.counts["a member began another epoch"] += 1
         self.world.epochs.opened(self, configuration)
+        self.world.invariant.members_changed()
         self.world.chronicle.opened()
         self.world.interruptions.reached(self, "opened")
         self.configuration = self.peers.directory.configuration = configuration
@@ -448,6 +451,7 @@ class Node:
         if is_silent:
             self.world.chronicle.lost_power(self.name)
         self.referee.check_disks()
+        self.world.invariant.members_changed()
         self.world.node_died(self)
 
     def leave(self) -> None:

@@ -111,7 +111,6 @@ class Referee(MemberJudge):
                     f"term {theirs.term} for another {theirs.remaining_ms(owner.clock()):.1f} ms of its clock"
                 )
         self._is_guarded(actor, campaign)
-        self._is_not_superseded(actor, campaign)
         self._count_win(actor, campaign)
         self.world.chronicle.won(actor, campaign)
         self._believing[name][nonce] = (actor, campaign)

@@ -27,4 +27,4 @@ def test_ambush_at_each_step_violates_no_invariant() -> None:
 @pytest.mark.slow
 def test_checker_detects_a_late_grant_that_is_confirmed_under_an_earlier_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "_may_confirm", lambda context, candidate: context.remaining_ms != 0)
-    assert any(result.violation.startswith("belief") for result in _runs())
+    assert any(result.violation.startswith("protection") for result in _runs())

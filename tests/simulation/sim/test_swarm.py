@@ -161,14 +161,19 @@ def test_failing_run_is_minimized_and_its_trace_is_saved(monkeypatch: pytest.Mon
 
 
 def test_checker_detects_violation_when_clock_drift_exceeds_bound() -> None:
-    """A holder whose clock is much slower than the nodes' clocks considers its lease valid for too long."""
+    """A holder whose clock is much slower than the nodes' clocks considers its lease valid for too long.
+
+    The invariant would see that at the first grant. Without it, the check for two believers must.
+    """
     violations = []
     for seed in range(20):
         plan = make_plan(seed, may_have_storms=False)
         plan.faults = plan.drawn = ("cut_client",)
         plan.leases = [Lease("sim/l0", 500)]
         plan.rates = {host: (1.3,) * 3 if host.startswith("n") else (0.7,) * 3 for host in plan.hosts}
-        violations.append(World(plan).run().violation)
+        world = World(plan)
+        world.engine.after_step = lambda: None
+        violations.append(world.run().violation)
         if violations[-1].startswith("belief"):
             break
     assert violations[-1].startswith("belief"), violations

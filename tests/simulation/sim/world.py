@@ -33,6 +33,7 @@ from simulation.sim.engine import Clock, Engine
 from simulation.sim.epochs import EpochChecker
 from simulation.sim.faults import Faults
 from simulation.sim.interruptions import Interruptions
+from simulation.sim.invariant import InvariantChecker
 from simulation.sim.linearizability import is_linearizable
 from simulation.sim.member import Node
 from simulation.sim.network import Network
@@ -97,6 +98,8 @@ class World:
         self.network = network = Network(self.engine, plan.weather, self.counts)
         network.on_delay, network.on_blocked, network.on_broken = chronicle.delayed, chronicle.blocked, chronicle.broken
         self.referee = Referee(self)
+        self.invariant = InvariantChecker(self)
+        self.engine.after_step = self.invariant.after_step
         self.timers = TimerChecker(self)
         self.faults = Storms(self) if plan.has_storms else Faults(self)
         self.is_rolling = False
@@ -215,6 +218,7 @@ class World:
         check_durability(history, durable_terms(self))
         if self.plan.has_storms:
             self.chronicle.count_covered()
+        self.invariant.finish()
         self.referee.check_boots()
         self.referee.check_disks()
         for name, operations in self.referee.operations.items():

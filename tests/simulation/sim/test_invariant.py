@@ -1,0 +1,163 @@
+"""Tests that the checker of the invariant refuses planted faults without a second believer, and passes the product."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from leaderlease.node.engine.lease import advance
+from leaderlease.paxos import acceptor, table
+from leaderlease.paxos.acceptor import Acceptor
+from leaderlease.paxos.ballot import Ballot
+from leaderlease.paxos.messages import Prepare, Renew, Renewed
+from leaderlease.paxos.register import LAPSED, expiry
+from leaderlease.wire.session.members import MembersRequest
+from simulation.sim.invariant import CHECKED
+from simulation.sim.scene import DURATION_MS, KEY, Scene
+
+Script = Callable[[Scene], None]
+Plant = Callable[[pytest.MonkeyPatch], None]
+
+
+# --- scenes ---
+
+
+def hold(scene: Scene) -> None:
+    holder = scene.candidate("c0", "n0")
+    scene.wait(2 * DURATION_MS)
+    assert scene.holds(holder)
+
+
+def kill_majority(scene: Scene) -> None:
+    holder = scene.candidate("c0", "n0")
+    for name in ("n1", "n2"):
+        scene.nodes[name].die("killed")
+    scene.wait(1.0)
+    assert scene.holds(holder)
+
+
+def renew_at_member_that_has_promised(scene: Scene) -> None:
+    """The timer of n1 ends, and it promises a rival's ballot. Then the holder's node needs n1 for a majority."""
+    holder = scene.candidate("c0", "n0")
+    scene.cut("n0", "n1", 1.2 * DURATION_MS)
+    scene.wait(1.1 * DURATION_MS)
+    rival = scene.nodes["n2"].member
+    scene.nodes["n1"].driver.on_message(rival, Prepare(1, KEY, Ballot(1_000, rival, 1), "f" * 32))
+    scene.wait(0.1 * DURATION_MS)
+    scene.cut("n0", "n2", DURATION_MS)
+    scene.wait(DURATION_MS)
+    assert scene.holds(holder)
+
+
+def expire_at_standby_node(scene: Scene) -> None:
+    """A candidate waits at n1, which stands by and then misses the renewals."""
+    holder = scene.candidate("c0", "n0")
+    scene.candidate("c1", "n1")
+    scene.cut("n0", "n1", 2 * DURATION_MS)
+    scene.wait(2 * DURATION_MS)
+    assert scene.holds(holder)
+
+
+def compact(scene: Scene) -> None:
+    holder = scene.candidate("c0", "n0")
+    while scene.nodes["n0"].engine_parts.changes.answer(MembersRequest(0, compact=1)).step:
+        scene.wait()
+    assert scene.holds(holder)
+
+
+# --- faults ---
+
+
+def guard_refuses_nobody(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(acceptor, "lifts_guard", lambda *arguments: True)
+
+
+def timer_is_too_short(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(acceptor, "expiry", lambda value, now_ms: expiry(value, now_ms) - DURATION_MS // 20)
+
+
+def renewal_restarts_no_timer(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Acceptor, "renew", lambda self, message, now_ms: Renewed(message.attempt))
+
+
+def renewal_ignores_promises(patch: pytest.MonkeyPatch) -> None:
+    renew = Acceptor.renew
+
+    def renew_anyway(self: Acceptor, message: Renew, now_ms: int) -> Renewed:
+        for register in self.registers.values():
+            register.since = register.accepted
+        return renew(self, message, now_ms)
+
+    patch.setattr(Acceptor, "renew", renew_anyway)
+
+
+def restart_forgets_timers(patch: pytest.MonkeyPatch) -> None:
+    start = Acceptor.__init__
+
+    def start_without_timers(self: Acceptor, *arguments: Any, **options: Any) -> None:
+        start(self, *arguments, **options)
+        for key in self.guarded:
+            self.registers[key].expires_ms = LAPSED
+
+    patch.setattr(Acceptor, "__init__", start_without_timers)
+
+
+def standby_needs_no_release(patch: pytest.MonkeyPatch) -> None:
+    def prepared_as_if_released(standby: Any, **fields: Any) -> Any:
+        return replace(standby, **fields, is_released=True) if "prepared" in fields else replace(standby, **fields)
+
+    patch.setattr(advance, "replace", prepared_as_if_released)
+
+
+def epoch_carries_no_timer(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(table, "carried_expiry", lambda value, ends_ms, now_ms: now_ms)
+
+
+CASES: list[tuple[Plant, Script, str]] = [
+    (guard_refuses_nobody, hold, "would promise a rival's ballot"),
+    (timer_is_too_short, hold, "would promise a rival's ballot"),
+    (renewal_restarts_no_timer, hold, "would promise a rival's ballot"),
+    (renewal_ignores_promises, renew_at_member_that_has_promised, "n1 has promised"),
+    (restart_forgets_timers, kill_majority, "after a restart"),
+    (standby_needs_no_release, expire_at_standby_node, "proposes another"),
+    (epoch_carries_no_timer, compact, "would promise a rival's ballot"),
+]
+
+
+def verdict_of_invariant(script: Script) -> str:
+    """Return the first violation of the invariant, and check that only one client has believed by then."""
+    scene = Scene(script)
+    violated = scene.referee.violated
+    # Checkers of single rules would see some of these faults first.
+    vars(scene.referee)["violated"] = lambda text: violated(text) if text.startswith("protection:") else None
+    violation = scene.run().violation
+    assert len(scene.referee.held()) == 1
+    return violation
+
+
+@pytest.mark.parametrize("script", dict.fromkeys(script for _, script, _ in CASES))
+def test_product_keeps_the_invariant(script: Script) -> None:
+    result = Scene(script).run()
+    assert not result.violation
+    assert result.counts[CHECKED]
+
+
+@pytest.mark.parametrize(("plant", "script", "flaw"), CASES, ids=[plant.__name__ for plant, _, _ in CASES])
+def test_planted_fault_breaks_the_invariant_without_a_second_believer(
+    plant: Plant, script: Script, flaw: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plant(monkeypatch)
+    violation = verdict_of_invariant(script)
+    assert violation.startswith("protection:")
+    assert flaw in violation
+
+
+def test_checker_fails_if_nobody_has_believed() -> None:
+    assert "no belief was checked" in Scene(lambda scene: scene.wait()).run().violation
+
+
+def test_checker_does_not_change_the_run() -> None:
+    unchecked = Scene(expire_at_standby_node)
+    unchecked.engine.after_step = lambda: None
+    assert unchecked.run().digest == Scene(expire_at_standby_node).run().digest
