@@ -190,13 +190,6 @@ def keys(value: object) -> bytes:
     return bytes(value)
 
 
-def functions(**values: object) -> None:
-    """Raise ``ConfigError`` unless every keyword argument is callable or None."""
-    for field, value in values.items():
-        if value is not None and not callable(value):
-            refuse(field, value, "a function")
-
-
 def _as_text(value: object) -> object:
     """Convert an object that serializes as a string, such as a UUID. Return other values unchanged."""
     if not isinstance(value, str | bytes | bytearray | memoryview):

@@ -4,11 +4,11 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from types import TracebackType
-from typing import Any, Final
+from typing import Any, Final, Never, NoReturn
 
 from leaderlease.client.lease import Lease
 from leaderlease.client.origin import elsewhere
-from leaderlease.errors import LeaseLost
+from leaderlease.errors import ConfigError, LeaseLost
 from leaderlease.log_fields import about
 
 WORK_NOT_STOPPED: Final = (
@@ -33,6 +33,13 @@ class Lead:
         self._acquire = acquire
         self._caller = _this_task()
         self._blocks: list[_Block] = []
+
+    def __call__(self, function: Never) -> NoReturn:
+        """Refuse the use as a decorator, which only the blocking client offers."""
+        raise ConfigError(
+            "lead() of the async client is not a decorator; use `async with client.lead(...)` inside an `async def`, "
+            "or leaderlease.blocking for a plain function"
+        )
 
     async def __aenter__(self) -> Lease:
         task = asyncio.current_task()

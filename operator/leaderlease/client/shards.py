@@ -6,6 +6,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from leaderlease.client import callbacks
 from leaderlease.client.balancer import Balancer, BalancerClient
 from leaderlease.client.lead import Lead
 from leaderlease.client.lease import Lease
@@ -28,6 +29,7 @@ class Shards:
     def __init__(
         self, client: BalancerClient, name: str, identity: str, work: Callable[[int, Lease], Awaitable[object]]
     ) -> None:
+        callbacks.check_async(work=work)
         self._client = client
         self._name = name
         self._work = work
@@ -145,7 +147,7 @@ class Shards:
             async with Lead(granted):
                 # Stop inside the block, so that the seat is released before this shard.
                 try:
-                    await self._work(shard, lease)
+                    await callbacks.finish("work", self._work(shard, lease), needs_awaitable=True)
                 except BaseException as error:
                     if _is_failure(error, lease):
                         self.stop(error)

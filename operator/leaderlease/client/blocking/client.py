@@ -8,7 +8,6 @@ cancels its request.
 
 import asyncio
 import builtins
-import inspect
 import os
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -20,7 +19,7 @@ from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
 from leaderlease.background.relay import log_later
 from leaderlease.background.worker import Worker
-from leaderlease.client import arguments, sdk
+from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.lease import Lead, Lease
 from leaderlease.client.blocking.quorum import Quorum
@@ -121,6 +120,9 @@ class Client:
         The body of the ``with`` block is never interrupted. If the lease is lost while the body runs, ``LeaseLost`` is
         raised on exit. After an exception, the release waits for the time that ``Lease.check`` has allowed.
 
+        The result also decorates a function. Like every callback of this client, that function must be neither async
+        nor a generator, and must not return a coroutine or generator. Otherwise ``ConfigError`` is raised.
+
         Args:
             name: The lease name, as ``namespace/name``.
             identity: The holder's display name.
@@ -148,8 +150,9 @@ class Client:
         """
         from leaderlease.client.blocking.shards import ShardThreads
 
-        if inspect.iscoroutinefunction(work) or not callable(work):
-            refuse("work", work, "a function that is not async")
+        if not callable(work):
+            refuse("work", work, "a function")
+        callbacks.check_blocking(work=work)
         try:
             ShardThreads(self, self._inner, work).run(self._check_caller(), name, identity)
         finally:
@@ -411,7 +414,7 @@ class Client:
         request: Callable[[], Coroutine[Any, Any, AsyncLease | Denied]],
         on_lost: Callable[[], None] | None,
     ) -> Lease | Denied:
-        arguments.functions(on_lost=on_lost)
+        callbacks.check_blocking(on_lost=on_lost)
 
         async def ask() -> Lease | Denied:
             answer = await ticket.redeem(request(), self._inner._abandon)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from leaderlease.client import arguments
+from leaderlease.client import callbacks
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lead, Lease
 from leaderlease.client.blocking.ticket import Ticket
@@ -36,7 +36,7 @@ def elect(
         LeaderLeaseError: The election cannot continue. ``LeaseLost`` is not an error, even in an exception group. Other
             exceptions from ``on_started`` and ``on_stopped`` propagate.
     """
-    arguments.functions(on_started=on_started, on_stopped=on_stopped, on_new_leader=on_new_leader)
+    callbacks.check_blocking(on_started=on_started, on_stopped=on_stopped, on_new_leader=on_new_leader)
 
     def acquire(ticket: Ticket) -> Lease:
         lease = client._request_lease(ticket, partial(campaign, client._inner, name, identity, duration), None)
@@ -49,11 +49,11 @@ def elect(
             try:
                 with Lead(acquire) as lease:
                     try:
-                        on_started(lease)
+                        callbacks.finished("on_started", on_started(lease))
                         is_done = not lease.ending.is_set()
                     finally:
                         if on_stopped is not None:
-                            on_stopped()
+                            callbacks.finished("on_stopped", on_stopped())
             except* LeaseLost:
                 is_done = False
             if not is_done:
@@ -68,7 +68,7 @@ def _observe_leaders(client: Client, name: str, on_new_leader: Callable[[str, in
 
     def tell(identity: str, term: int) -> None:
         try:
-            on_new_leader(identity, term)
+            callbacks.finished("on_new_leader", on_new_leader(identity, term))
         except BaseException as error:  # noqa: BLE001  (SystemExit would end the thread that renews all leases)
             log_failed_callback(name, error)
 

@@ -6,14 +6,17 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import ContextDecorator
+from functools import wraps
 from types import TracebackType
-from typing import Final, Protocol, Self
+from typing import Any, Final, Protocol, Self, TypeVar, cast
 
+from leaderlease.client import callbacks
 from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.log_fields import about
 
+Function = TypeVar("Function", bound=Callable[..., Any])
 THREAD_RETRY_S: Final = 0.1
 """Delay between attempts to start the thread of ``on_lost``. The attempts end when the client is closed."""
 
@@ -175,12 +178,16 @@ class Lease:
             self._lost.set()
             self._ending.set()
             if self._on_lost is not None:
-                self._start_on_lost()
+                self._start_on_lost(self._on_lost)
 
-    def _start_on_lost(self, *, is_retry: bool = False) -> None:
+    def _start_on_lost(self, on_lost: Callable[[], object], *, is_retry: bool = False) -> None:
         """Call ``on_lost`` in a new thread, so that a blocking callback cannot stop the renewals of other leases."""
+
+        def run() -> None:
+            callbacks.finished("on_lost", on_lost())
+
         try:
-            threading.Thread(target=self._on_lost, name="leaderlease on_lost", daemon=True).start()
+            threading.Thread(target=run, name="leaderlease on_lost", daemon=True).start()
         except RuntimeError as error:  # The pod has no process IDs left.
             if not is_retry:
                 logger.warning(
@@ -189,7 +196,7 @@ class Lease:
                     error,
                     extra=about(self.name, term=self.term, holder=self.identity),
                 )
-            asyncio.get_running_loop().call_later(THREAD_RETRY_S, lambda: self._start_on_lost(is_retry=True))
+            asyncio.get_running_loop().call_later(THREAD_RETRY_S, lambda: self._start_on_lost(on_lost, is_retry=True))
 
 
 _SET: Final = threading.Event()
@@ -208,8 +215,16 @@ class Lead(ContextDecorator):
         self._acquire = acquire
         self._held: list[tuple[int, Lease]] = []
 
-    def _recreate_cm(self) -> "Lead":
-        return Lead(self._acquire)
+    def __call__(self, function: Function) -> Function:
+        """Return a function that holds the lease during each call of ``function``."""
+        callbacks.check_blocking(function=function)
+
+        @wraps(function)
+        def leading(*arguments: object, **options: object) -> object:
+            with Lead(self._acquire):
+                return callbacks.finished("function", function(*arguments, **options))
+
+        return cast(Function, leading)
 
     def __enter__(self) -> Lease:
         ticket = Ticket()

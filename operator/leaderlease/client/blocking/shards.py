@@ -5,7 +5,7 @@ import contextlib
 import threading
 from collections.abc import Callable
 
-from leaderlease.client import sdk
+from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
 from leaderlease.client.blocking.lease import Lease, LeaseClient
 from leaderlease.client.lease import Lease as AsyncLease
@@ -58,7 +58,7 @@ class ShardThreads:
         def work() -> None:
             failure = None
             try:
-                self._work(shard, lease)
+                callbacks.finished("work", self._work(shard, lease))
             except BaseException as error:  # noqa: BLE001  (it is raised in the caller's thread)
                 failure = error
             with contextlib.suppress(RuntimeError):  # the loop is closed

@@ -1,0 +1,91 @@
+"""Refuses functions of the application whose body would run after the release of their lease, or never (H23).
+
+Calling an ``async def`` or a generator function runs none of its body. Such a function is refused when it is passed.
+A wrapper can hide it, so the result of each call is checked too. ``__wrapped__`` is not followed, because a wrapper
+that calls ``asyncio.run`` or ``list`` is correct. A task or future is accepted: like a thread, it runs by itself.
+"""
+
+import inspect
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from contextlib import AsyncContextDecorator, ContextDecorator
+from functools import partial
+from typing import Final, TypeVar
+
+from leaderlease.errors import ConfigError
+from leaderlease.parsing.values import refuse, shown
+
+T = TypeVar("T")
+
+_PLAIN: Final = "a function that is neither async nor a generator"
+_FOR_COROUTINE: Final = "for async code, use the async client (`async with client.lead(...)` or `leaderlease.elect`)"
+_FOR_GENERATOR: Final = "consume the generator inside the function, for example with list()"
+
+
+def check_blocking(**functions: object) -> None:
+    """Raise ``ConfigError`` unless each argument is None, or a function that the blocking client can run."""
+    for field, function in _given(functions):
+        if _is_kind(function, inspect.iscoroutinefunction) or _is_kind(function, inspect.isasyncgenfunction):
+            refuse(field, function, f"{_PLAIN}; {_FOR_COROUTINE}")
+        if _is_kind(function, inspect.isgeneratorfunction):
+            refuse(field, function, f"{_PLAIN}; pass one that consumes the generator, for example with list()")
+
+
+def check_async(**functions: object) -> None:
+    """Raise ``ConfigError`` unless each argument is None, or a function that the async client can run."""
+    for field, function in _given(functions):
+        if _is_kind(function, inspect.isasyncgenfunction) or _is_kind(function, _is_plain_generator_function):
+            refuse(field, function, "a function that is not a generator; use an `async def` without `yield`")
+
+
+def finished(field: str, result: T) -> T:
+    """Return what a function has returned to the blocking client, or raise ``ConfigError`` if it has yet to run."""
+    _refuse_unfinished(field, result, for_coroutine=f"call asyncio.run() inside the function; or, {_FOR_COROUTINE}")
+    return result
+
+
+async def finish(field: str, result: object, *, needs_awaitable: bool = False) -> None:
+    """Await what a function has returned to the async client, and raise ``ConfigError`` if code has yet to run."""
+    is_awaitable = inspect.isawaitable(result)
+    outcome = await result if inspect.isawaitable(result) else result
+    _refuse_unfinished(field, outcome, for_coroutine="await it inside the function")
+    if needs_awaitable and not is_awaitable:
+        raise ConfigError(
+            f"{field}: returned {shown(result)}, which cannot be awaited; use an `async def`, or leaderlease.blocking"
+        )
+
+
+def _refuse_unfinished(field: str, result: object, *, for_coroutine: str) -> None:
+    # Unlike ``isinstance``, this reads no ``__class__``, which would evaluate a lazy object.
+    kind = type(result)
+    if issubclass(kind, Coroutine):
+        if inspect.iscoroutine(result) and inspect.getcoroutinestate(result) == inspect.CORO_CREATED:
+            result.close()  # Otherwise Python also warns that it was never awaited.
+        remedy = for_coroutine
+    elif issubclass(kind, Generator | AsyncGenerator):
+        remedy = _FOR_GENERATOR
+    elif issubclass(kind, ContextDecorator | AsyncContextDecorator) and kind.__module__ == "contextlib":
+        remedy = "a @contextmanager must enter the block of `lead` itself, around its `yield`"
+    else:
+        return
+    raise ConfigError(f"{field}: returned {shown(result)}, whose code would run too late or never; {remedy}")
+
+
+def _given(functions: dict[str, object]) -> list[tuple[str, object]]:
+    """Return the arguments that are not None, and refuse any that cannot be called."""
+    given = [(field, function) for field, function in functions.items() if function is not None]
+    for field, function in given:
+        if not callable(function):
+            refuse(field, function, "a function")
+    return given
+
+
+def _is_kind(function: object, test: Callable[[object], bool]) -> bool:
+    """Apply a test of ``inspect`` to the function that a call would reach."""
+    while isinstance(function, partial):
+        function = function.func
+    return test(function) or test(type(function).__call__)
+
+
+def _is_plain_generator_function(function: object) -> bool:
+    """Return whether this is a generator function that ``types.coroutine`` has not made awaitable."""
+    return inspect.isgeneratorfunction(function) and not function.__code__.co_flags & inspect.CO_ITERABLE_COROUTINE
