@@ -12,6 +12,10 @@ from typing import TypeVar
 Result = TypeVar("Result")
 
 
+class OwnThread(threading.Thread):
+    """A thread of this package that does no work under a lease, so no release waits for it."""
+
+
 def call_in_thread(work: Callable[[], Result], *, name: str, on_done: Callable[[Result | Exception], object]) -> None:
     """Call ``work`` in a new daemon thread. The caller must limit the number of concurrent calls.
 
@@ -31,7 +35,7 @@ def call_in_thread(work: Callable[[], Result], *, name: str, on_done: Callable[[
         call_on_loop(loop, partial(on_done, outcome))
 
     try:
-        threading.Thread(target=run, name=name, daemon=True).start()
+        OwnThread(target=run, name=name, daemon=True).start()
     except RuntimeError as error:  # The pod has no process IDs left.
         loop.call_soon(on_done, OSError(errno.EAGAIN, str(error)))
 

@@ -22,7 +22,7 @@ from functools import partial
 from itertools import islice
 from typing import Final, TypeVar
 
-from leaderlease.background.threads import call_on_loop, name_thread
+from leaderlease.background.threads import OwnThread, call_on_loop, name_thread
 
 BRIEF_S: Final = 0.1
 """The time budget for brief waits, which is also the longest single wait."""
@@ -105,7 +105,7 @@ class Worker:
             self._jobs[key] = (self._jobs[key][0] if key in self._jobs else self._places, job)
             self._changed.notify_all()
             if self._thread is None:
-                self._thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
+                self._thread = OwnThread(target=self._serve, name=self._name, daemon=True)
                 try:
                     self._thread.start()
                 except RuntimeError:

@@ -18,12 +18,14 @@ from types import TracebackType
 from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
 from leaderlease.background.relay import log_later
+from leaderlease.background.threads import OwnThread
 from leaderlease.background.worker import Worker
 from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.lease import Lead, Lease
 from leaderlease.client.blocking.quorum import Quorum
 from leaderlease.client.blocking.ticket import Ticket
+from leaderlease.client.blocking.workers import find_worker
 from leaderlease.client.lease import Denied, Verification
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
@@ -72,7 +74,7 @@ class Client:
         self._is_closing = False
         try:
             self._loop = asyncio.new_event_loop()
-            self._thread = threading.Thread(target=_run_loop, args=(self._loop,), name="leaderlease", daemon=True)
+            self._thread = OwnThread(target=_run_loop, args=(self._loop,), name="leaderlease", daemon=True)
             self._thread.start()
             self._call(self._inner.__aenter__())
         except BaseException:
@@ -118,7 +120,8 @@ class Client:
         """Return a context manager that waits for the lease on entry and releases it on exit.
 
         The body of the ``with`` block is never interrupted. If the lease is lost while the body runs, ``LeaseLost`` is
-        raised on exit. After an exception, the release waits for the time that ``Lease.check`` has allowed.
+        raised on exit. After an exception, the release waits for the time that ``Lease.check`` has allowed, but only
+        while another thread or a child process is alive, or gevent or eventlet is imported.
 
         The result also decorates a function. Like every callback of this client, that function must be neither async
         nor a generator, and must not return a coroutine or generator. Otherwise ``ConfigError`` is raised.
@@ -234,6 +237,7 @@ class Client:
 
     def _leave(self, lease: Lease, *, is_interrupted: bool) -> None:
         """Release a lease at the end of a block. See ``leaderlease.Lease._leave``."""
+        lease._inner._find_worker = partial(find_worker, threading.current_thread())
         self._end_lease(lease, lease._inner._leave(is_interrupted=is_interrupted), is_kept=False)
 
     def _end_lease(self, lease: Lease, work: Coroutine[Any, Any, T], *, is_kept: bool) -> T | None:

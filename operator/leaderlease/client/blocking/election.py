@@ -1,8 +1,10 @@
 """Leader election with callbacks, for programs without an event loop."""
 
 import asyncio
+import contextvars
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 
@@ -72,7 +74,15 @@ def _observe_leaders(client: Client, name: str, on_new_leader: Callable[[str, in
         except BaseException as error:  # noqa: BLE001  (SystemExit would end the thread that renews all leases)
             log_failed_callback(name, error)
 
-    stop = client._start(lambda inner: observe(inner, name, lambda *leader: asyncio.to_thread(tell, *leader)))
+    async def tell_in_thread(identity: str, term: int) -> None:
+        # The thread of ``asyncio.to_thread`` would stay, and delay the release after an exception.
+        pool = ThreadPoolExecutor(1, "leaderlease on_new_leader")
+        try:
+            await asyncio.wrap_future(pool.submit(contextvars.copy_context().run, tell, identity, term))
+        finally:
+            pool.shutdown(wait=False)
+
+    stop = client._start(lambda inner: observe(inner, name, tell_in_thread))
     try:
         yield
     finally:

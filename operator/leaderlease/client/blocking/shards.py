@@ -4,10 +4,12 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable
+from functools import partial
 
 from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
 from leaderlease.client.blocking.lease import Lease, LeaseClient
+from leaderlease.client.blocking.workers import find_worker
 from leaderlease.client.lease import Lease as AsyncLease
 
 
@@ -18,6 +20,7 @@ class ShardThreads:
         self._client = client
         self._inner = inner
         self._work = work
+        self._caller = threading.current_thread()
         self._threads: dict[int, threading.Thread] = {}
         self._error: BaseException | None = None
 
@@ -72,5 +75,6 @@ class ShardThreads:
             # The thread may still work, so a release would let two owners overlap (H23).
             self._inner.let_expire(inner)
             raise
+        inner._find_worker = partial(find_worker, self._caller, self._threads[shard])
         if failure is not None:
             raise failure
