@@ -13,7 +13,6 @@ import leaderlease
 from leaderlease import blocking
 from support.durations import LONG_LEASE
 from support.fakenode import FakeNode, FakeQuorum
-from support.tables import first_in_ci
 
 NAME = "shop/billing"
 
@@ -58,7 +57,7 @@ def quorum_in_thread() -> Iterator[str]:
     loop.close()
 
 
-@pytest.mark.parametrize("duration", first_in_ci(["30s", "never"]))
+@pytest.mark.parametrize("duration", ["30s", "never"])
 async def test_forked_child_does_not_inherit_the_leases_of_its_parent(node: FakeNode, duration: str) -> None:
     """Only the parent renews the lease. The child exits normally without affecting the parent."""
     command = (sys.executable, "-W", "ignore", "-c", FORK, node.endpoint, duration)

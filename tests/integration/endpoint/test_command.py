@@ -136,7 +136,6 @@ def test_l8_release_on_exit_frees_the_lease(endpoints: LeaseEndpoints, client: b
     until("the lease is vacant", lambda: client.get(lease).state == "vacant")
 
 
-@pytest.mark.slow
 def test_l8_signal_for_the_endpoint_alone_releases_nothing(endpoints: LeaseEndpoints, lease: str) -> None:
     """The program's connection is still open, so the program is running and believes that it leads."""
     endpoint = endpoints.start("pod", lease, "--release-on-exit", *NO_GRACE)
@@ -177,7 +176,6 @@ def test_l8_signal_right_after_a_restart_releases_nothing(endpoints: LeaseEndpoi
     assert endpoint.start().until_accepted("a") == term
 
 
-@pytest.mark.slow
 def test_second_signal_ends_the_grace_period_without_a_release(
     endpoints: LeaseEndpoints, client: blocking.Client, lease: str
 ) -> None:
@@ -303,7 +301,6 @@ def test_l14_invalid_option_exits_with_2(options: tuple[str, ...], what: tuple[s
     names(ran.stderr, *what)
 
 
-@pytest.mark.slow
 def test_kubeconfig_of_another_program_is_not_overwritten(quorum: LocalQuorum, tmp_path: Path) -> None:
     path = tmp_path / "config"
     path.write_text("current-context: production\n")

@@ -126,7 +126,6 @@ def test_status_file_is_removed_when_writes_fail_and_recreated_when_they_succeed
     until("a status file again", file.exists)
 
 
-@pytest.mark.slow
 def test_stale_status_file_is_removed_when_disk_is_full(runs: Runs) -> None:
     """A permanent lock's status file has no deadline, so a stale one would appear valid indefinitely."""
     file = runs.directory / "status.json"

@@ -15,7 +15,6 @@ import pytest
 
 from leaderlease.run.death import why_not_released
 from support.refusals import names
-from support.tables import first_in_ci
 from support.waiting import PATIENCE_S, until
 from support.wrappers import Runs, children, descendants, end, is_alive, next_line, worked
 
@@ -82,7 +81,7 @@ def test_lease_is_not_released_by_default_when_wrapper_is_killed(runs: Runs) -> 
 
 @pytest.mark.parametrize(
     ("duration", "lock_delay", "why"),
-    first_in_ci([("never", 0, "permanent lock"), ("1h", "1s", "lock delay")]),
+    [("never", 0, "permanent lock"), ("1h", "1s", "lock delay")],
     ids=["lock", "delay"],
 )
 def test_watchdog_does_not_release_permanent_lock_or_lease_with_lock_delay(
@@ -123,7 +122,6 @@ def test_watchdog_waits_for_minimum_hold_time_before_releasing_lease(runs: Runs,
     assert time.monotonic() - began >= 3
 
 
-@pytest.mark.slow
 def test_watchdog_lets_the_lease_expire_if_it_is_shorter_than_the_minimum_hold_time(runs: Runs) -> None:
     kill(working(runs, FLAG, *HOUR, "--hold-at-least", "2h"))
     assert not is_free(runs)

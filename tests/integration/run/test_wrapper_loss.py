@@ -107,7 +107,6 @@ def test_step_down_request_stops_command_and_transfers_lease_to_named_successor(
         process.terminate()
 
 
-@pytest.mark.slow
 def test_command_is_stopped_when_its_permanent_lock_is_revoked(runs: Runs) -> None:
     path = runs.directory / "work"
     code, out, _ = end(runs.start("sh", "-c", "echo $LEASE_DEADLINE", options=("--duration", "never")))

@@ -101,7 +101,6 @@ def test_wrapper_kills_daemons_when_watchdog_is_killed(runs: Runs) -> None:
     assert not any(map(is_alive, below))
 
 
-@pytest.mark.slow
 def test_daemons_are_killed_even_if_procfs_does_not_list_child_processes(runs: Runs) -> None:
     """Some kernels are built without CONFIG_PROC_CHILDREN."""
     runs.program = ("-c", WITHOUT_CHILDREN)

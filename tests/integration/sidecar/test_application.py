@@ -163,8 +163,7 @@ def test_h23_native_sidecar_releases_when_it_has_outlived_the_last_seconds_of_th
     assert first.exit_code() == 0
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("has_started", [False, True])
+@pytest.mark.parametrize("has_started", first_in_ci([False, True]))
 def test_h23_pod_with_init_containers_releases_early_only_if_its_application_had_started(
     sidecars: Sidecars, applications: Callable[..., Application], has_started: bool
 ) -> None:
@@ -180,7 +179,6 @@ def test_h23_pod_with_init_containers_releases_early_only_if_its_application_had
     assert (said.LEFT_TO_EXPIRE not in first.output) is has_started
 
 
-@pytest.mark.slow
 def test_h23_port_that_is_open_at_sigterm_shows_that_the_application_still_works(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application]
 ) -> None:
@@ -320,7 +318,6 @@ def test_next_holder_waits_for_lock_delay_after_application_crash(
     assert time.monotonic() >= deadline_s + 2
 
 
-@pytest.mark.slow
 def test_sidecar_keeps_the_lease_when_the_application_replaces_its_lock_file(
     sidecars: Sidecars, applications: Callable[..., Application], tmp_path: Path
 ) -> None:
@@ -350,7 +347,6 @@ def test_restarted_sidecar_keeps_term_when_lock_file_was_deleted(
     assert first.start().until_leader()["term"] == 1
 
 
-@pytest.mark.slow
 def test_draining_sidecar_keeps_the_lease_while_the_application_holds_the_lock_file(
     sidecars: Sidecars, nodes: LocalQuorum, applications: Callable[..., Application], tmp_path: Path
 ) -> None:

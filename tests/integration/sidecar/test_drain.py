@@ -43,7 +43,6 @@ async def test_application_is_considered_stopped_only_if_the_connection_is_refus
     assert not await has_ended(HealthCheck("tcp", "no..host", closed))
 
 
-@pytest.mark.slow
 async def test_application_is_considered_stopped_only_if_the_check_command_exits_nonzero() -> None:
     """A check that hangs or cannot be started does not prove that the application has exited."""
     python = sys.executable
@@ -53,7 +52,6 @@ async def test_application_is_considered_stopped_only_if_the_check_command_exits
     assert not await has_ended(parse_health_check("exec:/nonexistent", timeout_s=30))
 
 
-@pytest.mark.slow
 def test_terminating_sidecar_does_not_assume_that_a_busy_application_has_exited(sidecars: Sidecars, busy: int) -> None:
     """The sidecar receives SIGTERM while the application's accept queue is full, and must not release the lease."""
     first = sidecars.start("pod-a", "busy", "--drain", f"tcp://127.0.0.1:{busy}", "--drain-timeout", "1")

@@ -105,7 +105,6 @@ def test_injected_volume_has_room_for_the_file_of_the_largest_sets(nodes: LocalQ
     assert quantity(volume["emptyDir"]["sizeLimit"]) > versions * LEASES_MAX * sidecar.file.stat().st_size
 
 
-@pytest.mark.slow
 def test_terminating_sidecar_leaves_its_seat_and_keeps_its_shards_until_the_application_ends(
     nodes: LocalQuorum, sidecars: Sidecars
 ) -> None:

@@ -133,7 +133,6 @@ def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     expect(page.get_by_role("group", name="Members", exact=True)).to_be_focused()
 
 
-@pytest.mark.slow
 def test_names_stay_text_and_fit_a_narrow_window(page: Page, ui: Ui, client: blocking.Client) -> None:
     markup = '<img src=x onerror="alert(1)">`&amp;`'
     name = f"{'n' * 63}/{'m' * 63}"

@@ -33,7 +33,6 @@ def serve(secured: Secured, folder: Path, text: str) -> Ui:
     return Ui(folder, secured.quorum.endpoints, "--tls-ca", secured.ca, "--token-file", folder / "token")
 
 
-@pytest.mark.slow
 def test_pod_sees_its_own_namespace_and_is_told_what_is_left_out(secured: Secured, tmp_path: Path) -> None:
     text = token(now_s=time.time())
     with serve(secured, tmp_path, text) as ui:

@@ -94,7 +94,6 @@ async def test_corrupt_data_is_moved_aside_only_if_the_replace_damaged_flag_is_s
     assert (three.data[2] / SET_ASIDE / DATABASE).read_bytes() == DAMAGE
 
 
-@pytest.mark.slow
 @running
 async def test_removed_member_rejoins_as_learner_with_replace_damaged_flag(
     three: Three, monkeypatch: pytest.MonkeyPatch

@@ -53,7 +53,6 @@ async def test_data_moved_aside_by_older_version_prevents_second_bootstrap(three
     await three.waits(2, "has run before")
 
 
-@pytest.mark.slow
 @running
 async def test_learner_data_from_older_version_prevents_second_bootstrap(three: Three) -> None:
     _wipe(three, 2)
@@ -118,7 +117,6 @@ async def test_node_refuses_to_start_recovery_after_finding_a_member_that_still_
     assert three.nodes[2].standing().configuration.era == 1
 
 
-@pytest.mark.slow
 @running
 async def test_recovery_waits_for_longest_lease_recorded_on_surviving_disk(three: Three) -> None:
     """The lease duration stored on disk overrides a shorter --longest-grant, and the wiped nodes wait too."""
@@ -264,7 +262,6 @@ async def test_node_warns_if_the_flags_of_a_peer_would_let_it_bootstrap_a_second
     await until_async(lambda: not three.nodes[0].standing().warnings)
 
 
-@pytest.mark.slow
 @running
 async def test_removed_node_with_bootstrap_flag_rejoins_as_learner(
     three: Three, monkeypatch: pytest.MonkeyPatch

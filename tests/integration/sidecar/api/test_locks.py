@@ -161,7 +161,6 @@ def test_p9_terminating_sidecar_serves_an_application_that_finishes_its_requests
     until("the key is free", lambda: not is_held(nodes, f"{jobs}/b"), timeout_s=PATIENCE_S / 2)
 
 
-@pytest.mark.slow
 def test_p7_lock_outlives_its_sidecar_and_is_unknown_to_the_next(sidecars: Sidecars, jobs: str) -> None:
     sidecar = start(sidecars, jobs, "--drain-timeout", "0")
     held = lock(sidecar, f"{jobs}/a").json["id"]
@@ -292,7 +291,6 @@ def test_sidecar_that_is_idle_or_has_no_locks_says_so(sidecars: Sidecars, jobs: 
     assert "leaderlease.sidecar.locks" not in plain.output
 
 
-@pytest.mark.slow
 def test_shards_and_seats_are_not_handed_out_as_locks(nodes: LocalQuorum, sidecars: Sidecars) -> None:
     sidecar = start(sidecars, "mistaken")
     assert lock(sidecar, "mistaken/1").status == 403
