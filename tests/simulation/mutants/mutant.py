@@ -11,6 +11,7 @@ from simulation.mutants.stale import undefined_names
 TESTS = Path(__file__).resolve().parents[2]
 LEVELS = ("unit", "simulation", "integration")
 """The levels whose tests need nothing but Python."""
+TEST_NAME = re.compile(r"^(?:async )?def (test_\w+)", re.MULTILINE)
 
 
 class Mutant(NamedTuple):
@@ -24,7 +25,7 @@ class Mutant(NamedTuple):
             ignored.
         new: The replacement, indented like ``old``.
         tests: The names of test functions in any file of ``LEVELS``, or of single cases, as in ``test_name[case]``.
-            At least one of them must fail. Prefer unit tests, because they are quick.
+            At least one of them must fail in a case that CI runs. Prefer unit tests, because they are quick.
     """
 
     name: str
@@ -47,6 +48,10 @@ class Mutant(NamedTuple):
                 raise ValueError(f"{len(files)} tests are called {test}")
             found.append(f"{files[0]}::{test}")
         return found
+
+    def slow_tests(self) -> list[str]:
+        """Return the tests that are marked slow as a whole. Only a run shows whether a single case is."""
+        return [test for test in self.tests if test.partition("[")[0] in _slow_tests()]
 
     def located(self, source: Path) -> Place:
         """Return where ``old`` is.
@@ -77,10 +82,26 @@ class Mutant(NamedTuple):
 
 
 @cache
+def _test_files() -> dict[Path, str]:
+    return {path: path.read_text() for level in LEVELS for path in (TESTS / level).rglob("test_*.py")}
+
+
+@cache
 def _files_of_tests() -> dict[str, list[Path]]:
     files: dict[str, list[Path]] = {}
-    for level in LEVELS:
-        for path in (TESTS / level).rglob("test_*.py"):
-            for name in re.findall(r"\n(?:async )?def (test_\w+)", path.read_text()):
-                files.setdefault(name, []).append(path)
+    for path, text in _test_files().items():
+        for name in TEST_NAME.findall(text):
+            files.setdefault(name, []).append(path)
     return files
+
+
+@cache
+def _slow_tests() -> set[str]:
+    """Read the marks from the text, because collecting the tests takes a minute."""
+    names: set[str] = set()
+    for text in _test_files().values():
+        is_slow_file = re.search(r"\npytestmark = .*mark\.slow", text)
+        for definition in text.split("\n\n\n"):
+            if is_slow_file or "@pytest.mark.slow" in definition:
+                names.update(TEST_NAME.findall(definition))
+    return names

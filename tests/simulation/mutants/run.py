@@ -47,7 +47,7 @@ WRONG_COPY = 90
 OPTIONS = (
     *("-q", "-x", "--no-header", "--tb=short", "-rN"),
     *("-p", "no:cacheprovider", "-p", "no:cov", "-p", "no:anyio"),
-    *("-m", ""),  # slow tests, too
+    *("-m", "not slow"),  # A rule that only a slow case checks could be removed without failing CI.
     # The plugins were imported before the fork, so pytest cannot rewrite their asserts.
     *("-W", "ignore::pytest.PytestAssertRewriteWarning"),
 )

@@ -38,6 +38,19 @@ def test_every_mutant_applies_and_names_existing_tests() -> None:
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS)
 
 
+def test_every_mutant_names_only_tests_that_ci_runs() -> None:
+    assert {mutant.name: slow for mutant in MUTANTS if (slow := mutant.slow_tests())} == {}
+
+
+def test_test_is_slow_by_its_own_mark_or_by_that_of_its_file() -> None:
+    slow = (
+        "test_no_interference_gives_two_holders_in_many_more_examples",
+        "test_wall_clock_jumps_do_not_affect_leases",
+    )
+    quick = "test_every_mutant_names_only_tests_that_ci_runs"
+    assert Mutant("late", "R1", "f", "a", "b", (quick, *slow)).slow_tests() == list(slow)
+
+
 def test_every_rule_that_protects_exclusivity_terms_or_stored_data_has_a_mutant() -> None:
     assert RULES - CITED == ONLY_FOR_AVAILABILITY
 
