@@ -12,8 +12,6 @@ from support.operators import Replica, condition
 from support.seals import MERGE, now_text
 from support.waiting import until
 
-pytestmark = pytest.mark.slow
-
 RECORD = {"holderIdentity": "program", "leaseDurationSeconds": 15, "leaseTransitions": 7}
 MARKS = frozenset({"ownerReferences", "labels", "annotations"})
 
@@ -66,6 +64,7 @@ def assert_left_to_the_program(world: World) -> None:
     assert condition(world.lease(), "Ready") == ("True", "LeaderElected")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("take", "is_stale"),
     [
@@ -98,6 +97,7 @@ def test_lease_is_left_to_a_program_that_creates_it_just_before_the_operator(
         assert_left_to_the_program(world)
 
 
+@pytest.mark.slow
 def test_obsolete_mirror_is_not_deleted_if_a_program_takes_it_over_meanwhile(
     world: World, proxied: Replica, proxy: ApiProxy
 ) -> None:
@@ -115,6 +115,7 @@ def test_obsolete_mirror_is_not_deleted_if_a_program_takes_it_over_meanwhile(
     assert RECORD.items() <= world.mirror("earlier").items()
 
 
+@pytest.mark.slow
 def test_service_that_a_user_creates_just_before_the_operator_is_left_alone(
     world: World, proxied: Replica, proxy: ApiProxy
 ) -> None:

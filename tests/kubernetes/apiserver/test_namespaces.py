@@ -20,7 +20,7 @@ RBAC = "/apis/rbac.authorization.k8s.io/v1"
 INSTALL = Path(__file__).parents[3] / "manifests" / "install.yaml"
 CLUSTER_WIDE = {"leaderquorums", "leaderquorums/status", "clusterroles", "events"}
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 
 class Tenants:
@@ -92,6 +92,7 @@ def served(world: World, client: Client) -> Iterator[None]:
     until("the release is reported", lambda: not holder(world) and not world.addresses())
 
 
+@pytest.mark.slow
 def test_missing_namespace_does_not_block_reconciliation_of_other_namespaces(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
@@ -111,6 +112,7 @@ def test_missing_namespace_does_not_block_reconciliation_of_other_namespaces(
     assert operator.is_running
 
 
+@pytest.mark.slow
 def test_restarted_operator_keeps_leases_declared_in_a_namespace_it_cannot_read(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
@@ -158,6 +160,7 @@ def test_leases_stay_declared_when_the_operator_stops_watching_their_namespace(
     assert client.declared(f"{preview.namespace}/")
 
 
+@pytest.mark.slow
 def test_operator_is_ready_even_if_it_cannot_read_any_namespace(tenants: Tenants, api: ApiServer) -> None:
     tenants.start(tenants.preview)
     until("reported", lambda: tenants.preview.namespace in reported(api))
@@ -165,6 +168,7 @@ def test_operator_is_ready_even_if_it_cannot_read_any_namespace(tenants: Tenants
     assert [one["reason"] for one in events if tenants.preview.namespace in one["note"]] == [UNREADABLE]
 
 
+@pytest.mark.slow
 def test_api_server_outage_does_not_mark_namespaces_as_unreadable(
     tenants: Tenants, api: ApiServer, client: Client
 ) -> None:
@@ -181,6 +185,7 @@ def test_api_server_outage_does_not_mark_namespaces_as_unreadable(
     assert "ignoring namespace" not in operator.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [500, 504])
 def test_list_error_in_one_namespace_does_not_block_others(
     tenants: Tenants, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client, status: int
@@ -199,6 +204,7 @@ def test_list_error_in_one_namespace_does_not_block_others(
         proxy.stop()
 
 
+@pytest.mark.slow
 def test_list_timeout_in_one_namespace_does_not_block_others(
     tenants: Tenants, api: ApiServer, replicas: list[Replica], tmp_path: Path, client: Client
 ) -> None:

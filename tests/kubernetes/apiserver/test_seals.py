@@ -118,7 +118,6 @@ def test_lease_is_sealed_after_its_holder_has_not_renewed_it_for_its_duration(
     assert (app.lease()["spec"]["holderIdentity"], "ownerReferences" in app.lease()["metadata"]) == ("", False)
 
 
-@pytest.mark.slow
 def test_program_that_creates_the_lease_just_before_the_seal_keeps_it(
     app: Migrating, proxied: Replica, proxy: ApiProxy, client: Client
 ) -> None:

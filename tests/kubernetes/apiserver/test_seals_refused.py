@@ -6,11 +6,10 @@ from leaderlease.client.blocking.client import Client
 from support.mirror import World
 from support.operators import Replica
 from support.seals import Migrating
+from support.tables import first_in_ci
 
-pytestmark = pytest.mark.slow
 
-
-@pytest.mark.parametrize("exists", [True, False])
+@pytest.mark.parametrize("exists", first_in_ci([True, False]))
 def test_lease_is_not_touched_without_the_policy(world: World, operator: Replica, client: Client, exists: bool) -> None:
     app = Migrating(world)
     assert not exists or app.elect("")

@@ -9,6 +9,7 @@ from leaderlease.client.blocking.client import Client, connect
 from leaderlease.local.quorum import LocalQuorum
 from support.mirror import GROUP, World, declared, start
 from support.operators import Replica, condition
+from support.tables import first_in_ci
 from support.tenant import MERGE
 from support.waiting import until
 
@@ -106,8 +107,9 @@ def test_p12_set_that_is_recreated_without_an_operator_is_withdrawn_first(
     until("paused", lambda: {client.declaration(f"{world.namespace}/{x}").spec.mode for x in stalled} == {"Paused"})
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("label", ["app", "leaderlease.dev/inject", None], ids=["unselected", "unwatched", "deleted"])
+@pytest.mark.parametrize(
+    "label", first_in_ci(["app", "leaderlease.dev/inject", None]), ids=["unselected", "unwatched", "deleted"]
+)
 def test_p17_owner_is_asked_to_step_down(
     world: World, own_operator: Replica, quorum: LocalQuorum, label: str | None
 ) -> None:

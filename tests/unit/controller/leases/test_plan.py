@@ -81,10 +81,11 @@ def test_new_lease_is_declared() -> None:
     )
 
 
-def test_pod_selector_is_declared_as_list_of_pod_uids() -> None:
+@pytest.mark.parametrize("kind", [{}, {"keys": True}, {"shards": 4}, {"replaces": "shop/lock"}], ids=str)
+def test_pod_selector_is_declared_as_list_of_pod_uids(kind: dict[str, Any]) -> None:
     """Terminated pods are excluded. Without a selector, all pods are admitted."""
     selector = {"matchLabels": {"app": "billing"}, "matchExpressions": [{"key": "x", "operator": "DoesNotExist"}]}
-    spec = lease_spec({"spec": {"candidates": {"podSelector": selector, "serviceAccountNames": ["b", "a"]}}})
+    spec = lease_spec({"spec": {**kind, "candidates": {"podSelector": selector, "serviceAccountNames": ["b", "a"]}}})
     others = (
         pod("billing-2", labels={"app": "other"}),
         pod("billing-3", is_over=True),
@@ -93,7 +94,8 @@ def test_pod_selector_is_declared_as_list_of_pod_uids() -> None:
     found = declaration(spec, [pod("billing-1"), pod("billing-0"), *others])
     assert found.pods == ("uid-billing-0", "uid-billing-1")
     assert found.service_accounts == ("a", "b")
-    assert declaration(lease_spec({}), [pod()]).pods is None
+    assert declaration(spec, others).pods == (), "a selector that matches nothing admits nobody"
+    assert declaration(lease_spec({"spec": kind}), [pod()]).pods is None
 
 
 @pytest.mark.parametrize(

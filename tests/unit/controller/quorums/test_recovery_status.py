@@ -92,6 +92,18 @@ def test_stored_recovery_record_is_not_mistaken_for_a_managed_quorum() -> None:
     assert is_of_another(body, "system")
 
 
+def test_recovery_record_is_written_only_over_the_version_that_was_read() -> None:
+    """Two operator replicas can write concurrently while the quorum has no majority."""
+    names: dict[str, Any] = {"origin": UID, "quorum": "default", "nodes": "system/node"}
+    found = stored(Record(era=1))
+    write = plan_store(found, Record(era=2), **names)
+    assert isinstance(write, Merge)
+    assert write.body["metadata"]["resourceVersion"] == found["metadata"]["resourceVersion"]
+    creation = plan_store(None, Record(era=2), **names)
+    assert isinstance(creation, Apply)
+    assert read_record(creation.body) is None, "a creation cannot name a version, so it must not carry the record"
+
+
 @pytest.mark.parametrize("text", ["{", "[]", '{"era": "two"}'])
 def test_corrupt_recovery_record_raises_error(text: str) -> None:
     body = stored(Record())

@@ -10,14 +10,14 @@ from leaderlease.controller.connections.quorum_view import LeaseHistory, Term
 from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL, LABEL_SEALED, SealReason
 from leaderlease.controller.kube.resource import LABEL_LEASE, LEASE, Json
 from leaderlease.controller.kube.sidecar_container import SidecarContainer
-from leaderlease.controller.kube.specs import is_gone
+from leaderlease.controller.kube.specs import is_gone, lease_spec
 from leaderlease.controller.leases.handover import Known, decide
 from leaderlease.controller.leases.observe import without_migration
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.controller.leases.plan import plan_writes
 from leaderlease.controller.seals.lease_object import record_of, sealed_lease, sealing_patch
 from leaderlease.controller.seals.values import DURATION_UNKNOWN_S, Endpoints, Verdict, unsealing_spec
-from leaderlease.controller.seals.views import endpoints_of
+from leaderlease.controller.seals.views import endpoints_of, view_of
 from leaderlease.conventions.endpoint import UNSEALER
 from support.observations import AT_MS, condition, done, ended, held, holder, observed, of, pod, reasons, status
 
@@ -141,3 +141,20 @@ def test_l23_term_that_the_operator_wins_is_no_leader() -> None:
     again = after(seen, Term(3, holder("billing-1"), AT_MS), replace(own, reason="Released"), first)
     assert [one["holder"] for one in status(again)["history"]] == ["billing-1", "billing-0"]
     assert (status(again)["transitions"], reasons(again)) == (2, ["LeaderElected"])
+
+
+@pytest.mark.parametrize(
+    ("replaces", "allowed", "is_allowed"),
+    [
+        ("shop/lock", [], True),
+        ("shop-2/lock", [], False),
+        ("bank/lock", [("shop/billing", "bank/lock")], True),
+        ("bank/lock", [("shop/orders", "bank/lock"), ("shop/billing", "bank/vault")], False),
+        ("bank/lock", [("bank/billing", "bank/lock"), ("bank/lock", "shop/billing")], False),
+    ],
+)
+def test_l24_lease_in_another_namespace_needs_its_own_pair_in_the_allow_list(
+    replaces: str, allowed: list[tuple[str, str]], is_allowed: bool
+) -> None:
+    body = {"metadata": {"namespace": "shop", "name": "billing"}, "spec": {"replaces": replaces}}
+    assert view_of(body, lease_spec(body), pods=(), allowed=allowed).is_allowed is is_allowed
