@@ -3,28 +3,28 @@
 The applications have the default settings, and give the sidecar no proof that they have ended.
 """
 
+import itertools
 import json
 
 import pytest
 
 from e2e.harness import kube
 from e2e.harness.work import IMAGE, Work
-
-pytestmark = pytest.mark.slow
+from support.tables import first_in_ci
 
 JOB_S = 12
 APPLICATIONS = {
+    "no-port": ({"PORT": 0}, {"readinessProbe": None}),
     "open-port": ({}, {}),
     "closes-port": ({"CLOSES_PORT": 1}, {}),
-    "no-port": ({"PORT": 0}, {"readinessProbe": None}),
 }
 """The variables and the container's fields."""
 LONG_HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["sleep", "60"]}}}}
 ENDINGS = {
+    "force": (("--force", "--grace-period=0"), 30, {}),
     "deletion": ((), 30, {}),
     "eviction": (None, 30, {}),
     "now": (("--now",), 30, {}),
-    "force": (("--force", "--grace-period=0"), 30, {}),
     "expired-grace": ((), 2, {}),
     "long-prestop": ((), 2, LONG_HOOK),
 }
@@ -37,8 +37,7 @@ def _evict(work: Work, pod: str) -> None:
     kube.kubectl("create", "--raw", f"/api/v1/namespaces/{work.space}/pods/{pod}/eviction", "-f", str(body))
 
 
-@pytest.mark.parametrize("application", APPLICATIONS)
-@pytest.mark.parametrize("ending", ENDINGS)
+@pytest.mark.parametrize(("ending", "application"), first_in_ci(itertools.product(ENDINGS, APPLICATIONS)))
 def test_no_pod_works_beside_the_job_of_a_pod_that_ends(work: Work, ending: str, application: str) -> None:
     options, grace_s, hook = ENDINGS[ending]
     variables, fields = APPLICATIONS[application]
@@ -57,6 +56,7 @@ def test_no_pod_works_beside_the_job_of_a_pod_that_ends(work: Work, ending: str,
     assert bool(last.ended_ms) is (grace_s > JOB_S and not options), "the job is killed only without enough time"
 
 
+@pytest.mark.slow
 def test_no_pod_works_beside_the_init_container_of_a_deleted_pod(work: Work) -> None:
     """The kubelet signals the sidecar together with the init container, and gives both the whole grace period."""
     template = work.template({"JOB_S": JOB_S, "PORT": 0}, readinessProbe=None)
@@ -70,6 +70,7 @@ def test_no_pod_works_beside_the_init_container_of_a_deleted_pod(work: Work) -> 
     assert 0 < [one for one in work.jobs() if one.uid == job.uid][-1].ended_ms < after.began_ms
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("application", ["open-port", "no-port"])
 def test_lease_is_released_after_a_clean_shutdown_without_proof(work: Work, application: str) -> None:
     """The lease of 10 minutes would outlast the test."""
