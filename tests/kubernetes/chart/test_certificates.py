@@ -32,7 +32,7 @@ EXPIRES_SOON = "CertificateExpiresSoon"
 LEAVES = ("node", "operator", "webhook")
 LEASES = f"/apis/leaderlease.dev/v1alpha1/namespaces/{SPACE}/leaderleases"
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(500)]
+pytestmark = pytest.mark.timeout(500)
 
 
 def asked(helm: Helm) -> dict[str, dict[str, Any]]:
@@ -97,6 +97,7 @@ def account(api: ApiServer) -> None:
     api.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}, path)
 
 
+@pytest.mark.slow
 def test_leader_keeps_its_term_during_ca_rotation(helm: Helm, api: ApiServer, tmp_path: Path, account: None) -> None:
     """The steps are: trust both CAs, reissue the certificates, and drop the old CA.
 
@@ -153,6 +154,7 @@ def assert_example_still_leads(site: Site, pod: ExamplePod) -> None:
     assert "term 1 was released" in told()
 
 
+@pytest.mark.slow
 def test_quorum_status_warns_about_each_certificate_that_expires_soon(
     helm: Helm, api: ApiServer, tmp_path: Path
 ) -> None:
@@ -214,6 +216,7 @@ def replace_authority(site: Site, pod: InjectedPod, examples: list[ExamplePod]) 
     until("the operator is back", lambda: f"role: {said.WRITES}" in operator.get(7403, "/readyz?verbose"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("leaf", "changes", "told"),
     [

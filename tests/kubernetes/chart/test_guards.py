@@ -10,8 +10,7 @@ import yaml
 from leaderlease.cli.node import node
 from leaderlease.cli.operator import operator
 from support.helm import CHART, ROOT, Helm, pick, read
-
-pytestmark = pytest.mark.slow
+from support.tables import first_in_ci
 
 SETTINGS = yaml.safe_load((CHART / "files" / "settings.yaml").read_text())
 COMMANDS: dict[str, click.Command] = {"node": node, "operator": operator}
@@ -64,6 +63,7 @@ def test_chart_classifies_every_flag(part: str) -> None:
     assert found == {key: set(SETTINGS[part][key]) for key in found}
 
 
+@pytest.mark.slow
 @BOTH
 def test_manual_lists_the_flags_that_users_can_set(part: str) -> None:
     [row] = re.findall(rf"^\| `{part}` \|.*", (ROOT / "docs" / "chart.md").read_text(), re.MULTILINE)
@@ -73,18 +73,20 @@ def test_manual_lists_the_flags_that_users_can_set(part: str) -> None:
 
 @pytest.mark.parametrize(
     ("part", "flag", "instead"),
-    [
-        ("node", "name", "fullnameOverride"),
-        ("node", "peers", "node.replicas"),
-        ("node", "cluster", "quorum.clusterUID"),
-        ("node", "data", "node.persistence"),
-        ("node", "era", "leaderlease.dev/give-up"),
-        ("node", "bootstrap", "quorum.bootstrap"),
-        ("node", "locks-ended", "leaderlease.dev/locks-ended"),
-        ("node", "config", "use node.extraArgs"),
-        ("operator", "identity", "fullnameOverride"),
-        ("operator", "own-quorum", "quorum.clusterUID"),
-    ],
+    first_in_ci(
+        [
+            ("node", "bootstrap", "quorum.bootstrap"),
+            ("node", "name", "fullnameOverride"),
+            ("node", "peers", "node.replicas"),
+            ("node", "cluster", "quorum.clusterUID"),
+            ("node", "data", "node.persistence"),
+            ("node", "era", "leaderlease.dev/give-up"),
+            ("node", "locks-ended", "leaderlease.dev/locks-ended"),
+            ("node", "config", "use node.extraArgs"),
+            ("operator", "identity", "fullnameOverride"),
+            ("operator", "own-quorum", "quorum.clusterUID"),
+        ],
+    ),
 )
 def test_reserved_setting_is_refused_with_the_value_to_use(helm: Helm, part: str, flag: str, instead: str) -> None:
     name = variable_of(flag)
@@ -108,49 +110,52 @@ def mounts(*paths: str) -> list[dict[str, str]]:
 
 
 FROM_POD = {"valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
+DANGEROUS = [
+    ("node.extraArgs", ["--auto-declare", "$(FLAG)"], '[1]: invalid value "$(FLAG)"'),
+    ("node.extraVolumes", [{"name": "data"}], '"data"'),
+    ("node.extraVolumeMounts", mounts("/var/lib/leaderlease/data"), "node.persistence"),
+    ("operator.extraVolumeMounts", mounts("/etc/leaderlease/tls"), "tls.existingSecret"),
+    ("operator.serviceAccount", {"name": "leaderlease-node"}, "node.serviceAccount.name"),
+]
+"""One addition for each check that protects the reserved flags, the data, the keys or the accounts."""
+OTHERS = [
+    ("node.extraArgs", ["--peers", SECRET], "node.replicas"),
+    ("node.extraArgs", [f"--peers {SECRET}"], "node.replicas"),
+    ("node.extraArgs", [f" --peers\t={SECRET}"], "node.replicas"),
+    ("node.extraArgs", ["--no-bootstrap\n"], "quorum.bootstrap"),
+    ("node.extraArgs", ["--log-level", "--bootstrap"], "quorum.bootstrap"),
+    ("node.extraArgs", ["--log-level=", "$(FLAG)"], '[1]: invalid value "$(FLAG)"'),
+    ("node.extraArgs", ["--$(FLAG)=1"], '"--$(FLAG)"'),
+    ("node.extraArgs", ["--auto-declare --era=1"], '"--auto-declare"'),
+    ("node.extraArgs", ["--auto-declare=true"], '"--auto-declare"'),
+    ("node.extraArgs", ["--log-level debug"], "--log-level=VALUE"),
+    ("node.extraArgs", ["--log-level"], '"--log-level"'),
+    ("node.extraArgs", ["--log-level", "--auto-declare"], '[0]: invalid value "--log-level"'),
+    *(("node.extraArgs", [word], f'"{word}"') for word in ("inspect", "--", "-h", "--help", "")),
+    ("node.extraEnv", [{"name": "LEADERLEASE_CLUSTER", **FROM_POD}], "quorum.clusterUID"),
+    ("node.extraEnv", [{"name": " LEADERLEASE_PEERS "}], "node.replicas"),
+    ("node.extraEnv", [{"name": f"TOKEN={SECRET}"}], '"TOKEN="'),
+    ("node.extraEnv", [{"name": "TZ"}, {"name": "TZ"}], '[1].name: invalid value "TZ"'),
+    ("node.extraEnv", [{"name": "TZ", "value": SECRET, **FROM_POD}], "valueFrom"),
+    ("operator.extraEnv", [{"name": "POD_ID", **FROM_POD}], '"POD_ID"'),
+    ("operator.extraVolumes", [{"name": "config"}], '"config"'),
+    ("node.extraVolumeMounts", mounts("var//lib/x/../"), "node.persistence"),
+    ("node.extraVolumeMounts", mounts("/etc/leaderlease/known/clusters"), "volume known"),
+    ("node.extraVolumeMounts", mounts("/"), '"/"'),
+    ("node.extraVolumeMounts", mounts("/a", "/a/"), '"/a/"'),
+    ("node.extraVolumeMounts", [{"name": "absent", "mountPath": "/a"}], '"absent"'),
+    ("operator.extraVolumeMounts", mounts("/run/secrets"), "volume api-token"),
+    ("node.extraContainers", [container(name="node")], '"node"'),
+    ("operator.extraInitContainers", [container(), container()], '[1].name: invalid value "mine"'),
+    ("node.extraContainers", [container(ports=[{"name": "http", "containerPort": 80}])], '"http"'),
+    ("operator.extraContainers", [container(ports=[{"containerPort": 9443}])], "9443"),
+    ("node.extraContainers", [container(env=[{"name": "TZ"}] * 2)], "env[1].name"),
+    ("node.statefulSetAnnotations", {"leaderlease.dev/update-from": "1"}, "node.updateStrategy"),
+]
 
 
 @pytest.mark.parametrize(
-    ("field", "items", "expected"),
-    [
-        ("node.extraArgs", ["--peers", SECRET], "node.replicas"),
-        ("node.extraArgs", [f"--peers {SECRET}"], "node.replicas"),
-        ("node.extraArgs", [f" --peers\t={SECRET}"], "node.replicas"),
-        ("node.extraArgs", ["--no-bootstrap\n"], "quorum.bootstrap"),
-        ("node.extraArgs", ["--log-level", "--bootstrap"], "quorum.bootstrap"),
-        ("node.extraArgs", ["--auto-declare", "$(FLAG)"], '[1]: invalid value "$(FLAG)"'),
-        ("node.extraArgs", ["--log-level=", "$(FLAG)"], '[1]: invalid value "$(FLAG)"'),
-        ("node.extraArgs", ["--$(FLAG)=1"], '"--$(FLAG)"'),
-        ("node.extraArgs", ["--auto-declare --era=1"], '"--auto-declare"'),
-        ("node.extraArgs", ["--auto-declare=true"], '"--auto-declare"'),
-        ("node.extraArgs", ["--log-level debug"], "--log-level=VALUE"),
-        ("node.extraArgs", ["--log-level"], '"--log-level"'),
-        ("node.extraArgs", ["--log-level", "--auto-declare"], '[0]: invalid value "--log-level"'),
-        *(("node.extraArgs", [word], f'"{word}"') for word in ("inspect", "--", "-h", "--help", "")),
-        ("node.extraEnv", [{"name": "LEADERLEASE_CLUSTER", **FROM_POD}], "quorum.clusterUID"),
-        ("node.extraEnv", [{"name": " LEADERLEASE_PEERS "}], "node.replicas"),
-        ("node.extraEnv", [{"name": f"TOKEN={SECRET}"}], '"TOKEN="'),
-        ("node.extraEnv", [{"name": "TZ"}, {"name": "TZ"}], '[1].name: invalid value "TZ"'),
-        ("node.extraEnv", [{"name": "TZ", "value": SECRET, **FROM_POD}], "valueFrom"),
-        ("operator.extraEnv", [{"name": "POD_ID", **FROM_POD}], '"POD_ID"'),
-        ("node.extraVolumes", [{"name": "data"}], '"data"'),
-        ("operator.extraVolumes", [{"name": "config"}], '"config"'),
-        ("node.extraVolumeMounts", mounts("/var/lib/leaderlease/data"), "node.persistence"),
-        ("node.extraVolumeMounts", mounts("var//lib/x/../"), "node.persistence"),
-        ("node.extraVolumeMounts", mounts("/etc/leaderlease/known/clusters"), "volume known"),
-        ("node.extraVolumeMounts", mounts("/"), '"/"'),
-        ("node.extraVolumeMounts", mounts("/a", "/a/"), '"/a/"'),
-        ("node.extraVolumeMounts", [{"name": "absent", "mountPath": "/a"}], '"absent"'),
-        ("operator.extraVolumeMounts", mounts("/etc/leaderlease/tls"), "tls.existingSecret"),
-        ("operator.extraVolumeMounts", mounts("/run/secrets"), "volume api-token"),
-        ("node.extraContainers", [container(name="node")], '"node"'),
-        ("operator.extraInitContainers", [container(), container()], '[1].name: invalid value "mine"'),
-        ("node.extraContainers", [container(ports=[{"name": "http", "containerPort": 80}])], '"http"'),
-        ("operator.extraContainers", [container(ports=[{"containerPort": 9443}])], "9443"),
-        ("node.extraContainers", [container(env=[{"name": "TZ"}] * 2)], "env[1].name"),
-        ("node.statefulSetAnnotations", {"leaderlease.dev/update-from": "1"}, "node.updateStrategy"),
-        ("operator.serviceAccount", {"name": "leaderlease-node"}, "node.serviceAccount.name"),
-    ],
+    ("field", "items", "expected"), [*DANGEROUS, *(pytest.param(*row, marks=pytest.mark.slow) for row in OTHERS)]
 )
 def test_invalid_addition_is_refused_with_its_field(helm: Helm, field: str, items: Any, expected: str) -> None:
     part, key = field.split(".")
@@ -167,6 +172,7 @@ def test_extra_env_from_cannot_change_a_reserved_setting(helm: Helm, part: str) 
     assert parsed(helm, part, values, source) == parsed(helm, part, {}, {})
 
 
+@pytest.mark.slow
 def test_harmless_settings_take_effect(helm: Helm) -> None:
     values = {
         "extraArgs": ["--disk-timeout", 40, "--replace-after=2m"],

@@ -5,6 +5,7 @@ import importlib.util
 import json
 import math
 import re
+from pathlib import PurePosixPath
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ import trustme
 import yaml
 
 from leaderlease.diagnosis.candidates import EXCLUDED_BY_DEFAULT
+from support.aging import SECRETS
 from support.helm import CHART, KUBE_VERSION, NAMESPACE, ROOT, VALUES, Helm, pick, read
 from support.tables import first_in_ci
 
@@ -210,11 +212,23 @@ def test_release_name_that_is_not_a_valid_service_name_is_rejected(helm: Helm, r
     ).stdout
 
 
-@pytest.mark.parametrize(("replicas", "majority"), [(3, 2), (5, 3), (7, 4), (9, 5)])
-def test_disruption_budget_keeps_a_majority_of_nodes_available(helm: Helm, replicas: int, majority: int) -> None:
-    objects = yaml.safe_load_all(helm.text({"node": {"replicas": replicas}}))
-    budget = pick([one for one in objects if one], "PodDisruptionBudget", "-node")
-    assert math.ceil(replicas * int(budget["spec"]["minAvailable"].removesuffix("%")) / 100) == majority
+@pytest.mark.parametrize("replicas", [3, 5, 7, 9])
+def test_disruption_budget_keeps_a_majority_of_nodes_available_at_every_size(helm: Helm, replicas: int) -> None:
+    """The operator resizes the StatefulSet without Helm, and passes through the even sizes."""
+    objects = read(helm.text({"node": {"replicas": replicas}, "tls": {"mode": "job"}}))
+    budget = pick(objects, "PodDisruptionBudget", "-node")["spec"]
+    percent = int(budget["minAvailable"].removesuffix("%"))
+    sizes = range(1, 10)
+    assert [math.ceil(size * percent / 100) for size in sizes] == [size // 2 + 1 for size in sizes]
+    assert budget["selector"] == pick(objects, "StatefulSet")["spec"]["selector"]
+    assert budget["unhealthyPodEvictionPolicy"] == "IfHealthyBudget", "unready nodes still hold promises"
+
+
+@pytest.mark.parametrize(("replicas", "available"), [(3, 1), (9, 4)])
+def test_disruption_budget_below_a_majority_is_rejected(helm: Helm, replicas: int, available: int) -> None:
+    node = {"replicas": replicas, "podDisruptionBudget": {"minAvailable": available}}
+    error = helm.error({"node": node, "tls": {"mode": "job"}})
+    assert f"node.podDisruptionBudget.minAvailable: {available} of {replicas}" in error
 
 
 def test_single_node_quorum_has_no_disruption_budget(helm: Helm) -> None:
@@ -246,6 +260,24 @@ def test_chart_crds_match_manifests_and_are_kept_on_uninstall_by_default(helm: H
     gone = [one for one in helm.objects("definitions go") if "Definition" in one["kind"]]
     assert len(gone) == 2
     assert not any("annotations" in one["metadata"] for one in gone)
+
+
+def test_every_secret_is_kept_on_uninstall_and_when_the_tls_mode_changes(helm: Helm) -> None:
+    """Helm deletes an object that it no longer renders, but running pods trust these certificates."""
+    secrets = [one["metadata"] for one in helm.objects("defaults") if one["kind"] == "Secret"]
+    policies = {one["name"]: one["annotations"].get("helm.sh/resource-policy") for one in secrets}
+    assert policies == {f"leaderlease-{name}": "keep" for name in SECRETS}
+
+
+@pytest.mark.parametrize("title", ["defaults", "production"])
+def test_nodes_store_their_data_on_claims_that_are_kept(helm: Helm, title: str) -> None:
+    nodes = pick(helm.objects(title), "StatefulSet")["spec"]
+    assert nodes["persistentVolumeClaimRetentionPolicy"] == {"whenDeleted": "Retain", "whenScaled": "Retain"}
+    [claim] = nodes["volumeClaimTemplates"]
+    [container] = nodes["template"]["spec"]["containers"]
+    [mount] = [one for one in container["volumeMounts"] if one["name"] == claim["metadata"]["name"]]
+    [data] = [one["value"] for one in container["env"] if one["name"] == "LEADERLEASE_DATA"]
+    assert PurePosixPath(data).is_relative_to(mount["mountPath"])
 
 
 def test_nodes_and_leaderquorum_get_the_same_cluster_uid(helm: Helm) -> None:
@@ -324,10 +356,6 @@ REFUSED: dict[str, tuple[dict[str, Any], str]] = {
     "a budget that requires all nodes": (
         {"node": {"podDisruptionBudget": {"minAvailable": 3}}},
         "node.podDisruptionBudget.minAvailable: 3 of 3",
-    ),
-    "a budget below a majority": (
-        {"node": {"podDisruptionBudget": {"minAvailable": 1}}},
-        "node.podDisruptionBudget.minAvailable: 1 of 3",
     ),
     "an invalid mode": ({"tls": {"mode": "none"}}, "/tls/mode"),
     "secrets without names": ({"tls": {"mode": "existingSecret"}}, "tls.existingSecret: "),

@@ -6,6 +6,7 @@ The new CA is trusted for one overlap period before it signs, and the old CA for
 import base64
 import json
 import time
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ NAMESPACE = "rotated"
 OVERLAP_S = 168 * 3600
 VALUES: dict[str, Any] = {"crds": {"enabled": False}, "quorum": {"name": "rotated"}}
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 
 class Release:
@@ -87,15 +88,30 @@ def is_signed(leaf: x509.Certificate, authority: x509.Certificate) -> bool:
 
 
 @pytest.fixture
-def release(helm: Helm, api: ApiServer) -> Release:
+def release(helm: Helm, api: ApiServer) -> Iterator[Release]:
     """A Helm release in its own namespace."""
     body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
     api.apply(body, "/api/v1/namespaces")
     found = Release(helm, api)
     found.upgrade()
-    return found
+    yield found
+    helm.uninstall(api, "leaderlease", NAMESPACE)
 
 
+def test_old_ca_is_no_longer_trusted_after_a_rotation(release: Release) -> None:
+    """Whoever has the key of a trusted node CA is an administrator."""
+    [old] = release.trusted("node")
+    release.annotate("node", "rotate", "leaked")
+    release.upgrade()
+    for _ in range(2):
+        release.let_overlap_pass("node")
+        release.upgrade()
+    [new] = release.trusted("node")
+    assert (new != old, release.trusted("operator")) == (True, [new])
+    assert all(is_signed(release.leaves()[leaf], new) for leaf in ("node", "operator"))
+
+
+@pytest.mark.slow
 def test_old_and_new_ca_are_both_trusted_during_rotation(release: Release) -> None:
     """Every certificate in use is trusted at each step, and certificates are reissued only when necessary."""
     first, [old] = release.leaves(), release.trusted("node")
@@ -128,6 +144,7 @@ def test_old_and_new_ca_are_both_trusted_during_rotation(release: Release) -> No
     assert (release.leaves(), release.trusted("node")) == (second, [new]), "the rotation must not repeat"
 
 
+@pytest.mark.slow
 def test_expiring_ca_is_rotated_automatically(release: Release) -> None:
     """Rotation starts when the CA would expire before a newly issued certificate."""
     [old], first = release.trusted("webhook"), release.leaves()
@@ -141,6 +158,7 @@ def test_expiring_ca_is_rotated_automatically(release: Release) -> None:
     assert release.bundle() == [new, old]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["node", "webhook"])
 def test_ca_stays_trusted_after_its_secret_is_deleted(release: Release, kind: str) -> None:
     """Helm reports the missing Secret. Existing certificates stay in use until the new CA is trusted everywhere."""

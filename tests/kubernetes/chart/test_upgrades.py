@@ -1,6 +1,7 @@
 """The chart rejects unsupported upgrades before applying anything, and names the value to correct."""
 
 import json
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -8,21 +9,24 @@ import yaml
 
 from support.apiserver import ApiError, ApiServer
 from support.helm import CHART, NAMESPACE, Helm, kubectl, pick, read
-
-pytestmark = pytest.mark.slow
+from support.tables import first_in_ci
 
 NAME = "kept"
+OTHER_UID = "11111111-2222-4333-8444-555555555555"
 VALUES: dict[str, Any] = {"crds": {"enabled": False}, "quorum": {"name": NAME}, "tests": {"enabled": False}}
 
 
 @pytest.fixture(scope="module")
-def release(helm: Helm, api: ApiServer) -> None:
+def release(helm: Helm, api: ApiServer) -> Iterator[None]:
     """A Helm release and the LeaderQuorum that its operator would apply."""
     helm.upgrade(api, NAME, NAMESPACE, VALUES)
     objects = read(kubectl(api, "get", "configmap", "-n", NAMESPACE, f"{NAME}-leaderlease-operator", "-o", "yaml"))
     quorum = yaml.safe_load(pick(objects, "ConfigMap")["data"]["quorum.yaml"])
     del quorum["metadata"]["ownerReferences"]
     kubectl(api, "apply", "-f", "-", stdin=yaml.safe_dump(quorum))
+    yield
+    kubectl(api, "delete", "leaderquorum", NAME)
+    helm.uninstall(api, NAME, NAMESPACE)
 
 
 @pytest.mark.usefixtures("release")
@@ -30,12 +34,13 @@ def release(helm: Helm, api: ApiServer) -> None:
     ("changes", "told"),
     [
         ({"quorum": {"name": "other"}}, ("quorum.name", f"quorum.name={NAME}")),
+        ({"quorum": {"name": NAME, "clusterUID": OTHER_UID}}, ("quorum.clusterUID", "remove the value")),
         ({"node": {"persistence": {"size": "2Gi"}}}, ("node.persistence.size", "1Gi")),
         ({"node": {"persistence": {"enabled": False}}}, ("node.persistence.enabled", "true")),
         ({"node": {"persistence": {"storageClassName": "fast"}}}, ("node.persistence.storageClassName", "fast")),
         ({"node": {"replicas": 5}, "operator": {"replicas": 0}}, ("node.replicas", "3")),
     ],
-    ids=["quorum", "size", "no disks", "class", "nodes without an operator"],
+    ids=["quorum", "cluster", "size", "no disks", "class", "nodes without an operator"],
 )
 def test_upgrade_that_changes_immutable_value_is_rejected(
     helm: Helm, api: ApiServer, changes: Any, told: tuple[str, ...]
@@ -47,11 +52,13 @@ def test_upgrade_that_changes_immutable_value_is_rejected(
     assert all(one in found.stderr for one in told), found.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("release")
 def test_upgrade_accepts_same_volume_size_in_different_unit(helm: Helm, api: ApiServer) -> None:
     helm.upgrade(api, NAME, NAMESPACE, {**VALUES, "node": {"persistence": {"size": "1024Mi"}}})
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("release")
 def test_second_helm_release_must_use_different_quorum_name_and_disable_crds(helm: Helm, api: ApiServer) -> None:
     """LeaderQuorums are cluster-scoped, and only one Helm release can own the CRDs."""
@@ -76,6 +83,7 @@ def test_upgrade_leaves_resizing_to_the_operator(helm: Helm, api: ApiServer) -> 
     assert yaml.safe_load(get("configmap", "operator")["data"]["quorum.yaml"])["spec"]["replicas"] == 1
 
 
+@pytest.mark.slow
 def test_helm_release_name_may_start_with_a_digit_only_if_kubernetes_allows_it(helm: Helm, api: ApiServer) -> None:
     """Kubernetes 1.36 and later accept Service names that start with a digit.
 
@@ -95,7 +103,9 @@ def test_helm_release_name_may_start_with_a_digit_only_if_kubernetes_allows_it(h
 
 @pytest.mark.parametrize(
     ("replicas", "ready", "is_last_ready", "is_accepted"),
-    [(3, 2, True, False), (5, 3, False, False), (3, 2, False, True), (3, 0, False, True), (5, 4, True, True)],
+    first_in_ci(
+        [(3, 2, True, False), (5, 3, False, False), (3, 2, False, True), (3, 0, False, True), (5, 4, True, True)]
+    ),
     ids=["bare majority", "two are down", "the next to restart is down", "all are down", "one to spare"],
 )
 def test_upgrade_without_an_operator_is_rejected_if_the_quorum_could_lose_its_majority(
