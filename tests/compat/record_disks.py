@@ -1,4 +1,4 @@
-"""Runs a quorum of the current version and takes three snapshots of its disks while leases are held.
+"""Runs a quorum of the current version and takes three snapshots of its disks while leases, keys and shards are held.
 
 plain      the quorum as it was bootstrapped; killed
 compacted  after a lost member was replaced, and a compaction; killed
@@ -100,6 +100,29 @@ class History:
             _, _, term = self.holders.pop("locks/revoked")
             client.revoke("locks/revoked", term)
 
+    def fill_sets(self) -> None:
+        """Declare sets of keys and of shards, use some of their parts, and withdraw one set of each kind."""
+        with blocking.connect(self.quorum.endpoints) as client:
+            client.declare("sets/jobs", keys=True, duration="1h")
+            client.declare("sets/queues", shards=16, duration="1h", lock_delay="1s")
+            client.declare("sets/paused", keys=True, mode="Paused", identities=["alice"], service_accounts=["billing"])
+            client.declare("sets/largest", shards=256, pods=["uid-x"])
+            client.declare("sets/removed", keys=True)
+            client.declare("sets/retired", shards=2)
+            for times, part in enumerate(("jobs/Report_4.2:a-b", f"jobs/{'k' * 128}", "queues/15", "retired/1"), 1):
+                self.use(f"sets/{part}", times=times)
+            client.withdraw("sets/removed")
+            client.withdraw("sets/retired")
+
+    def use_parts(self, moment: str) -> None:
+        """Leave a key, a shard and a seat held, and one of each vacant. Every snapshot has its own."""
+        number = list(MOMENTS).index(moment)
+        for held in (f"jobs/held-{moment}", f"queues/{number}", f"queues/seat-{number}"):
+            self.use(f"sets/{held}", times=1)
+            self.hold(f"sets/{held}", "erin", duration="1h")
+        for vacant in (f"jobs/vacant-{moment}", f"queues/{10 + number}", f"queues/seat-{10 + number}"):
+            self.use(f"sets/{vacant}", times=3)
+
     def replace_and_compact(self, node: Node) -> None:
         """Delete a member's disk, replace the member, and then compact the quorum."""
         self.quorum.join(node)
@@ -115,7 +138,7 @@ class History:
         with blocking.connect(self.quorum.endpoints) as client:
             client.declare("fleet/carried", duration="1s")
             for name, (identity, nonce, _) in self.holders.items():
-                if name.startswith("leases/"):
+                if name.startswith(("leases/", "sets/")):
                     client.acquire(name, identity, nonce=nonce).release()
         time.sleep(SETTLE_S)
         survivor, *lost = self.quorum.nodes
@@ -133,8 +156,10 @@ class History:
         self.hold(f"leases/{moment}", "dora", duration="1h")
         # A version that forgets this release makes the next holder wait for an hour.
         self.use(f"released/{moment}", times=2, duration="1h")
+        self.use_parts(moment)
         with blocking.connect(self.quorum.endpoints) as client:
-            declared = {name: fields(client.declaration(name)) for name in (*client.declared(), "fleet/removed")}
+            names = (*client.declared(), "fleet/removed", "sets/removed")
+            declared = {name: fields(client.declaration(name)) for name in names}
             members, carried = membership(client), client.carried()
         time.sleep(SETTLE_S)
         end = Node.kill if is_killed else stop_cleanly
@@ -182,6 +207,7 @@ def record_disks(folder: Path) -> None:
         ):
             history = History(quorum, shell, home / "copies")
             history.fill()
+            history.fill_sets()
             stored = {"plain": history.copy("plain", is_killed=True)}
 
             quorum.start()
@@ -191,6 +217,7 @@ def record_disks(folder: Path) -> None:
             quorum.start()
             history.begin_era()
             history.fill()
+            history.fill_sets()
             history.replace_and_compact(quorum.nodes[1])
             stored["era"] = history.copy("era", is_killed=False)
         with tarfile.open(folder / "disk.tar.xz", "w:xz", preset=9) as archive:

@@ -6,14 +6,21 @@ from typing import Any, NamedTuple
 import pytest
 
 from compat.disks import MOMENTS, PORTS, membership, reserved, stored, terms_of, unpack_disks
-from compat.mixed import mixed_quorum
+from compat.mixed import IN_CI, mixed_quorum
 from compat.promises import PROMISES
 from compat.sdk import fields
 from compat.shell import Shell
-from leaderlease import blocking
+from leaderlease import LeaseRefused, blocking
 from support.processes import Quorum
 from support.releases import RELEASES
 from support.waiting import PATIENCE_S
+
+SNAPSHOTS = [
+    pytest.param((release, moment), marks=() if release in IN_CI or moment == "era" else pytest.mark.slow)
+    for release in RELEASES[1:]
+    for moment in MOMENTS
+]
+"""CI opens a snapshot of every release. ``era`` takes the least time, because its nodes have stopped cleanly."""
 
 
 class Opened(NamedTuple):
@@ -32,7 +39,7 @@ class Opened(NamedTuple):
 
 @pytest.fixture(
     scope="module",
-    params=[(release, moment) for release in RELEASES[1:] for moment in MOMENTS],
+    params=SNAPSHOTS,
     ids=lambda param: f"{param[0]}-{param[1]}",
 )
 def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
@@ -71,6 +78,9 @@ def test_lease_declarations_and_their_generations_survive_upgrade(opened: Opened
         found = opened.client.declaration(name)
         assert found.generation == generation, name
         assert_includes(fields(found.spec) or {}, spec or {})
+        if spec and spec.get("shards"):
+            with pytest.raises(LeaseRefused):
+                opened.client.declare(name, shards=spec["shards"] - 1)
 
 
 def test_every_held_lease_keeps_its_holder_after_an_upgrade(opened: Opened) -> None:
@@ -87,7 +97,8 @@ def test_quorum_can_grant_leases_and_compact_after_an_upgrade(opened: Opened) ->
         with client.acquire(name, identity, nonce=nonce, timeout=PATIENCE_S) as lease:
             assert lease.term == term, name
     for name, term in {"never/held": before["floor"], **opened.stored["terms"]}.items():
-        client.declare(name, duration="10s")
+        # For a key or a shard, this declares its set, which keeps its kind.
+        client.declare("/".join(name.split("/")[:2]), duration="10s")
         with client.acquire(name, "next", timeout=PATIENCE_S) as lease:
             assert lease.term > term, name
     assert client.quorum.compact(timeout=PATIENCE_S).epoch > before["epoch"]

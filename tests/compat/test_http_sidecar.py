@@ -1,10 +1,8 @@
 """A sidecar has the routes, events, files and metrics that it had in each release."""
 
 import contextlib
-import http.client
 import json
 import re
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -12,12 +10,13 @@ from typing import Any, NamedTuple
 import pytest
 
 from compat import metrics
+from compat.events import Events
 from compat.promises import PROMISES
 from compat.shell import Shell, boottime_ms, is_listening
 from leaderlease.local.quorum import LocalQuorum
 from support.program import free_ports
 from support.sidecars import Sidecar, ask
-from support.waiting import PATIENCE_S, until
+from support.waiting import until
 
 DURATION_MS = 10_000
 ROUTES = [
@@ -98,39 +97,6 @@ def pair(quorum: LocalQuorum, tmp_path_factory: pytest.TempPathFactory) -> Itera
     """A pair of sidecars shared by the read-only tests."""
     with started_pair(quorum, tmp_path_factory.mktemp("pair"), "http") as started:
         yield started
-
-
-class Events:
-    """A stream of server-sent events."""
-
-    def __init__(self, port: int, path: str, headers: dict[str, str] | None = None) -> None:
-        self._connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
-        self._connection.request("GET", path, headers=headers or {})
-        self.response = self._connection.getresponse()
-
-    def __enter__(self) -> "Events":
-        return self
-
-    def __exit__(self, *unused: object) -> None:
-        self.response.close()
-        self._connection.close()
-
-    def __iter__(self) -> Iterator[dict[str, str]]:
-        event: dict[str, str] = {}
-        deadline = time.monotonic() + PATIENCE_S
-        while line := self.response.readline().decode():
-            # Comments keep the connection open, so its timeout alone would not end the wait.
-            assert time.monotonic() < deadline, "timed out waiting for the event"
-            key, _, value = line.rstrip("\n").partition(": ")
-            if key and not key.startswith(":"):
-                event[key] = value
-            elif line == "\n" and event:
-                yield event
-                event = {}
-
-    def next_of(self, kind: str) -> dict[str, str]:
-        """Return the next event of the given kind."""
-        return next(event for event in self if event.get("event") == kind)
 
 
 def check_post(sidecar: Sidecar, path: str, status: int, body: str | None = None) -> None:

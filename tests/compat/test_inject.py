@@ -42,8 +42,11 @@ ANNOTATIONS = (
     "lease-endpoint=kube-system/my.controller",
     "lease-endpoint=shop/lock pass-through=false",
     "lease-endpoint=shop/lock port=5050 step-down-grace-seconds=1",
+    "locks=jobs,billing",
+    "shards=queues,billing",
+    "lease=reports locks=jobs shards=queues",
 )
-"""One entry per pod. Together, the entries cover every parameter in docs/inject.md."""
+"""One entry per pod. Together, the entries cover every parameter in docs/inject.md but ``sidecar``."""
 
 
 def manifest(annotations: str) -> str:
@@ -121,3 +124,17 @@ def test_annotation_has_same_effect_as_in_earlier_releases(pods: dict[str, Any],
     plain = settings(pods[""])
     effect = {key: value for key, value in settings(pods[annotations]).items() if plain.get(key) != value}
     PROMISES.check("inject", annotations, effect, changed(f"inject {annotations.partition('=')[0]} "))
+
+
+def test_pod_without_a_sidecar_gets_the_same_variables_and_files(tmp_path: Path) -> None:
+    ran = Shell(tmp_path).run("inject", "--endpoints", "nodes:7400", stdin=manifest("sidecar=false"))
+    assert ran.code == 0, ran.err
+    spec = yaml.safe_load(ran.out)["spec"]
+    assert "initContainers" not in spec
+    (app,) = spec["containers"]
+    found = {
+        **{variable["name"]: variable.get("value") or variable["valueFrom"] for variable in app["env"]},
+        **{mount["mountPath"]: "mounted" for mount in app["volumeMounts"]},
+        **dict.fromkeys(re.findall(r'"path": "([^"]+)"', json.dumps(spec["volumes"])), "file"),
+    }
+    PROMISES.check("inject", "sidecar=false", found, changed("inject sidecar "))

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from compat.disks import PORTS_0_1_0, reserved, unpack_disks
-from compat.mixed import PROGRAMS, mixed_quorum, programs_for, run_client, stop_cleanly, versions
+from compat.mixed import PROGRAMS, cases, mixed_quorum, programs_for, run_client, stop_cleanly, versions
 from compat.shell import Shell
 from leaderlease import LeaseRefused, NotHolder, __version__, blocking
 from leaderlease.local.quorum import remembered_quorum
@@ -17,7 +17,7 @@ from support.releases import CURRENT, RELEASES, V0_1_0, V0_1_1, Release, unpack
 from support.waiting import PATIENCE_S
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES), ids=str)
 def test_older_sdk_and_cli_work_with_current_nodes(release: Release, tmp_path: Path) -> None:
     old = unpack(release)
     with mixed_quorum(tmp_path) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
@@ -29,7 +29,7 @@ def test_older_sdk_and_cli_work_with_current_nodes(release: Release, tmp_path: P
             assert ran.code == 0, ran.err
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES), ids=str)
 def test_current_sdk_and_cli_work_with_older_nodes(release: Release, tmp_path: Path) -> None:
     with mixed_quorum(tmp_path, [unpack(release)] * 3, settings_of=release) as quorum:
         wait_connected(quorum.nodes)
@@ -44,7 +44,7 @@ def test_current_sdk_and_cli_work_with_older_nodes(release: Release, tmp_path: P
         assert (ran.code, ran.out.splitlines()[0]) == (77, "mixed/run: NoCandidate"), ran.err
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES), ids=str)
 def test_releasing_a_timed_lease_by_nonce_does_not_free_it_early_on_older_nodes(
     release: Release, tmp_path: Path
 ) -> None:
@@ -107,7 +107,7 @@ def test_older_nodes_apply_the_lock_delay_when_the_holder_lets_its_lease_expire(
             assert kept.remaining() > 0
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES), ids=str)
 def test_older_node_and_current_node_form_a_majority_that_can_renew_a_lease(release: Release, tmp_path: Path) -> None:
     """This also covers bootstrapping a quorum with mixed versions."""
     quorum = mixed_quorum(tmp_path, [CURRENT, CURRENT, unpack(release)], settings_of=release)
@@ -121,7 +121,7 @@ def test_older_node_and_current_node_form_a_majority_that_can_renew_a_lease(rele
         assert (info["state"], info["term"]) == ("held", 1)
 
 
-@pytest.mark.parametrize("release", RELEASES[1:], ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES[1:]), ids=str)
 def test_lease_is_acquired_again_at_every_node_of_a_mixed_quorum(release: Release, tmp_path: Path) -> None:
     """A node of 0.1.1 ignores the request for the next promise, and its own ballots may start below it (S15)."""
     terms = []

@@ -53,3 +53,22 @@ def test_lease_is_held_for_minimum_hold_time_even_after_command_exits(shell: She
 def test_run_returns_exit_code_of_command_after_minimum_hold_time(shell: Shell, code: int) -> None:
     ran = shell.run("run", "--lease", "run/over", "--hold-at-least", "0.5s", "--", "sh", "-c", f"exit {code}")
     assert ran.code == code, ran.err
+
+
+@pytest.mark.parametrize(
+    ("flags", "part"), [(("--keys",), "jobs/report-42"), (("--shards", "4"), "queues/3")], ids=["key", "shard"]
+)
+def test_command_receives_the_name_and_term_of_a_key_or_shard(shell: Shell, flags: tuple[str, ...], part: str) -> None:
+    shell.json("declare", f"run/{part.partition('/')[0]}", "--duration", "1m", *flags)
+    variables, status = seen_by_the_command(shell, f"run/{part}", "1m")
+    assert (variables["LEASE_NAME"], variables["LEASE_TERM"]) == (f"run/{part}", "1")
+    PROMISES.check_shape("files.run status", status)
+
+
+def test_run_finds_the_nodes_and_its_lease_in_the_directory_of_a_pod(shell: Shell) -> None:
+    files = {"endpoints": shell.endpoints, "namespace": "run", "lease": "pod", "pod-uid": "uid-0", "token": "unused"}
+    for name, content in files.items():
+        (shell.home / name).write_text(content)
+    pod = {"LEADERLEASE_POD_DIR": str(shell.home), "POD_NAME": "web-0", "POD_NAMESPACE": "run", "POD_UID": "uid-0"}
+    ran = Shell(shell.home).run("run", "--", "printenv", "LEASE_NAME", **pod)
+    assert (ran.code, ran.out) == (0, "run/pod\n"), ran.err

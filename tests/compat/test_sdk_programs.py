@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from compat.promises import FROZEN, PROMISES, Problems
-from compat.shell import Shell
+from compat.shell import Shell, until_printed
 from leaderlease.local.quorum import LocalQuorum
-from support.releases import RELEASES, V0_1_0, Release
+from support.program import Program
+from support.releases import CURRENT, RELEASES, V0_1_0, Release
 
 RACES = ("hand_over_and_operate", "watch", "watch_and_verify")
 """The output of these programs depends on which task is faster. Only their exit code is checked."""
@@ -19,7 +20,10 @@ PROGRAMS = [
     pytest.param(release, path, id=f"{release}-{path.stem}")
     for release in RELEASES
     for path in sorted((FROZEN / release.name / "programs").glob("*.py"))
+    if path.stem != "shards"
 ]
+ENDLESS = sorted(FROZEN.glob("*/programs/shards.py"))
+"""These programs need a declared set, and never end."""
 
 
 @pytest.fixture(scope="module")
@@ -48,3 +52,15 @@ def test_example_from_an_earlier_release_still_produces_the_same_output(
     key = program.stem if release == V0_1_0 else f"{release.commit[:7]} {program.stem}"
     lines = re.sub(r"\d+\.\d+", "N", ran.out + ran.err).splitlines()
     PROMISES.check("programs", key, sorted(lines), compare)
+
+
+@pytest.mark.parametrize("program", ENDLESS, ids=lambda path: path.parents[1].name)
+def test_example_of_shards_from_an_earlier_release_works_on_every_shard(program: Path, tmp_path: Path) -> None:
+    with LocalQuorum(tmp_path, 1) as quorum, contextlib.ExitStack() as stack:
+        shell = Shell(tmp_path, quorum.endpoints)
+        shell.json("declare", "shop/queues", "--shards", "2", "--duration", "1m")
+        owner = Program(program.name, tmp_path / "owner.log")
+        stack.callback(owner.kill)
+        owner.launch([*CURRENT.python, str(program)], shell.environment(), tmp_path)
+        for shard in range(2):
+            until_printed(owner, f"shard {shard} of 2, term 1")

@@ -1,4 +1,4 @@
-"""Sets in a quorum that is upgraded from 0.10.0, and under the commands of that release (P3, P12)."""
+"""Sets during an upgrade: from 0.10.0, which does not know them (P3, P12), and from the later releases."""
 
 import subprocess
 from pathlib import Path
@@ -6,10 +6,14 @@ from pathlib import Path
 import pytest
 
 from compat.mixed import mixed_quorum, restart_as
+from compat.shell import Shell
 from leaderlease import blocking
 from leaderlease.errors import LeaseRefused
 from leaderlease.wire.session import Spec
-from support.releases import CURRENT, V0_10_0, unpack
+from support.durations import LONG_LEASE
+from support.releases import CURRENT, RELEASES, V0_10_0, V0_11_0, Release, unpack
+from support.sidecars import Sidecar
+from support.waiting import until
 
 NAME = "shop/queues"
 
@@ -38,3 +42,40 @@ def test_p3_set_waits_for_the_last_member_and_keeps_its_count_under_earlier_clie
         quorum.nodes[2].kill()
         with blocking.connect(new.endpoint) as client:
             assert client.acquire(f"{NAME}/3", "alice").term == 1
+
+
+def until_owner_of(sidecar: Sidecar, count: int) -> dict[int, int]:
+    """Wait until a sidecar may work on this many shards, and return the term of each."""
+
+    def terms() -> dict[int, int]:
+        mine = sidecar.ask("GET", f"/v1/shards/{NAME}").json["mine"]
+        return {one["shard"]: one["term"] for one in mine} if len(mine) == count else {}
+
+    return until(f"{sidecar.identity} owns {count} shards", terms)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index(V0_11_0) :], ids=str)
+def test_keys_and_shards_keep_their_terms_in_a_rolling_upgrade_and_sidecars_of_both_versions_share(
+    release: Release, tmp_path: Path
+) -> None:
+    old = unpack(release)
+    with mixed_quorum(tmp_path, [old] * 3) as quorum, Shell(tmp_path, quorum.endpoints) as shell:
+        with blocking.connect(quorum.endpoints) as client:
+            client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
+            client.declare(NAME, shards=4, duration=LONG_LEASE)
+        first = shell.sidecar("old", "--locks", "shop/jobs", "--shards", NAME, code=old)
+        lock = first.ask("POST", "/v1/locks", '{"name": "jobs/a", "wait": 30}').json
+        before = until_owner_of(first, 4)
+
+        for node in quorum.nodes:
+            restart_as(quorum, node)
+        assert until_owner_of(first, 4) == before
+        assert first.ask("POST", f"/v1/locks/{lock['id']}/refresh").status == 200
+
+        second = shell.sidecar("new", "--locks", "shop/jobs", "--shards", NAME)
+        kept = until_owner_of(first, 2)
+        for shard in before.keys() - kept:
+            assert first.ask("POST", f"/v1/leases/queues/release?shard={shard}&term={before[shard]}").status == 200
+        assert until_owner_of(second, 2) == {shard: before[shard] + 1 for shard in before.keys() - kept}
+        assert second.ask("POST", "/v1/locks", '{"name": "jobs/a"}').json["holder"] == "old"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.mixed import mixed_quorum, programs_for, restart_as, run_client, versions
+from compat.mixed import cases, mixed_quorum, programs_for, restart_as, run_client, versions
 from compat.shell import Shell
 from leaderlease import __version__
 from support.processes import Node, Quorum, wait_connected
@@ -66,7 +66,7 @@ def upgrade(release: Release, tmp_path: Path) -> Iterator[Upgrade]:
         yield Upgrade(release, quorum, shell)
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES), ids=str)
 def test_holders_keep_their_terms_during_a_rolling_upgrade(upgrade: Upgrade) -> None:
     first, _, last = upgrade.quorum.nodes
     upgrade.upgrade_next_node()
@@ -84,7 +84,7 @@ def test_holders_keep_their_terms_during_a_rolling_upgrade(upgrade: Upgrade) -> 
     assert upgrade.shell.sidecar("pod-0", *LOCK).until_leader()["token"] == 1
 
 
-@pytest.mark.parametrize("release", RELEASES[1:], ids=str)
+@pytest.mark.parametrize("release", cases(RELEASES[1:]), ids=str)
 def test_holders_keep_their_terms_when_membership_changes_during_rolling_upgrade(upgrade: Upgrade) -> None:
     """Release 0.1.0 is excluded because it does not support membership changes."""
     quorum = upgrade.quorum

@@ -1,4 +1,4 @@
-"""What ``values-production.yaml`` promises, on an installation that began with the defaults of 0.10.0."""
+"""What ``values-production.yaml`` promises, on an installation that began with an earlier release's defaults."""
 
 import contextlib
 import json
@@ -16,7 +16,7 @@ from e2e.harness.work import IMAGE
 from leaderlease.storage import opening
 from support.documented import shown, type_in
 from support.helm import PRODUCTION
-from support.releases import RELEASES, unpack
+from support.releases import RELEASES, V0_10_0, Release, unpack
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.xdist_group("production")]
 
@@ -39,13 +39,14 @@ def restored(installed: None) -> Iterator[None]:
     kube.settle()
 
 
-@pytest.fixture
-def earlier() -> None:
-    source = unpack(RELEASES[-1]).root
+@pytest.fixture(params=[V0_10_0, RELEASES[-1]], ids=str)
+def earlier(request: pytest.FixtureRequest) -> Release:
+    source = unpack(request.param).root
     kube.build_images(source, kube.PREVIOUS_TAG)
     kube.remove_everything()
     kube.install(source / "charts" / "leaderlease")
     kube.settle()
+    return request.param
 
 
 @pytest.fixture
@@ -85,11 +86,12 @@ def refused_kinds(space: str) -> set[str]:
     return {one["involvedObject"]["kind"] for one in events if "inject.leaderlease.dev" in one["message"]}
 
 
-def test_upgrade_from_the_defaults_keeps_the_leader_and_all_secrets(earlier: None, deploy: Deploy) -> None:
+def test_upgrade_from_the_defaults_keeps_the_leader_and_all_secrets(earlier: Release, deploy: Deploy) -> None:
     app = deploy()
     before, leader, began = secrets(), app.leader(), boottime_ms()
     assert len(before) == 5
-    for step in shown("upgrade.md", "values-production.yaml").splitlines():
+    first, second = shown("upgrade.md", "values-production.yaml").splitlines()
+    for step in (first, second) if earlier == V0_10_0 else (second,):
         type_in(f"{step} --set images.agent.tag={kube.TAG},images.operator.tag={kube.TAG},node.minReadySeconds=5")
     kube.settle()
     assert secrets() == before

@@ -20,7 +20,7 @@ from support import aging, lone_webhook
 from support import messages as said
 from support.apiserver import ApiError, ApiServer
 from support.helm import CHART, PRODUCTION, Helm, kubectl
-from support.releases import RELEASES, Release, unpack
+from support.releases import RELEASES, V0_10_0, Release, unpack
 from support.waiting import until
 
 MERGE = "application/merge-patch+json"
@@ -183,8 +183,11 @@ def test_change_to_the_production_values_keeps_all_certificates(site: Site) -> N
 
 
 @pytest.mark.slow
-def test_return_from_the_production_values_to_the_previous_release_keeps_the_certificates(site: Site) -> None:
-    earlier = unpack(RELEASES[-1]).root / "charts" / "leaderlease"
+@pytest.mark.parametrize("release", [V0_10_0, RELEASES[-1]], ids=str)
+def test_return_from_the_production_values_to_an_earlier_release_keeps_the_certificates(
+    site: Site, release: Release
+) -> None:
+    earlier = unpack(release).root / "charts" / "leaderlease"
     site.upgrade(chart=earlier)
     first = site.data()
     site.upgrade()
