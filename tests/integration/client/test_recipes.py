@@ -115,7 +115,6 @@ def ask_to_step_down(endpoints: str, name: str) -> None:
         client.step_down(name)
 
 
-@pytest.mark.slow
 def test_fenced_service_example_rejects_stale_terms(tmp_path: Path) -> None:
     """The service accepts a term until it has seen a write with a higher one."""
     server = Program("service", tmp_path / "log")

@@ -105,7 +105,6 @@ def test_example_server_finishes_in_flight_requests_before_it_releases_the_lease
     assert other.is_leader()
 
 
-@pytest.mark.slow
 def test_billing_example_stops_by_its_own_clock_beside_a_frozen_sidecar(start: Start) -> None:
     """The usual timeout is made too long to help."""
     sidecar, program = start(

@@ -130,7 +130,6 @@ def test_nodes_exit_when_dev_is_killed(command: Start, tmp_path: Path, first_por
     dev.leaves_nothing()
 
 
-@pytest.mark.slow
 def test_nodes_do_not_import_modules_from_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A project's own queue.py, for example, must not shadow the standard library module."""
     for name in ("queue", "logging", "leaderlease"):
@@ -162,7 +161,6 @@ def test_json_output_has_one_line_per_lease_event(command: Start, first_port: in
     assert [(one["kind"], one["term"]) for one in transitions] == [("acquired", 1), ("released", 1)]
 
 
-@pytest.mark.slow
 def test_data_directory_with_different_node_count_is_rejected(command: Start, tmp_path: Path, first_port: int) -> None:
     data = tmp_path / "kept"
     data.mkdir()

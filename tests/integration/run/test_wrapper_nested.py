@@ -98,7 +98,6 @@ def test_process_that_outlives_the_outer_run_gets_the_lease(runs: Runs) -> None:
     assert (later.returncode, later.stdout) == (0, "3\n")
 
 
-@pytest.mark.slow
 def test_inner_command_does_not_get_the_status_file_of_the_outer_lease(runs: Runs, tmp_path: Path) -> None:
     command = [*inner("test/inner"), *SHELL, 'echo "$LEASE_NAME ${LEASE_STATUS_FILE-none}"']
     code, out, err = end(runs.start(*command, options=("--status-file", str(tmp_path / "status.json"))))

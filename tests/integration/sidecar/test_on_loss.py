@@ -5,8 +5,6 @@ import signal
 import subprocess
 import sys
 
-import pytest
-
 from support.durations import SHORT_LEASE
 from support.manual import block
 from support.sidecars import Sidecar, Sidecars
@@ -31,7 +29,6 @@ def test_documented_python_example_acts_only_while_the_sidecar_is_the_leader(sid
     assert says(leader) == "stand by"
 
 
-@pytest.mark.slow
 def test_documented_python_example_has_stopped_when_a_frozen_sidecar_is_replaced(sidecars: Sidecars) -> None:
     leader = sidecars.start("pod-a", "frozen", "--duration", SHORT_LEASE)
     until("it acts", lambda: says(leader) == "act")

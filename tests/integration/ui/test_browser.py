@@ -133,6 +133,19 @@ def test_keyboard_reaches_everything_and_keeps_its_place_during_updates(
     expect(page.get_by_role("group", name="Members", exact=True)).to_be_focused()
 
 
+def test_markup_in_the_name_of_a_holder_stays_text(page: Page, ui: Ui, client: blocking.Client) -> None:
+    """Any pod can choose its name, and an administrator opens the page."""
+    name, markup = "markup/lease", "<b>bold</b>"
+    client.acquire(name, markup, duration="10m")
+    page.goto(ui.url)
+    expect(row_of(page, name).locator(".holder")).to_have_text(markup)
+    row_of(page, name).click()
+    expect(page.locator(".message")).to_contain_text(markup)
+    expect(page.locator(".timeline .lane").first).to_have_text(markup)
+    expect(page.locator("main b")).to_have_count(0)
+
+
+@pytest.mark.slow
 def test_names_stay_text_and_fit_a_narrow_window(page: Page, ui: Ui, client: blocking.Client) -> None:
     markup = '<img src=x onerror="alert(1)">`&amp;`'
     name = f"{'n' * 63}/{'m' * 63}"
