@@ -185,6 +185,7 @@ class Actor:
 
     def ask(self, message: Any) -> None:
         """Send a request and pass the reply to the safety checker."""
+        self.world.invariant.asked(message)
         request = self.core.ask(message, self.clock())
         judge, name = self.referee.reading(self, message), getattr(message, "name", "")
         self.is_asking[name] += 1

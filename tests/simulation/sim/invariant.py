@@ -15,6 +15,7 @@ from leaderlease.paxos.acceptor import Acceptor, AcceptorRequest, Effect, Respon
 from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, ZERO, Ballot, first_counter
 from leaderlease.paxos.messages import Accept, Evidence, Guarded, Prepare, Promise, Release, Renew, Renewed
 from leaderlease.paxos.register import LEASE, NEVER, Ceiling, Record, Register
+from leaderlease.wire.session import ReleaseRequest, RevokeRequest
 from simulation.sim.disk import Rows
 from support.checkers.history import Event, Kind, Violation
 
@@ -71,6 +72,7 @@ class InvariantChecker:
         """For whom each ballot has asked for promises."""
         self._promised: defaultdict[tuple[str, str], _Highest] = defaultdict(_Highest)
         self._proposed: defaultdict[str, _Highest] = defaultdict(_Highest)
+        self._orders: defaultdict[str, list[ReleaseRequest | RevokeRequest]] = defaultdict(list)
         self._stand_ins: dict[int, Acceptor] = {}
 
     # --- what a step has changed ---------------------------------------------------------------------------------
@@ -85,6 +87,11 @@ class InvariantChecker:
         if type(message) is Accept:
             self._proposed[message.key].add(message.ballot, message.value.nonce)
             self._changed[message.key] = None
+
+    def asked(self, message: Any) -> None:
+        """Record a request to end the lease of another client."""
+        if isinstance(message, ReleaseRequest | RevokeRequest):
+            self._orders[message.name].append(message)
 
     def started(self, node: "Node") -> None:
         """Observe every call that can change a register of a new process."""
@@ -188,16 +195,22 @@ class InvariantChecker:
             elif not (needed := needed - 1):
                 return
         referee = self._world.referee
-        if referee.is_believed(belief.lease, belief.nonce) and not self._is_revoked(belief):
+        if referee.is_believed(belief.lease, belief.nonce) and not self._is_declared_ended(belief):
             referee.violated(
                 f"protection: {belief.nonce[:8]} believes term {belief.term} of {belief.lease} until "
                 f"{belief.until_ms:.3f}, but {'; '.join(flaws)}"
             )
 
-    def _is_revoked(self, belief: Event) -> bool:
-        operations = self._world.referee.operations[belief.lease]
+    def _is_declared_ended(self, belief: Event) -> bool:
+        """Return whether somebody has ordered the end of a belief. Only a permanent lock ends without proof (S7)."""
         is_permanent = belief.until_ms == float("inf")
-        return is_permanent and any(op.kind == "revoke" and op.term == belief.term for op in operations)
+        for order in self._orders[belief.lease]:
+            if isinstance(order, RevokeRequest):
+                if is_permanent and order.term == belief.term:
+                    return True
+            elif order.nonce == belief.nonce and (is_permanent or order.is_holder):
+                return True
+        return False
 
     def _flaw(self, member: _Member, key: str, belief: Event) -> str:
         """Return why a member does not protect a belief, or an empty string if it does."""

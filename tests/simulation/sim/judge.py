@@ -47,7 +47,7 @@ def _continues(earlier: Value, later: Value) -> bool:
     return later.term > earlier.term or later == earlier or is_end
 
 
-def _may_replace(attempt: Attempt, copied: Ballot, value: Value) -> bool:
+def may_replace(attempt: Attempt, copied: Ballot, value: Value) -> bool:
     """Return whether an attempt may write a value that conflicts with ``value``, above ``copied`` and in its epoch."""
     if attempt.ballot <= copied or attempt.ballot.epoch != copied.epoch:
         return False
@@ -571,7 +571,7 @@ class MemberJudge:
         value = self._key(name).accepts[copied]
         for node in self.world.nodes.values():
             running = node.driver.attempts.get(name)
-            if running is not None and _may_replace(running.attempt, copied, value):
+            if running is not None and may_replace(running.attempt, copied, value):
                 return True
         records = (disk.records.get(name) for disk in self.world.disks.values())
         return any(

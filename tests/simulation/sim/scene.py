@@ -66,11 +66,11 @@ class Scene(World):
         """Let time pass."""
         self.engine.run(self.engine.now + span_ms)
 
-    def candidate(self, name: str, node: str) -> Actor:
+    def candidate(self, name: str, node: str, duration_ms: int | None = DURATION_MS) -> Actor:
         """Start a client that knows only ``node``, and let it ask for the lease."""
         self.chronicle.knows_only(name, [node])
         actor = self.actors[name] = Actor(self, name, [node])
-        actor.want(self.leases[NAME], True)
+        actor.want(Lease(NAME, duration_ms), True)
         self.wait()
         return actor
 

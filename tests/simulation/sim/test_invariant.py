@@ -12,9 +12,10 @@ from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.messages import Prepare, Renew, Renewed
 from leaderlease.paxos.register import LAPSED, expiry
+from leaderlease.wire.session import ReleaseRequest, RevokeRequest
 from leaderlease.wire.session.members import MembersRequest
 from simulation.sim.invariant import CHECKED
-from simulation.sim.scene import DURATION_MS, KEY, Scene
+from simulation.sim.scene import DURATION_MS, KEY, NAME, Scene
 
 Script = Callable[[Scene], None]
 Plant = Callable[[pytest.MonkeyPatch], None]
@@ -151,6 +152,26 @@ def test_planted_fault_breaks_the_invariant_without_a_second_believer(
     violation = verdict_of_invariant(script)
     assert violation.startswith("protection:")
     assert flaw in violation
+
+
+@pytest.mark.parametrize(
+    ("duration_ms", "order"),
+    [
+        pytest.param(None, lambda nonce: RevokeRequest(0, NAME, 1), id="revocation"),
+        pytest.param(None, lambda nonce: ReleaseRequest(0, NAME, nonce, is_holder=False), id="release of a lock"),
+        pytest.param(DURATION_MS, lambda nonce: ReleaseRequest(0, NAME, nonce, is_holder=True), id="release --ended"),
+    ],
+)
+def test_order_of_an_administrator_ends_a_belief(duration_ms: int | None, order: Callable[[str], Any]) -> None:
+    def end_unnoticed(scene: Scene) -> None:
+        holder = scene.candidate("c0", "n0", duration_ms)
+        scene.cut("c0", "n0", DURATION_MS)
+        scene.operator.ask(order(holder.campaigns[NAME].holder.nonce))
+        scene.wait()
+        assert scene.holds(holder)
+        assert not any(node.driver.acceptor.count_held(node.ports.now_ms()) for node in scene.nodes.values())
+
+    assert not verdict_of_invariant(end_unnoticed)
 
 
 def test_checker_fails_if_nobody_has_believed() -> None:
