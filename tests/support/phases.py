@@ -6,7 +6,7 @@ from leaderlease.node.engine.lease.effects import Effect
 from leaderlease.node.engine.lease.events import Event
 from leaderlease.node.engine.lease.machine import HANDLERS, handle
 from leaderlease.node.engine.lease.phases import DUE_WORK_TRANSITIONS, EVENT_TRANSITIONS, Phase, phase_of
-from leaderlease.node.engine.lease.state import Lease, StepContext
+from leaderlease.node.engine.lease.state import Hints, Lease, StepContext
 from leaderlease.node.engine.lease.step import Step
 
 Transition = tuple[Phase, str, Phase]
@@ -30,9 +30,9 @@ def transitions(before: Lease, event: Event, context: StepContext, *, after: Lea
     return {(old, cause, new) for old, cause, new in parts if old is not new}
 
 
-def handle_checked(before: Lease, event: Event, context: StepContext) -> tuple[Lease, list[Effect]]:
+def handle_checked(before: Lease, event: Event, context: StepContext, hints: Hints) -> tuple[Lease, list[Effect]]:
     """Call ``handle``, and assert that the state table lists the transitions of the step."""
-    after, effects = handle(before, event, context)
+    after, effects = handle(before, event, context, hints)
     unlisted = transitions(before, event, context, after=after) - TABLE
     assert not unlisted, f"missing from the state table: {unlisted}"
     return after, effects

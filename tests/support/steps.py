@@ -8,7 +8,7 @@ from msgspec.structs import asdict, replace
 from leaderlease.node.engine.lease.candidates import EMPTY_QUEUE, Candidates
 from leaderlease.node.engine.lease.effects import Effect, StartBallot
 from leaderlease.node.engine.lease.events import Event, WakeTimerFired
-from leaderlease.node.engine.lease.state import Acquiring, Candidate, Lease, Pause, StepContext, Tenure
+from leaderlease.node.engine.lease.state import NO_HINTS, Acquiring, Candidate, Hints, Lease, Pause, StepContext, Tenure
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import CandidateInfo, RenewItem
@@ -65,9 +65,9 @@ def reading(*queue: Candidate, **fields: Any) -> Lease:
     return lease(*queue, is_reading=True, **fields)
 
 
-def stepped(before: Lease, event: Event, **context: Any) -> tuple[Lease, list[Effect]]:
+def stepped(before: Lease, event: Event, hints: Hints = NO_HINTS, **context: Any) -> tuple[Lease, list[Effect]]:
     """Apply ``event`` to the lease state at time ``NOW``, and return the new state and the effects."""
-    return handle_checked(before, event, StepContext(NOW, WALL, yield_ms=YIELD_MS, **context))
+    return handle_checked(before, event, StepContext(NOW, WALL, yield_ms=YIELD_MS, **context), hints)
 
 
 def on(before: Lease, event: Event, **context: Any) -> Result:

@@ -20,12 +20,12 @@ from prometheus_client.registry import Collector
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.conventions.sets import seat_of
 from leaderlease.net.tls_reload import Reloader
-from leaderlease.node.engine.core.chosen import HISTORY_MAX, View
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.histogram import Durations
 from leaderlease.node.engine.members.changes import MemberChanges
 from leaderlease.node.engine.requests.sessions import Sessions
+from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, View
 from leaderlease.node.node import Node
 from leaderlease.paxos.acceptor import Register
 from leaderlease.version import __version__
@@ -207,7 +207,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     keys = acceptor.registers if declarations.is_automatic else (LEASE + name for name in declarations.declared)
     idle = _previously_held(acceptor.registers, (key for key in keys if is_single(key) and key not in wanted), now_ms)
     singles = dict(islice(chain(active.items(), idle), LEASE_SERIES_MAX))
-    yield from _holders(driver, singles, now_ms)
+    yield from _holders(sessions.chosen, singles, now_ms)
     shown_sets = list(islice(sets, LEASE_SERIES_MAX))
     held_in = _sum_by_set(sets, ((key, 1) for key in acceptor.guarded))
     if parts := [(held_in[key], _labels(key)) for key in shown_sets]:
@@ -230,7 +230,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     )
 
 
-def _holders(driver: Driver, registers: Mapping[str, Register], now_ms: int) -> Iterator[Metric]:
+def _holders(chosen: ChosenValues, registers: Mapping[str, Register], now_ms: int) -> Iterator[Metric]:
     leaders = []
     terms = []
     taken = []
@@ -238,7 +238,7 @@ def _holders(driver: Driver, registers: Mapping[str, Register], now_ms: int) -> 
         labels = _labels(key)
         leaders.append((int(_has_leader(register, now_ms)), labels))
         terms.append((register.value.term if register.value is not None else 0, labels))
-        view = driver.chosen.views.get(key[len(LEASE) :])
+        view = chosen.view_of(key)
         if view is not None and (latest := _last_lost_term(view)) is not None:
             taken.append((latest, labels))
     yield _gauge("has_leader", "1 if the lease has a holder whose time has not run out, as seen by this node.", leaders)

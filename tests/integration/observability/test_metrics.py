@@ -16,8 +16,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from leaderlease.controller.metrics import Metrics
 from leaderlease.net import tls
 from leaderlease.net.tls_reload import Reloader
-from leaderlease.node.engine.core.chosen import HISTORY_MAX
 from leaderlease.node.engine.core.peerstats import SPAN_MIN_US
+from leaderlease.node.engine.views.chosen import HISTORY_MAX
 from leaderlease.node.metrics import LEASE_SERIES_MAX
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import Member

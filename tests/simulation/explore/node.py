@@ -10,7 +10,6 @@ from typing import Any, Final, get_args
 
 from msgspec.structs import astuple, replace
 
-from leaderlease.node.engine.core.chosen import released_term
 from leaderlease.node.engine.core.reads import ReadState, evaluate
 from leaderlease.node.engine.grants.leases import _free_in_ms, is_known_here
 from leaderlease.node.engine.lease import effects, events
@@ -18,6 +17,7 @@ from leaderlease.node.engine.lease.events import Rejections
 from leaderlease.node.engine.lease.state import (
     Candidate,
     HandoverOrder,
+    Hints,
     PendingRelease,
     ReleaseKind,
     Silence,
@@ -25,6 +25,8 @@ from leaderlease.node.engine.lease.state import (
     Tenure,
     places,
 )
+from leaderlease.node.engine.lease.step import HAS_RELEASED
+from leaderlease.node.engine.views.chosen import released_term
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
 from leaderlease.paxos.messages import Accept, Chosen, Peek, Peeked, Release, Renew, Renewed, RenewItem, StepDown
@@ -93,7 +95,8 @@ class Turn:
         """Process the queued events in order, and execute their effects."""
         while self.events:
             event, before = self.events.popleft(), self.lease
-            self.lease, wanted = handle_checked(before, event, self.context())
+            hints = Hints(is_announced=self.node.chosen == self.copy.accepted)
+            self.lease, wanted = handle_checked(before, event, self.context(), hints)
             for effect in wanted:
                 getattr(self, METHOD_OF[type(effect)])(effect)
 
@@ -111,7 +114,6 @@ class Turn:
             jitter=0,
             silence=Silence.NEEDS_PROBE if is_silent else None,
             promised=copy.promised,
-            chosen=self.node.chosen,
             order=HandoverOrder(
                 place=place, promised_place=promised_place, step_ms=1, is_steady=copy.since is not None
             ),
@@ -228,10 +230,10 @@ class Turn:
         if ended:
             self.change(gone=self.node.gone | {ended})
         if not self.lease.is_idle():
-            self.events.append(events.ValueChosen(message.ballot, value, ended))
+            if stale := tuple((one, HAS_RELEASED) for one in self.lease.queue.with_nonce(ended)):
+                self.events.append(events.CandidatesChanged((), refused=stale))
+            self.events.append(events.ValueChosen(message.ballot, value))
             self.go_on()
-        if value.nonce in self.node.gone and value.nonce == before:
-            self.do_stop_timers(effects.StopTimers(frozenset({message.ballot}), value))
 
     def timers_stopped(self, ballot: Ballot, value: Value, is_local: bool) -> None:
         """Handle a lease release that has stopped the timer of this node's acceptor."""

@@ -89,7 +89,7 @@ def test_late_retry_of_old_declaration_does_not_overwrite_newer_one() -> None:
     assert other.run(2_000) == [2]
     first.go_to(3)
     (error,) = first.run(2_000)
-    refused(error, "refused", (NAME, "generation 2", "replaces 0"))
+    refused(error, "unknown", (NAME, "generation 2", "replaces 0"))
     cluster.loses = nowhere
     cluster.let_through()
     cluster.run(20_000)
@@ -108,7 +108,7 @@ def test_delayed_declaration_does_not_overwrite_a_newer_one() -> None:
     assert other.run() == [1]
     first.go_to(2)
     (error,) = first.run()
-    refused(error, "refused", (NAME, "generation 1", "replaces 0"))
+    refused(error, "unknown", (NAME, "generation 1", "replaces 0"))
     cluster.let_through()
     cluster.run(20_000)
     assert declared(cluster) == [NEWER] * 3

@@ -191,8 +191,11 @@ def test_s9_release_requested_during_a_partition_completes_after_the_partition_h
     assert not any(cluster[n].is_live() for n in (1, 2, 3))
 
 
-def test_s7_one_release_frees_a_lease_that_the_holder_acquired_through_two_nodes() -> None:
-    """The holder also requested the lease through node 2. Node 1 learns of node 2's ballot only after the release."""
+def test_s7_release_does_not_stop_the_timers_of_a_later_ballot_for_the_same_nonce() -> None:
+    """The holder also requested the lease through node 2. Node 1 learns of node 2's ballot only after the release.
+
+    Only its history says that this nonce has released the lease, and the client may have used the nonce again.
+    """
     cluster = Cluster()
     alice, gone = holding(cluster), cluster[2].client("alice, before")
     cluster.holds = of_kind(Prepare, Accept, Chosen, source="2", target="1")
@@ -204,9 +207,10 @@ def test_s7_one_release_frees_a_lease_that_the_holder_acquired_through_two_nodes
     assert cluster[3].is_live()
     cluster.let_through()
     cluster.run(10)
+    assert [cluster[member].is_live() for member in "123"] == [True] * 3
     bob = cluster[3].client("bob")
     bob.acquire(BOB)
-    cluster.run(500)
+    renew_for(cluster, bob, 61_000, period_ms=1_000)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 

@@ -45,6 +45,8 @@ def _superseded_grant(size: int) -> tuple[Cluster, Program, Program]:
 
 def _wake(cluster: Cluster, alice: Program) -> None:
     """Let Alice send her overdue keepalive, which restarts her timers, and then read her grant."""
+    # Nodes of earlier releases renew the lease, however long its client has been silent.
+    alice.link.session.heard_ms = cluster.now_ms
     alice.core.tick(alice.now)
     alice.send()
     cluster.run(10)

@@ -56,7 +56,7 @@ def test_k9_vacant_lease_is_dropped_and_its_term_is_not_reused(end: str) -> None
     done = cluster.compact()
     assert (done.epoch, done.step, done.vacant, done.floor, _keeping(cluster)) == (2, "", 0, 1, "")
     for member in "123":
-        assert not cluster[member].driver.chosen.views
+        assert not cluster[member].chosen.views
         cluster.restart(member)
         assert cluster[member].driver.acceptor.registers.keys() == {MEMBER_KEY, f"s/{NAME}"}
     assert _terms_for_bob(cluster) == [2]

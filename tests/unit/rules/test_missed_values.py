@@ -5,8 +5,8 @@ This includes values with ballots that the member rejects after a restart becaus
 
 import pytest
 
-from leaderlease.node.engine.grants import views
 from leaderlease.node.engine.members.read_repair import READ_AFTER_MS, READING_MAX
+from leaderlease.node.engine.views import corrections
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Holder, Value
@@ -105,7 +105,7 @@ def test_restarted_member_does_not_copy_a_value_that_only_a_minority_accepted() 
 
 
 def test_read_repair_limits_concurrency_and_prioritizes_permanent_locks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(views, "READS_MAX", 0)
+    monkeypatch.setattr(corrections, "READS_MAX", 0)
     cluster = _with_3_down()
     client = cluster[1].client()
     for number in range(3 * READING_MAX):

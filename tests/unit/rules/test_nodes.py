@@ -3,8 +3,8 @@
 import contextlib
 
 from leaderlease.errors import RemoteProtocolError
-from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.lease.events import PrepareAllowed
+from leaderlease.node.engine.views.chosen import Watch
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Chosen, Prepare, Renew, Renewed, SyncRequest
@@ -166,7 +166,7 @@ def test_h16_renewal_attempt_numbers_are_not_reused_after_restart() -> None:
             cluster.restart(1)
             cluster.run(2_000)
         alice = cluster[1].client("alice")
-        alice.acquire(ALICE)
+        alice.acquire(ALICE, duration_ms=60_000)
         cluster.run(2_000)
         alice.keepalive()
         cluster.run()
@@ -326,7 +326,7 @@ def test_watcher_receives_a_resync_event_when_its_node_misses_a_term() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     seen: list[Transition] = []
-    cluster[3].driver.chosen.subscribe(Watch(1, NAME, True, seen.append), 0)
+    cluster[3].chosen.subscribe(Watch(1, NAME, True, seen.append), 0)
     cluster.loses = lambda source, target, message: target == "3"
     alice.release(ALICE)
     cluster.run()

@@ -90,7 +90,7 @@ def test_h28_reply_from_another_epoch_does_not_count_as_vote() -> None:
 def test_h28_node_ignores_a_chosen_value_sent_from_another_epoch() -> None:
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(2, KEY, ballot_of(12), VALUE, "acquired"))
-    assert not cluster[1].driver.chosen.views
+    assert not cluster[1].chosen.views
 
 
 def test_every_acceptor_request_has_epoch_field() -> None:

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.driver import ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.lease.step import RECHECK_MS
+from leaderlease.node.engine.views.chosen import Watch
 from leaderlease.node.peer_directory import Directory
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
@@ -120,7 +120,7 @@ def test_watcher_receives_a_resync_event_if_its_node_missed_a_grant() -> None:
     alice.acquire(ALICE, duration_ms=None)
     cluster.run(100)
     seen: list[Transition] = []
-    cluster[3].driver.chosen.subscribe(Watch(1, NAME, True, seen.append), 0)
+    cluster[3].chosen.subscribe(Watch(1, NAME, True, seen.append), 0)
     cluster.loses = lambda source, target, message: target == "3"
     alice.release(ALICE)
     cluster.run()
@@ -136,7 +136,7 @@ def test_watcher_receives_a_resync_event_if_its_node_missed_a_grant() -> None:
 def test_resumed_watch_receives_a_resync_event_if_missed_events_cannot_be_replayed() -> None:
     """The restarted node has term 2 on its disk but no event for the grant, so it cannot replay that event."""
     cluster = Cluster()
-    chosen = cluster[3].driver.chosen
+    chosen = cluster[3].chosen
     chosen.restore(NAME, Ballot(5, "1", 1), Value(2, BOB, 1_000))
     chosen.ended(NAME, 2, "expired")
     seen: list[Transition] = []

@@ -30,7 +30,7 @@ from leaderlease.client.lease import Denied, Verification
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.origin import elsewhere
 from leaderlease.client.queries import Declaration, Duration
-from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError
+from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, OutcomeUnknown
 from leaderlease.parsing.values import refuse
 from leaderlease.wire import session as wire
 from leaderlease.wire.spec import MODE, PREFERENCE
@@ -244,7 +244,7 @@ class Client:
         """Run a release, and give up the lease if it is interrupted. Return None if ``close`` has ended the lease."""
         try:
             return self._call(work, is_kept=is_kept)
-        except ConnectionFailed:
+        except (ConnectionFailed, OutcomeUnknown):
             if self._loop is None and (lease.lost.is_set() or lease.is_released):
                 return None
             raise

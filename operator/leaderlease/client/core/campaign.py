@@ -109,6 +109,7 @@ class Campaign:
         unused_term: The term of a grant that arrived late and must be confirmed before use, or 0.
         early_step_down: The term and successor from a step-down request received before the grant was confirmed.
         may_be_granted: Whether a node may have granted the lease, or may yet grant it, without the client knowing.
+        is_supplied: Whether the caller has chosen the nonce, so that it may hold the lease through another call.
         is_inherited: Whether another process previously held the lease under this nonce.
         is_listening: Whether the holder waits for a request to step down or a revocation, and so counts as a call.
         is_released: Whether the holder has released the lease.
@@ -131,6 +132,7 @@ class Campaign:
         "is_inherited",
         "is_listening",
         "is_released",
+        "is_supplied",
         "is_unready",
         "is_waiting",
         "lease",
@@ -166,6 +168,7 @@ class Campaign:
         self.early_step_down: tuple[int, str] | None = None
         self.failures = 0
         self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = self.is_listening = False
+        self.is_supplied = False
         self.lock_delay_ms: int | None = None
         self.renew_deadline_ms = self.retry_period_ms = 0
         self.retry: tuple[Instant, float] | None = None
@@ -310,6 +313,10 @@ class Campaign:
             return self._schedule_retry(now)
         return self._lose(reason) if is_held else self._end()
 
+    def left_undecided(self) -> None:
+        """Record that a request has ended without a decision, although its node may have proposed it (S5)."""
+        self.may_be_granted = self.may_be_granted or not self.is_supplied
+
     # --- steps: calls from the application, and timers -------------------------------------------------------
 
     def cancelled(self) -> tuple[Do, ...]:
@@ -318,7 +325,11 @@ class Campaign:
             self.phase = Phase.ENDING
             self.retry = None
             return (Do.DROP,)
-        return (Do.CANCEL, *self._end()) if self.phase is Phase.WANTED else ()
+        if self.phase is not Phase.WANTED:
+            return ()
+        if self.request:
+            self.left_undecided()
+        return (Do.CANCEL, *self._end())
 
     def released(self) -> tuple[Do, ...]:
         """Handle the application releasing the lease after it has finished its work."""

@@ -156,6 +156,9 @@ class Exchange:
             return
         if lacks_majority(answer) and request.repeat is Repeat.ANYWHERE:
             self.calls.lacks_majority()
+            if request.is_kept:
+                # The node keeps the release until it has a majority again.
+                request.repeats()
             if request.is_awaited and self.calls.hold(request, answer, now):
                 request.is_sent = False
                 return
@@ -170,7 +173,7 @@ class Exchange:
         )
         if request.is_awaited:
             request.is_awaited = False
-            self.events.append(Replied(request, answer) if error is None else Failure(request, error))
+            self.events.append(Replied(request, answer) if error is None else Failure(request, request.truthful(error)))
         if request.is_kept and error is not None and error.code in PASSING:
             request.is_sent = False
             request.failures += 1
@@ -198,9 +201,7 @@ class Exchange:
             if request.is_sent and request.repeat is Repeat.NEVER:
                 self._fail(request, self._outcome_unknown())
             elif request.is_sent:
-                request.may_have_acted = True
-                if isinstance(request.message, wire.ReleaseRequest):
-                    request.message = msgspec.structs.replace(request.message, is_repeat=True)
+                request.repeats()
             request.is_sent = request.is_answered = False
         self._behind_release = {request.message.name: [] for request in self._releases.values()}
         self._to_send.clear()
@@ -225,7 +226,7 @@ class Exchange:
 
     def _fail(self, request: Request, error: LeaderLeaseError) -> None:
         self._forget(request)
-        self.events.append(Failure(request, error))
+        self.events.append(Failure(request, request.truthful(error)))
 
     def _forget(self, request: Request) -> None:
         self._requests.pop(request.id, None)

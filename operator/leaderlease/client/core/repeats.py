@@ -32,6 +32,14 @@ REPEATS: Final[dict[type, Repeat]] = {
     MembersRequest: Repeat.ANYWHERE,
 }
 """The rule for each kind of request that has a single answer. ``repeat_of`` has the exceptions."""
+WRITES: Final = (
+    wire.ReleaseRequest,
+    wire.StepDownRequest,
+    wire.RevokeRequest,
+    wire.DeclareRequest,
+    wire.KeysRequest,
+    wire.ConfirmLocksRequest,
+)
 
 
 def repeat_of(message: Any) -> Repeat:
@@ -41,6 +49,13 @@ def repeat_of(message: Any) -> Repeat:
     if type(message) is wire.StepDownRequest and not message.term:
         return Repeat.NEVER
     return REPEATS[type(message)]
+
+
+def is_write(message: Any) -> bool:
+    """Return whether a request changes what the nodes store, or ends a term."""
+    if type(message) is MembersRequest:
+        return message != MembersRequest(message.request) and not message.is_dry_run
+    return type(message) in WRITES
 
 
 def could_act_twice(message: Any, hello: wire.Hello) -> bool:

@@ -5,12 +5,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from leaderlease.client.core.repeats import Repeat
-from leaderlease.errors import LeaderLeaseError
+from leaderlease.client.core.repeats import Repeat, is_write
+from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
 from leaderlease.wire.session import (
     DeclaredSpecs,
     DeclareRequest,
     Failed,
+    ReleaseRequest,
+    RevokeRequest,
     SpecsRequest,
     Transition,
     WatchRequest,
@@ -52,7 +54,7 @@ class Request:
 
     Attributes:
         repeat: When the request is sent again.
-        may_have_acted: Whether it was sent on a connection that has ended.
+        may_have_acted: Whether an earlier copy of ``message`` may have taken effect, or may still do so.
         is_kept: Whether to retry until a majority has it, even if the caller has stopped waiting.
         is_answered: Whether the node has confirmed such a request, which a majority may still lack.
         is_awaited: Whether the caller is waiting for the response.
@@ -100,8 +102,30 @@ class Request:
         after = answer.generations[0] if answer.generations else None
         self.message = msgspec.structs.replace(self.next, after=after)
         self.next = None
-        self.is_sent = False
+        self.is_sent = self.may_have_acted = False
         return True
+
+    def repeats(self) -> None:
+        """Record that the copy that was sent has no final answer, so that the next one is a repeat."""
+        self.may_have_acted = True
+        if isinstance(self.message, ReleaseRequest):
+            self.message = msgspec.structs.replace(self.message, is_repeat=True)
+
+    def truthful(self, error: LeaderLeaseError) -> LeaderLeaseError:
+        """Return ``error``, or ``OutcomeUnknown`` if it would wrongly say that a write has no effect."""
+        if not is_write(self.message):
+            return error
+        if self.is_kept and isinstance(error, QuorumUnavailable | ConnectionFailed):
+            return OutcomeUnknown(f"{error}; the release may still take effect")
+        is_unanswered = self.is_sent and isinstance(error, ConnectionFailed)
+        # Every node refuses to revoke the same terms: those that expire.
+        is_passing = isinstance(error, LeaseRefused) and not isinstance(self.message, RevokeRequest)
+        is_passing = is_passing or isinstance(error, QuorumUnavailable | ConnectionFailed)
+        if is_unanswered or (self.may_have_acted and is_passing):
+            unknown = OutcomeUnknown(f"{error}; an earlier attempt of this call may have taken effect")
+            unknown.__cause__ = error
+            return unknown
+        return error
 
 
 class Watch:

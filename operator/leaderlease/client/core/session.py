@@ -11,8 +11,8 @@ The session consumes messages and clock readings, and produces outgoing messages
   is never released. Instead, the next keepalive asks the node to stop renewing it, and it expires (H23).
 - A keepalive extends only the leases confirmed by its response (see ``tenures``). Older nodes report only a change
   counter (the ordinal), and keep renewing a lost lease until it is released.
-- The nonce of a cancelled request is never reused. If a node may already have granted the lease, the client also sends
-  a release.
+- The nonce of a cancelled request is never reused. When the client gives up a nonce that a node may have proposed, it
+  also releases it (S5).
 - The session asks other nodes when it doubts its own, for the sake of its leases (see ``trust``) or of its calls (see
   ``calls``).
 
@@ -558,10 +558,10 @@ class SessionCore(Exchange):
         if (release := self._releases.get(nonce)) is not None and release.is_answered:
             # A repeat of it could end the new term.
             self._forget(release)
-        if nonce in self._campaigns or nonce in self._releases:
-            raise ConfigError(f"nonce {nonce!r} is already in use in this session; use a new nonce for each campaign")
         if nonce in self._cancelled:
             raise ConfigError(f"nonce {nonce!r} was cancelled and cannot be reused; use a new nonce")
+        if nonce in self._campaigns or nonce in self._releases:
+            raise ConfigError(f"nonce {nonce!r} is already in use in this session; use a new nonce for each campaign")
         if len(self._campaigns) >= LEASES_MAX:
             raise ConfigError(
                 f"a client can have at most {LEASES_MAX} leases in total, held or requested; use another client"
@@ -641,8 +641,10 @@ class SessionCore(Exchange):
         return campaign.phase is Phase.HELD or campaign.due_ms(now) > 0
 
     def give_up(self, reason: str, now: Instant) -> None:
-        """Mark all held leases as lost because renewals have stopped. Permanent locks remain held."""
+        """Cancel all candidates, and mark all held leases as lost. Permanent locks remain held."""
         for campaign in list(self._campaigns.values()):
+            if campaign.phase is Phase.WANTED:
+                self.abandon(campaign, now)
             self._carry_out(campaign, campaign.give_up(reason), now)
 
     # --- leases: messages from the node ----------------------------------------------------------------------
@@ -673,6 +675,7 @@ class SessionCore(Exchange):
         campaign.request = 0
         if lacks_majority(answer) and campaign.phase is Phase.WANTED:
             self.calls.lacks_majority()
+            campaign.left_undecided()
             if not campaign.is_waiting and self.calls.hold(campaign, answer, now):
                 return
         self._take_refusal(campaign, answer, now)

@@ -8,6 +8,7 @@ from simulation.mutants.subjects import (
     holding,
     locks,
     members,
+    outcomes,
     recovery,
     sets_at_nodes,
     sidecar_shards,
@@ -18,6 +19,7 @@ MUTANTS = tuple(
     for subject in (
         ballots,
         holding,
+        outcomes,
         applications,
         locks,
         disks,

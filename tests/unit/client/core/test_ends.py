@@ -119,12 +119,14 @@ def test_r6_h35_client_sends_a_release_if_an_acquire_is_denied_after_a_reconnect
 
 
 def test_r6_h35_client_sends_a_release_on_reconnect_if_its_cancellation_may_have_been_lost(world: World) -> None:
-    """A reply to a later message confirms that the node has read the cancellation."""
+    """A reply to a later message confirms that the node has read the cancellation. The caller chose these nonces."""
     first, _ = world.want("a")
+    first.is_supplied = True
     world.core.abandon(first, world.now)
     world.core.outgoing.clear()
     world.hear(world.node.kept(world.keepalive(10_000)))
     second, _ = world.want("b")
+    second.is_supplied = True
     world.core.abandon(second, world.now)
     world.core.close("cut", world.now)
     assert released(world.connect()) == ["b" * 32]

@@ -171,7 +171,9 @@ def test_client_remembers_only_the_nonces_of_recently_cancelled_requests(monkeyp
     monkeypatch.setattr("leaderlease.client.core.session.CANCELLED_MAX", 1)
     world = World()
     for holder in (ALICE, BOB):
-        world.core.abandon(world.ask(holder=holder)[0], world.now)
+        campaign, _ = world.ask(holder=holder)
+        campaign.is_supplied = True
+        world.core.abandon(campaign, world.now)
     assert world.ask(holder=ALICE)[0].phase is Phase.WANTED
     with pytest.raises(ConfigError):
         world.ask(holder=BOB)
@@ -185,7 +187,7 @@ def test_s9_release_request_is_retried_with_backoff_while_there_is_no_majority()
         world.core.stop_holding(request, world.now)
         assert world.core.due_ms(world.now) == pause_ms
         assert world.after(pause_ms) == [request.message]
-    assert [(failure.request, failure.error.code) for failure in world.told(Failure)] == [(request, "quorum")]
+    assert [(failure.request, failure.error.code) for failure in world.told(Failure)] == [(request, "unknown")]
 
 
 def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:

@@ -1,11 +1,12 @@
 """A node's state for each client session, and the key prefixes for Paxos registers."""
 
+import math
 from typing import Any, Final, Protocol
 
 from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.lease.state import Tenure
-from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.lease import DURATION_MIN_MS, Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE
 from leaderlease.wire.session import RESUME_LEVEL, GoAway, nonce_hash
@@ -161,10 +162,20 @@ class Session:
 
     def answer_ms(self) -> int:
         """Return how many milliseconds to wait for other members before sending a partial keepalive response."""
+        return answer_ms(self._shortest_ms())
+
+    def lapsed(self, now_ms: int) -> dict[str, Tenure]:
+        """Return the leases, by key, during whose whole duration the client has been silent."""
+        silent_ms = now_ms - self.heard_ms
+        if silent_ms < DURATION_MIN_MS or silent_ms < self._shortest_ms():
+            return {}
+        return {key: one for key, one in self.tenures.items() if silent_ms >= (one.value.duration_ms or math.inf)}
+
+    def _shortest_ms(self) -> int:
         if self.shortest_ms is None:
             durations = (tenure.value.duration_ms for tenure in self.tenures.values())
             self.shortest_ms = min((duration for duration in durations if duration is not None), default=ANSWER_MAX_MS)
-        return answer_ms(self.shortest_ms)
+        return self.shortest_ms
 
     def is_open(self) -> bool:
         """Return whether the client can still get an answer."""

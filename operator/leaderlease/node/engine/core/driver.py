@@ -21,7 +21,6 @@ import msgspec
 from leaderlease.backoff import doubled
 from leaderlease.errors import RemoteProtocolError
 from leaderlease.node.engine.core.background import STEP_ITEMS, Background
-from leaderlease.node.engine.core.chosen import ChosenValues
 from leaderlease.node.engine.core.ports import Ports, Timer
 from leaderlease.node.engine.core.release_writer import ReleaseWriter
 from leaderlease.node.engine.core.stats import Stats
@@ -106,7 +105,7 @@ class Running(msgspec.Struct, eq=False):
 
 
 class Driver:
-    """Runs a member's acceptor and proposer, and tracks the chosen values.
+    """Runs a member's acceptor and proposer.
 
     Args:
         configuration: The voting members.
@@ -155,7 +154,6 @@ class Driver:
         self.released = ReleaseWriter(self.acceptor, storage, ports)
         self.proposer = Proposer(member, incarnation)
         self.proposer.counter = self.acceptor.counter_max
-        self.chosen = ChosenValues(self.stats, ports.wall_ms, ports.now_ms, upcalls.on_recorded)
         self.connected: set[str] = {member}
         """Reachable members, including this one."""
         self.reachable: set[str] = set()
@@ -426,10 +424,11 @@ class Driver:
     def _on_renew(self, origin: str, message: Renew) -> None:
         if message.epoch < self.acceptor.latest_epoch:
             self.upcalls.on_behind(origin)
-        self.reply(origin, self.renew(message))
+        self.reply(origin, self.renew(origin, message))
 
-    def renew(self, message: Renew) -> Renewed:
+    def renew(self, origin: str, message: Renew) -> Renewed:
         """Restart the local acceptor's timers, and return its reply."""
+        self.upcalls.on_renew(origin, message)
         last_change = self.acceptor.changes.last
         reply = self.acceptor.renew(message, self.ports.now_ms())
         self._report_restarted(last_change)

@@ -48,6 +48,8 @@ class Reading(msgspec.Struct, frozen=True):
         is_disputed: Whether the lease is not vacant, but some member's timer has ended or ends much sooner.
         is_written: Whether any member has a value, even if a majority has none.
         is_released: Whether any member reports that the chosen holder has released the lease.
+        behind: The members that have reported a lower ballot than ``ballot``, if the state is ``IN_TRANSITION``.
+        terms: The terms of all reported values, if the state is ``IN_TRANSITION``.
     """
 
     state: ReadState
@@ -62,6 +64,8 @@ class Reading(msgspec.Struct, frozen=True):
     is_disputed: bool = False
     is_written: bool = False
     is_released: bool = False
+    behind: frozenset[str] = frozenset()
+    terms: frozenset[int] = frozenset()
 
     @property
     def waiting(self) -> list[CandidateInfo]:
@@ -296,6 +300,8 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
         is_vacant=is_vacant,
         remaining_ms=free_in_ms,
         answered=answered,
+        behind=answered.difference(groups[best.accepted]),
+        terms=frozenset(answer.value.term for answer in answers.values() if answer.value is not None),
     )
 
 

@@ -4,10 +4,11 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from leaderlease.node.engine.lease.events import Rejections
+from leaderlease.node.engine.lease.state import Hints
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.messages import Accept, CandidateInfo, Peek, Ping
+from leaderlease.paxos.messages import Accept, CandidateInfo, Peek, Ping, Renew
 
 Handlers = dict[type, Callable[[str, Any], None]]
 """The handler for each type of peer message. It gets the sender's UUID and the message."""
@@ -36,8 +37,14 @@ class Upcalls(Protocol):
     def is_declared(self, key: str) -> bool:
         """Return whether this node has a declaration of the lease."""
 
+    def hints(self, key: str) -> Hints:
+        """Return what this node's view says about the time for a ballot."""
+
     def confirm(self, key: str, ballot: Ballot, value: Value, on_count: OnCount) -> None:
         """Renew a value once, and report the result."""
+
+    def on_renew(self, origin: str, message: Renew) -> None:
+        """Handle a request of a member, or of this node, to renew leases."""
 
     def on_granted(self, key: str) -> None:
         """Handle a grant that this node has sent to its client."""
@@ -69,8 +76,17 @@ class Upcalls(Protocol):
     def on_page_fetched(self) -> None:
         """Handle the end of a page of another member's changes."""
 
-    def on_recorded(self, name: str) -> None:
-        """Handle a lease for which a later ballot is known to be chosen."""
+    def on_chosen(self, key: str, ballot: Ballot, value: Value, reason: str) -> None:
+        """Show a chosen value of a lease to its watchers. See ``Chosen`` for ``reason``."""
+
+    def on_released(self, key: str, ballot: Ballot, value: Value | None) -> None:
+        """Show a release to the watchers. ``value`` is None if this member does not have the released value."""
+
+    def on_expired(self, key: str) -> None:
+        """Handle the end of this member's timer for a lease."""
+
+    def on_dropped(self, key: str) -> None:
+        """Handle a vacant lease that a compaction has dropped (K9)."""
 
     def on_timer_restarted(self, key: str) -> None:
         """Handle a lease whose timer has started again without a write."""

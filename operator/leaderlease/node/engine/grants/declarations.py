@@ -25,7 +25,8 @@ import msgspec
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.core.driver import Driver
-from leaderlease.node.engine.core.reads import OnRead, Reading, Reads, ReadState
+from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
+from leaderlease.node.engine.core.settling import is_final, read_chosen
 from leaderlease.node.engine.grants.carried_values import is_carried_declaration
 from leaderlease.node.engine.members.catchup import CatchUp
 from leaderlease.parsing.names import split_part
@@ -54,12 +55,6 @@ UNREADABLE: Final = Spec(DURATION_DEFAULT_MS, mode="Paused")
 """The substitute for a declaration that this version cannot read."""
 AUTOMATIC: Final = Spec(DURATION_DEFAULT_MS)
 """The default declaration used for undeclared leases when ``auto_declare`` is enabled."""
-READ_MAX_MS: Final = 3_000
-"""How long an exact read is repeated while the members disagree."""
-PAUSE_MAX_MS: Final = 50
-"""The maximum random delay before an exact read is repeated."""
-COMPLETE: Final = Write(b"", after=-1)
-"""No register has this generation, so the ballot writes nothing new and only completes the value that it finds."""
 
 OnSpec = Callable[[Spec | None, str], None]
 """Called with (spec, ""), with (None, "") if the lease is undeclared, or with (None, text) if the read failed."""
@@ -82,7 +77,10 @@ class Exact(NamedTuple):
 
 
 class _WriteRequest(NamedTuple):
-    """A register write in progress. ``is_named`` is true if the client specified which generation to replace."""
+    """A register write in progress. ``is_named`` is true if the client specified which generation to replace.
+
+    ``was_proposed`` is true if one of its ballots has sent the value to the members.
+    """
 
     key: str
     body: bytes
@@ -90,6 +88,7 @@ class _WriteRequest(NamedTuple):
     is_named: bool
     until_ms: int
     on_end: OnEnd
+    was_proposed: bool = False
 
 
 class _PendingWrite(NamedTuple):
@@ -176,7 +175,7 @@ class Declarations:
             value = reading.value
             if reading.state is ReadState.UNAVAILABLE:
                 on_read(None, self._driver.quorum.missing(reading.answered))
-            elif reading.state is ReadState.IN_TRANSITION:
+            elif not is_final(self._driver, reading):
                 on_read(None, f"{name}: the declaration is being written, and no majority has stored it yet; try again")
             elif value is None:
                 on_read(Exact(None, 0, is_carried=False), "")
@@ -267,7 +266,7 @@ class Declarations:
 
     def _propose_write(self, writing: _WriteRequest) -> None:
         driver = self._driver
-        key, body, after, is_named, until_ms, on_end = writing
+        key, body, after, is_named, until_ms, on_end, was_proposed = writing
 
         def end(attempt: Attempt) -> None:
             seen = attempt.seen()[1]
@@ -279,12 +278,15 @@ class Declarations:
             elif is_over and seen is not None and seen.term > after and seen.body == body:
                 on_end(seen.term, "", "")
             elif is_over:
-                code = "refused" if is_named else "unknown"
                 current = seen.term if seen is not None else 0
+                # Another node may have completed the value, and then replaced it.
+                code = "unknown" if not is_named or (was_proposed and current > after + 1) else "refused"
                 on_end(0, code, other_generation(key[len(SPEC) :], current=current, after=after))
             elif driver.ports.now_ms() < until_ms:
                 pause_ms = 1 + driver.ports.random() * WRITE_BACKOFF_MS
-                driver.ports.call_later(pause_ms, lambda: self._propose_write(writing))
+                has_proposed = attempt.decision is not None and attempt.decision.is_wanted
+                again = writing._replace(was_proposed=was_proposed or has_proposed)
+                driver.ports.call_later(pause_ms, lambda: self._propose_write(again))
             else:
                 text = f"{key[len(SPEC) :]}: {attempt.quorum.missing(attempt.accepted or attempt.promises)}; try again"
                 on_end(0, "unknown", text)
@@ -367,33 +369,6 @@ def other_generation(name: str, *, current: int, after: int) -> str:
         f"{name}: generation {current} is declared, but this declaration replaces {after}; read the lease, and declare "
         "it again"
     )
-
-
-def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None:
-    """Read a register until a majority agrees, and pass the last reading to ``on_read``.
-
-    Its state is ``IN_TRANSITION`` only if no value could be chosen in time. That value must not be used: a different
-    one with the same generation may still replace it, and a conditional write would then overwrite that one.
-
-    Each call sends its own requests, so the read is linearizable (L21). If the members still disagree after a pause,
-    their writer may have failed. A ballot then completes the value, unless this node already runs one for the register.
-    """
-    ports = driver.ports
-    until_ms = ports.now_ms() + READ_MAX_MS
-    has_waited = False
-
-    def on_reading(reading: Reading) -> None:
-        nonlocal has_waited
-        if reading.state is not ReadState.IN_TRANSITION or ports.now_ms() >= until_ms or driver.is_stopped:
-            on_read(reading)
-            return
-        if has_waited and key not in driver.attempts:
-            # The next read shows the result. A write at this node may discard the ballot.
-            driver.start(key, "", COMPLETE, lambda attempt: None)
-        has_waited = True
-        ports.call_later(1 + ports.random() * PAUSE_MAX_MS, lambda: reads.read(key, on_reading))
-
-    reads.read(key, on_reading)
 
 
 def _encode_spec(spec: Spec) -> bytes:

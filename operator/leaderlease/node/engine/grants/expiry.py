@@ -14,8 +14,6 @@ from leaderlease.node.engine.core.background import in_steps
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
-from leaderlease.node.engine.grants.leases import Leases
-from leaderlease.node.engine.grants.views import Views
 from leaderlease.paxos.acceptor import NEVER, Record
 
 EXPIRIES_PER_TURN: Final = 128
@@ -29,10 +27,8 @@ ISOLATED_RECHECK_MS: Final = 500
 class ExpiryTimers:
     """Tracks the timers of all leases with a single event loop timer."""
 
-    def __init__(self, driver: Driver, leases: Leases, views: Views) -> None:
+    def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._leases = leases
-        self._views = views
         self._heap: list[int] = []
         self._keys_at: dict[int, list[str]] = {}
         self._entries = 0
@@ -125,5 +121,4 @@ class ExpiryTimers:
             self._push(key, now_ms + ISOLATED_RECHECK_MS)
         else:
             self._driver.acceptor.expire(key, now_ms)
-            self._views.on_expired(key)
-            self._leases.expired(key)
+            self._driver.upcalls.on_expired(key)

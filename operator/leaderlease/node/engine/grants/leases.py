@@ -12,7 +12,6 @@ from itertools import chain
 from typing import Any, Final
 
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job, in_steps
-from leaderlease.node.engine.core.chosen import released_term
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
@@ -24,7 +23,8 @@ from leaderlease.node.engine.lease.advance import NextBallots, PrepareQueue
 from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import Event, Rejections
 from leaderlease.node.engine.lease.machine import handle
-from leaderlease.node.engine.lease.state import HandoverOrder, Lease, Silence, StepContext, places
+from leaderlease.node.engine.lease.state import NO_HINTS, HandoverOrder, Lease, Silence, StepContext, places
+from leaderlease.node.engine.lease.step import HAS_RELEASED
 from leaderlease.node.engine.lease.vacancy import RANK_MS
 from leaderlease.node.engine.members.read_repair import ReadRepair
 from leaderlease.paxos.ballot import ZERO
@@ -115,6 +115,17 @@ class Leases:
         lease = self.states.get(key)
         return lease is not None and lease.queue.next is not None and lease.queue.next.is_waiting
 
+    def has_candidates(self, key: str) -> bool:
+        """Return whether any request for the lease is queued at this node."""
+        lease = self.states.get(key)
+        return lease is not None and lease.queue.size > 0
+
+    def refuse_released(self, key: str, nonce: str) -> None:
+        """Refuse the queued requests of a nonce that was released through another session (H18)."""
+        lease = self.states.get(key)
+        if lease is not None and (stale := tuple((one, HAS_RELEASED) for one in lease.queue.with_nonce(nonce))):
+            self.take(key, events.CandidatesChanged((), refused=stale))
+
     def on_awaited_elsewhere(self, key: str) -> None:
         """Let another node's candidate go first after the grant that this node is making or renewing (S15)."""
         self.next_ballots.discard(key)
@@ -172,7 +183,9 @@ class Leases:
 
     def _step(self, key: str, event: Event) -> None:
         before = self.states.get(key) or Lease(key)
-        after, to_do = handle(before, event, self._context(before, event))
+        has_candidates = before.queue.size or type(event) is events.AcquireRequested
+        hints = self._driver.upcalls.hints(key) if has_candidates else NO_HINTS
+        after, to_do = handle(before, event, self._context(before, event), hints)
         if after.is_idle():
             self.states.pop(key, None)
         else:
@@ -197,7 +210,6 @@ class Leases:
         term = 0
         remaining_ms: int | None = 0
         promised = ZERO
-        chosen = ZERO
         order = None
         if register is not None and register.value is not None:
             accepted = register.accepted
@@ -206,9 +218,7 @@ class Leases:
             remaining_ms = register.remaining_ms(now_ms)
             is_awaited = lease.queue.size and lease.queue.has_other_than(value.nonce)
             if is_awaited or lease.is_awaited_elsewhere or (remaining_ms and type(event) is events.AcquireRequested):
-                view = driver.chosen.view_of(key)
                 promised = register.promised
-                chosen = view.ballot if view else ZERO
                 order = self._order(register)
         nodes = len(self._rank_of)
         return StepContext(
@@ -225,10 +235,8 @@ class Leases:
             preference=self._declarations.preference_of(name),
             silence=self._silence(lease, now_ms) if lease.queue.size else None,
             promised=promised,
-            chosen=chosen,
             order=order,
             epoch=driver.epoch,
-            is_known_vacant=driver.chosen.is_known_vacant(name, register),
             next_ballot=self.next_ballots.usable(key, register.promised if register is not None else ZERO),
         )
 
@@ -320,10 +328,8 @@ class Leases:
             driver.ports.call_later(ANNOUNCEMENT_WAIT_MS, lambda: self._wake_if_still_vacant(record))
         elif record.accepted.member != driver.member and _names_candidate(record, lease):
             driver.ports.call_later(ANNOUNCEMENT_WAIT_MS, lambda: self.take(record.key, events.WakeTimerFired(0)))
-        if lease.attempt is None:
-            view = driver.chosen.view_of(record.key)
-            if view is not None and view.ballot == record.accepted:
-                self.take(record.key, events.WakeTimerFired(0))
+        if lease.attempt is None and driver.upcalls.hints(record.key).is_announced:
+            self.take(record.key, events.WakeTimerFired(0))
 
     def _wake_if_still_vacant(self, record: Record) -> None:
         """Treat the lease as expired if its candidates still wait for the holder that ``record`` has removed."""
@@ -351,6 +357,20 @@ class Leases:
 
         self._driver.background.run(close_all())
 
+    def end_lapsed(self, session: Session, lapsed: dict[str, state.Tenure]) -> None:
+        """Stop renewing the leases that have expired while their client was silent (S4).
+
+        A renewal would start their timers again, and a late grant could then be used whatever is declared by now.
+        """
+        for key in lapsed:
+            session.drop(key)
+
+        def end_one(key: str) -> None:
+            if key not in session.tenures:
+                self.take(key, events.LeaseAbandoned(session.number, lapsed[key].nonce, "it was not renewed in time"))
+
+        self._driver.background.run(in_steps(lapsed, end_one))
+
     def update(self, key: str, requests: Collection[tuple[int, int]], described: Describe) -> Job:
         """Return a background job that updates the candidates identified by ``requests``, in queue order.
 
@@ -373,10 +393,8 @@ class Leases:
             self.take(key, events.CandidatesChanged(described(found)))
 
     def end_for_others(self, key: str, nonce: str) -> None:
-        """Handle a release request from a client other than the lease holder.
-
-        This stops renewals and acquire attempts for ``nonce``, and notifies the client that uses the nonce.
-        """
+        """End the requests and renewals of a nonce that was not released through its own session, and notify that."""
+        self.refuse_released(key, nonce)
         if is_known_here(self.states.get(key), nonce):
             self.take(key, events.ReleaseRequested(session=0, nonce=nonce, successor="", is_holder=False, caller=0))
 
@@ -395,8 +413,10 @@ class Leases:
         since_ms = driver.ports.now_ms()
 
         def is_wanted() -> bool:
-            # S5: the client of a closed session may have acquired and released the lease through another node.
-            return session is None or not session.is_closed
+            # S5: the client may have released the nonce through another node.
+            attempt = self.states[key].attempt if key in self.states else None
+            is_cancelled = isinstance(attempt, state.Acquiring) and attempt.cancel is not None
+            return not is_cancelled and (session is None or not session.is_closed)
 
         def on_accept() -> None:
             nonlocal seq, since_ms
@@ -571,7 +591,7 @@ class Leases:
         driver.broadcast(
             Chosen(epoch=driver.epoch, key=key, ballot=effect.ballot, value=effect.value, reason=effect.reason)
         )
-        driver.chosen.record(key[len(LEASE) :], effect.ballot, effect.value, reason=effect.reason)
+        driver.upcalls.on_chosen(key, effect.ballot, effect.value, effect.reason)
 
     def stop_timers(self, key: str, effect: effects.StopTimers) -> None:
         """Notify all members that the holder has released the lease, so that they stop their expiry timers."""
@@ -587,15 +607,11 @@ class Leases:
         """Handle a Release message by stopping the local lease timer and notifying watchers and candidates."""
         driver = self._driver
         value = driver.released.take(message)
+        driver.upcalls.on_released(message.key, message.ballot, value)
         if value is None:
-            name = message.key[len(LEASE) :]
-            view = driver.chosen.views.get(name)
-            if view is not None and view.ballot == message.ballot and view.value and not view.value.is_permanent:
-                driver.chosen.ended(name, view.term, "released")
             self._wake_if_value_was_missed(message)
             return
         self.next_ballots.record_release(message.key, message.ballot)
-        driver.chosen.ended(message.key[len(LEASE) :], value.term, "released")
         is_local = origin == driver.member
         if is_local or message.key in self.states:
             event = events.TimersStopped(
@@ -627,18 +643,9 @@ class Leases:
             value = register.value
         elif register is not None and register.expires_ms == NEVER and register.accepted < ballot:
             self._repair.on_missed(message)
-        name = message.key[len(LEASE) :]
-        view = driver.chosen.views.get(name)
-        before = view.holder.nonce if view is not None and view.holder is not None else ""
-        term = view.term if view is not None else 0
-        driver.chosen.record(name, ballot, value, reason=message.reason)
+        driver.upcalls.on_chosen(message.key, ballot, value, message.reason)
         if message.key in self.states:
-            ended = before if released_term(value, message.reason) == term and before != value.nonce else ""
-            self.take(message.key, events.ValueChosen(ballot, value, ended))
-        holder = value.holder if before and value.duration_ms is not None else None
-        if holder is not None and holder.nonce == before and driver.chosen.has_released(name, holder):
-            # The lease was granted to a closed connection while its holder was releasing it under an earlier ballot.
-            self.stop_timers(message.key, effects.StopTimers(frozenset({ballot}), value))
+            self.take(message.key, events.ValueChosen(ballot, value))
 
 
 def is_known_here(lease: Lease | None, nonce: str) -> bool:

@@ -5,23 +5,24 @@
   renewing and notifies the holder, and the lease then expires. Otherwise a new holder could start while the old holder
   is still working (H23).
 - Releasing a permanent lock requires a durable write. Otherwise the lock would reappear after a restart.
-- A repeated release succeeds if its term has ended, because its first copy may have ended it (S17).
 """
 
 from dataclasses import dataclass
+from functools import partial
 
+from leaderlease.node.engine.core import settling
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
 from leaderlease.node.engine.grants.declarations import OnEnd
+from leaderlease.node.engine.grants.ended_nonces import EndedNonces
 from leaderlease.node.engine.grants.leases import Leases, is_known_here
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.effects import StopTimers
 from leaderlease.node.engine.lease.events import ReleaseQueued, ReleaseRequested
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
-from leaderlease.paxos.lease import NONCE_HEX
-from leaderlease.paxos.messages import StepDown
+from leaderlease.paxos.lease import NONCE_HEX, Value
 from leaderlease.wire.session import ReleaseRequest
 
 
@@ -33,34 +34,26 @@ class Releases:
     reads: Reads
     leases: Leases
     presence: Presence
+    ended_nonces: EndedNonces
 
     def release(self, session: Session, message: ReleaseRequest, on_end: OnEnd) -> None:
         """Release the lease held by a nonce, regardless of which node serves the holder.
 
         The holder is always identified by its nonce, never by its name (H19).
         """
-
-        def on_ended(term: int, code: str, text: str) -> None:
-            is_done = code == "not_holder" and message.is_repeat
-            held = self.driver.chosen.term_of(message.name, message.nonce) if is_done else 0
-            if held:
-                on_end(held, "", "")
-            else:
-                on_end(term, code, text)
-
+        key = LEASE + message.name
+        if not message.is_holder:
+            on_end = partial(self._end_renewals, message, on_end)
         # Probe the successor now: if it waits at the holder's node, it gets the lease in the same ballot, without the
         # usual probe.
         self.presence.check_successor(
-            LEASE + message.name,
-            plain_name(message.successor),
-            lambda present: self._release(session, message, present, on_ended),
+            key, plain_name(message.successor), lambda present: self._release(session, message, present, on_end)
         )
 
     def _release(self, session: Session, message: ReleaseRequest, successor: str, on_end: OnEnd) -> None:
-        name = message.name
+        key = LEASE + message.name
         nonce = message.nonce
         is_holder = message.is_holder
-        key = LEASE + name
         if is_known_here(self.leases.states.get(key), nonce):
             caller = self.leases.caller(on_end)
             event = ReleaseRequested(
@@ -68,34 +61,58 @@ class Releases:
             )
             self.leases.take(key, event)
             return
+        is_given_up = is_holder and len(nonce) == NONCE_HEX
+        may_be_proposed = is_given_up or (message.is_repeat and len(nonce) == NONCE_HEX)
+
+        def on_first_read(reading: Reading) -> None:
+            if is_given_up and _value_of(reading, nonce) is None:
+                # S5: a connection that the client has left may still have its request. Whatever that has won until the
+                # order arrives, the second read or the ballot finds.
+                self.ended_nonces.end(key, nonce)
+                if reading.state is not ReadState.UNAVAILABLE:
+                    self.reads.read(key, on_read)
+                    return
+            on_read(reading)
 
         def on_read(reading: Reading) -> None:
-            value = reading.value if reading.value is not None and reading.value.nonce == nonce else None
+            value = _value_of(reading, nonce)
+            is_chosen = reading.state is ReadState.CHOSEN
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", self.driver.quorum.missing(reading.answered))
-                if is_holder and len(nonce) == NONCE_HEX:
+                if is_given_up:
                     # The client may exit before a majority is available, and no other client knows the nonce.
                     self.leases.take(key, ReleaseQueued(PendingRelease(nonce, ReleaseKind.RELEASED)))
             elif value is not None and not value.is_permanent and not is_holder:
-                self.driver.broadcast(StepDown(key=key, successor="", term=value.term, nonce=nonce))
-                self.leases.end_for_others(key, nonce)
                 on_end(value.term, "", "")
-            elif value is not None and not value.is_permanent and reading.state is ReadState.CHOSEN:
+            elif value is not None and not value.is_permanent and is_chosen:
                 self.leases.stop_timers(key, StopTimers(frozenset({reading.ballot}), value, successor))
                 on_end(value.term, "", "")
-            elif len(nonce) == NONCE_HEX and (is_holder or value is not None or message.is_repeat):
+            elif value is not None or (may_be_proposed and not _is_taken(reading)):
                 # If some node is still acquiring the lease for this nonce, a separate ballot releases that too.
                 # It also completes a tombstone that the first node of a repeated request has left half written.
-                self.leases.take(
-                    key,
-                    ReleaseQueued(
-                        PendingRelease(nonce, ReleaseKind.RELEASED, self.leases.caller(on_end), is_holder=is_holder)
-                    ),
-                )
+                release = PendingRelease(nonce, ReleaseKind.RELEASED, self.leases.caller(on_end), is_holder=is_holder)
+                self.leases.take(key, ReleaseQueued(release))
             else:
-                on_end(0, "not_holder", f"{name}: the lease is not held with this nonce")
+                on_end(0, "not_holder", f"{message.name}: the lease is not held with this nonce")
 
-        self.reads.read(key, on_read)
+        self.reads.read(key, on_first_read)
+
+    def _end_renewals(self, message: ReleaseRequest, on_end: OnEnd, term: int, code: str, text: str) -> None:
+        """Pass on the result of another client's release, but a success only when a majority has the order."""
+        if code:
+            on_end(term, code, text)
+            return
+
+        def on_read(reading: Reading) -> None:
+            if reading.state is ReadState.UNAVAILABLE:
+                missing = self.driver.quorum.missing(reading.answered)
+                on_end(0, "unknown", f"{message.name}: term {term} may still be renewed: {missing}; try again")
+            else:
+                on_end(term, "", "")
+
+        self.ended_nonces.end(LEASE + message.name, message.nonce, term)
+        # A member handles this read after the order.
+        self.reads.read(LEASE + message.name, on_read)
 
     def revoke(self, name: str, term: int, on_end: OnEnd) -> None:
         """Revoke the permanent lock held in ``term``, at an administrator's explicit request."""
@@ -119,4 +136,18 @@ class Releases:
                     key, ReleaseQueued(PendingRelease(value.nonce, ReleaseKind.REVOKED, self.leases.caller(on_end)))
                 )
 
-        self.reads.read(key, on_read)
+        # The end of a lock that only one member has would not last.
+        settling.read_lease(self.driver, self.reads, key, on_read, lambda reading: _is_held(reading.value))
+
+
+def _value_of(reading: Reading, nonce: str) -> Value | None:
+    return reading.value if reading.value is not None and reading.value.nonce == nonce else None
+
+
+def _is_held(value: Value | None) -> bool:
+    return value is not None and value.holder is not None
+
+
+def _is_taken(reading: Reading) -> bool:
+    """Return whether a majority has a holder whose guards would refuse the ballot of another nonce (R1)."""
+    return reading.state is ReadState.CHOSEN and not (reading.is_vacant or reading.is_disputed)

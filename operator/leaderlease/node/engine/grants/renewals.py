@@ -388,7 +388,7 @@ class Renewals:
             epoch=driver.epoch, attempt=attempt, member=member, incarnation=incarnation, items=tuple(round_.items)
         )
         driver.broadcast(renew)
-        self.on_renewed(driver.member, driver.renew(renew))
+        self.on_renewed(driver.member, driver.renew(driver.member, renew))
 
     def again(self) -> None:
         """Restart all pending renewal rounds after an epoch change, discarding replies from the old epoch (K7).

@@ -201,12 +201,6 @@ class Transfers:
             session.push(StepDownRequested(key[len(LEASE) :], served[0], successor))
         return served[1]
 
-    def on_step_down(self, origin: str, message: StepDown) -> None:
-        """Handle a peer's StepDown message by asking the local holder to step down.
-
-        If the message contains a nonce, stop renewing the lease for that nonce instead.
-        """
-        if message.nonce:
-            self.leases.end_for_others(message.key, message.nonce)
-        else:
-            self._tell(message.key, plain_name(message.successor), message.term)
+    def on_step_down(self, message: StepDown) -> None:
+        """Handle a peer's StepDown message by asking the local holder to step down."""
+        self._tell(message.key, plain_name(message.successor), message.term)

@@ -26,7 +26,7 @@ from msgspec.structs import replace
 from leaderlease.node.engine.lease import events
 from leaderlease.node.engine.lease.candidates import Candidate
 from leaderlease.node.engine.lease.effects import StartBallot, StartStandby
-from leaderlease.node.engine.lease.state import Preparing, Standby
+from leaderlease.node.engine.lease.state import Hints, Preparing, Standby
 from leaderlease.node.engine.lease.step import Step, start_ballot
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.proposer import Prepared
@@ -168,7 +168,7 @@ class NextBallots:
 # --- the standby ballot ----------------------------------------------------------------------------------------
 
 
-def stand_by(step: Step) -> None:
+def stand_by(step: Step, hints: Hints) -> None:
     """Schedule Paxos phase 1 ahead of a handover to this node's next candidate, or start phase 1 if it is due.
 
     Nodes take turns in member order, starting after the holder's node. Each identifies the standby node from the ballot
@@ -183,7 +183,8 @@ def stand_by(step: Step) -> None:
     standby = lease.standby
     order = context.order
     value = context.value
-    if candidate is None or order is None or value is None or not (order.is_steady and _may_stand_by(step, candidate)):
+    may_stand_by = candidate is not None and _may_stand_by(step, candidate, hints)
+    if order is None or value is None or not (order.is_steady and may_stand_by):
         if standby is not None and standby.due_ms:
             lease.standby = None
     elif standby is None or standby.accepted != context.accepted:
@@ -196,11 +197,11 @@ def stand_by(step: Step) -> None:
             step.effects.append(StartStandby(context.accepted, value.nonce))
 
 
-def _may_stand_by(step: Step, candidate: Candidate) -> bool:
+def _may_stand_by(step: Step, candidate: Candidate, hints: Hints) -> bool:
     context = step.context
     tenure = step.lease.tenure
     # A higher ballot would interrupt a grant that has no majority yet.
-    is_chosen = context.chosen == context.accepted or (tenure is not None and tenure.ballot == context.accepted)
+    is_chosen = hints.is_announced or (tenure is not None and tenure.ballot == context.accepted)
     # With a preference or an unready candidate, the ranks of all candidates decide instead of the order of the nodes.
     is_in_turn = candidate.is_waiting and not (context.preference or candidate.info.is_unready)
     # A permanent lock ends by a ballot, which would replace this one.

@@ -62,6 +62,7 @@ PROBE_TIMEOUT_MS: Final = 300
 SLOW_SHARE: Final = 4
 """A grant that takes at least 1/``SLOW_SHARE`` of the lease duration is renewed before the client is notified."""
 ANOTHER_WAS_GRANTED: Final = "another request of this candidate was granted"
+OUTBID: Final = "another ballot has interrupted this one; try again with the same identity"
 
 # --- starting ----------------------------------------------------------------------------------------------------
 
@@ -205,8 +206,11 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
         _handle_chosen(step, attempt, event, value=value, reason="acquired")
         return
     if attempt.cancel is Cancel.FINAL:
-        releases.release_partial_lock(step, candidate.nonce)
+        releases.release_partial_grant(step, candidate.nonce)
     if event.outcome is Outcome.PREEMPTED:
+        if value is not None and value != event.seen and not candidate.is_waiting:
+            # S5: a member may have the value. The client asks again, and releases its nonce if it is denied then.
+            _answer_if_queued(step, FailRequest(candidate, "unknown", OUTBID))
         _back_off(step)
     elif event.outcome is None:
         _handle_timeout(step, candidate, seen=event.seen, missing=event.missing)
@@ -303,9 +307,9 @@ def _handle_abandoned_grant(
     elif attempt.cancel is Cancel.FINAL:
         # Release only after a final cancel: nodes treat the release of one ballot as the end of the nonce.
         releases.release_value(step, value, frozenset({ballot}))
-    elif value.is_permanent and is_new:
-        # The client may never return, and the lock never expires. If the client has resumed it at another node,
-        # that node's ballot is higher than ``at_most``.
+    elif is_new and (attempt.cancel or value.is_permanent):
+        # The request has ended, or its client may never return and the lock never expires. If another node has granted
+        # the same value since, that node's ballot is higher than ``at_most``.
         releases.queue_release(step, PendingRelease(value.nonce, ReleaseKind.REVOKED, at_most=ballot))
 
 

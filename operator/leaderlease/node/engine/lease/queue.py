@@ -14,7 +14,7 @@ from leaderlease.node.engine.lease import attempts, events, releases
 from leaderlease.node.engine.lease.candidates import Candidate, request_key
 from leaderlease.node.engine.lease.effects import FailRequest, StartRead
 from leaderlease.node.engine.lease.preference import ranking
-from leaderlease.node.engine.lease.state import WAITERS_MAX, CandidateAttempt, Pause, Probing, with_cancel
+from leaderlease.node.engine.lease.state import WAITERS_MAX, CandidateAttempt, Hints, Pause, Probing, with_cancel
 from leaderlease.node.engine.lease.step import (
     BACKOFF_MAX_MS,
     HAS_RELEASED,
@@ -78,7 +78,7 @@ def on_acquire_cancelled(step: Step, event: events.AcquireCancelled) -> None:
     if isinstance(attempt, CandidateAttempt) and request_key(attempt.candidate) == cancelled:
         lease.attempt = with_cancel(attempt, is_final=event.is_final)
     elif event.is_final and candidate is not None:
-        releases.release_partial_lock(step, candidate.nonce)
+        releases.release_partial_grant(step, candidate.nonce)
     if event.is_final and tenure is not None and (tenure.session, tenure.request) == cancelled:
         end_tenure(step, "it was cancelled")
         releases.release_value(step, tenure.value, frozenset({tenure.ballot}))
@@ -109,12 +109,12 @@ def on_candidates_changed(step: Step, event: events.CandidatesChanged) -> None:
     step.effects += [FailRequest(candidate, "refused", text) for candidate, text in event.refused]
 
 
-def serve(step: Step, candidate: Candidate) -> None:
+def serve(step: Step, candidate: Candidate, hints: Hints) -> None:
     """Start acquiring the lease for the next candidate, unless the candidate must wait or a quorum read is needed."""
     lease = step.lease
     context = step.context
     is_accepted = context.value is not None and context.value.nonce == candidate.nonce
-    is_guarded = context.remaining_ms != 0 and not context.is_known_vacant
+    is_guarded = context.remaining_ms != 0 and not hints.is_vacant
     if candidate.held_term or is_accepted:
         if lease.pause is not Pause.BACKOFF:
             attempts.start_attempt(step, candidate)
@@ -122,7 +122,7 @@ def serve(step: Step, candidate: Candidate) -> None:
         return
     elif is_guarded and (holder := _queued_holder(step)) is not None:
         pin_first(step, (holder,))
-        serve(step, holder)
+        serve(step, holder, hints)
     elif is_guarded and not lease.queue.has_non_waiting:
         _schedule_guard_check(step)
     elif lease.pause is not None:

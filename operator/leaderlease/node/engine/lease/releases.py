@@ -105,13 +105,13 @@ def _find_successor(step: Step, name: str) -> Candidate | None:
     return next((candidate for candidate in step.lease.queue.named(name) if not candidate.is_barred), None)
 
 
-def release_partial_lock(step: Step, nonce: str) -> None:
-    """Release a permanent lock that some members accepted for a request that has since been cancelled.
+def release_partial_grant(step: Step, nonce: str) -> None:
+    """Release a lease that some members accepted for a request that has since been cancelled.
 
-    Otherwise the partially accepted lock would block all candidates.
+    Otherwise it can block all candidates until it expires. Clients of earlier versions send no release of their own.
     """
     value = step.context.value
-    if value is not None and value.is_permanent and value.nonce == nonce:
+    if value is not None and value.nonce == nonce:
         queue_release(step, PendingRelease(nonce, ReleaseKind.RELEASED))
 
 

@@ -111,7 +111,7 @@ class Compaction:
         present = [key for key in keys if key in driver.acceptor.registers and not driver.vacant.is_being_read(key)]
         dropped = driver.acceptor.drop(present, driver.configuration.floor)
         for key in dropped:
-            driver.chosen.forget(key[len(LEASE) :])
+            driver.upcalls.on_dropped(key)
         return dropped
 
     def _delete(self, keys: list[str]) -> SlowJob:

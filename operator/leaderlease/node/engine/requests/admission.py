@@ -18,13 +18,13 @@ from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.locks import Locks
 from leaderlease.node.engine.grants.preferences import Preferences
 from leaderlease.node.engine.grants.readiness import Readiness
-from leaderlease.node.engine.grants.views import Views
 from leaderlease.node.engine.lease.candidates import request_key
 from leaderlease.node.engine.lease.events import AcquireRequested, CandidatesChanged
 from leaderlease.node.engine.lease.state import Candidate, CandidateAttempt
 from leaderlease.node.engine.requests.auth import Principal, admission_refusal
 from leaderlease.node.engine.requests.parts import name_refusal
 from leaderlease.node.engine.requests.refusals import Refusals
+from leaderlease.node.engine.views.corrections import Views
 from leaderlease.parsing.names import parse_identity, parse_name
 from leaderlease.parsing.values import TEXT_CHARS_MAX, UID_CHARS_MAX, plain_line, refuse
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
@@ -98,14 +98,15 @@ class Admission:
             raise ConfigError(f"request {message.request} is already in progress")
         # From here on, the client can cancel the request, even during the lookup of the declaration.
         session.waits[message.request] = LEASE + message.name
-        if message.term:
-            # A current holder continues regardless of the declaration, or learns that its term has ended.
+        if message.term and not session.first_grant_epoch:
+            # A holder that has moved continues regardless of the declaration, or learns that its term has ended. On a
+            # connection that was granted a term, the request may be for a late grant that has expired unused (S14).
             self._add_candidate(session, message, self._declarations.covering(message.name) or AUTOMATIC)
             return
         # A candidate that is not ready first lets the others go, so its ballot must not disturb theirs.
         if (
             self._declarations.is_presumed_automatic(message.name)
-            and not message.is_unready
+            and not (message.is_unready or message.term)
             and self._do_all_check_declarations()
         ):
             self._leases.prepare_undeclared(LEASE + message.name)
@@ -126,11 +127,12 @@ class Admission:
             return
 
         # A refusal is final for the client, and this node's copies may be stale. Read the declaration from a majority,
-        # and also the lease, because a holder continues regardless of the declaration.
+        # and also the lease, because a holder continues regardless of the declaration until its term has expired (S4).
         def on_read(reading: Reading) -> None:
             spec = self._declarations.effective(message.name)
             no_room = self._no_room(message.name, spec) if reading.value is None else ""
-            if reading.value is not None and reading.value.nonce == message.holder.nonce:
+            is_named = reading.value is not None and reading.value.nonce == message.holder.nonce
+            if (is_named or message.term) and not reading.is_vacant and reading.state is not ReadState.UNAVAILABLE:
                 self._add_candidate(session, message, spec or AUTOMATIC)
             elif reading.state is ReadState.UNAVAILABLE:
                 self._refuse_without_quorum(session, message, self._driver.quorum.missing(reading.answered))
@@ -180,7 +182,7 @@ class Admission:
             self._locks.look_up(lambda missing: self._admit_lock(session, message, missing))
             return
         self._locks.explain(LEASE + message.name, who)
-        chosen = self._driver.chosen
+        chosen = self._views.chosen
         is_known = chosen.has_heard_of(message.name, message.holder)
         has_released = chosen.has_released(message.name, message.holder)
         self._leases.take(LEASE + message.name, AcquireRequested(self._readiness.marked(who), is_known, has_released))
@@ -221,7 +223,7 @@ class Admission:
         for who in waiting.values():
             session = self._leases.sessions.get(who.session)
             # S4: a candidate that names a term can only continue it, and this member may have missed its grant.
-            if session is None or who.held_term or who.nonce == held_by:
+            if session is None or who.held_term or (who.nonce == held_by and not who.is_silent):
                 continue
             if why_not := _refusal_reason(session.principal, name, who.holder, spec):
                 self.refusals.add(name, who.holder, why_not)

@@ -11,12 +11,12 @@ from functools import partial
 from typing import Final
 
 from leaderlease.node.engine.core.background import Job
-from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import READ_MAX_MS
-from leaderlease.node.engine.grants.views import Views
 from leaderlease.node.engine.members.catchup import CatchUp
+from leaderlease.node.engine.views.chosen import Watch
+from leaderlease.node.engine.views.corrections import Views
 from leaderlease.wire.session import Transition
 
 CATCH_UP_MAX_MS: Final = 1_500
@@ -94,7 +94,7 @@ class Freshness:
         If the view turns out to have been right, the watch gets the events that it would have got without the delay.
         """
         driver = self._driver
-        chosen = driver.chosen
+        chosen = self.views.chosen
         push = watch.push
         events: list[Transition] = []
         corrected = self.views.corrected

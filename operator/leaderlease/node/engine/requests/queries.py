@@ -10,8 +10,8 @@ from typing import Final, TypeVar
 import msgspec
 
 from leaderlease.errors import ConfigError
+from leaderlease.node.engine.core import settling
 from leaderlease.node.engine.core.background import Job, SlowJob
-from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.listed import is_hidden, listed, next_key
@@ -24,6 +24,7 @@ from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.node.engine.requests.replay import CONGESTED_MS, Replay
+from leaderlease.node.engine.views.chosen import ChosenValues, Watch
 from leaderlease.parsing.names import parse_name
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Register
@@ -56,10 +57,6 @@ LISTS_MAX: Final = 256
 """Maximum number of a session's lists that wait for a majority. Further ones are answered at once, as stale."""
 PAGE_MAX: Final = 1_000
 """Maximum number of leases on one page of a list."""
-VERIFY_READS_MAX: Final = 3
-"""Maximum number of reads for one verification while a lease is in transition."""
-VERIFY_PAUSE_MS: Final = 20
-"""Delay between the reads of one verification."""
 
 WithHolder = TypeVar("WithHolder", LeaseInfo, Transition)
 
@@ -78,6 +75,7 @@ class Queries:
     declarations: Declarations
     refusals: Refusals
     freshness: Freshness
+    chosen: ChosenValues
     open_sessions: Mapping[Session, Callable[[], bool]]
 
     def on_get(self, session: Session, message: GetRequest) -> None:
@@ -95,8 +93,12 @@ class Queries:
         self.read_lease(message.name, on_read)
 
     def read_lease(self, name: str, on_read: Callable[[Reading], object]) -> None:
-        """Read one lease from a majority."""
-        self.reads.read(LEASE + name, on_read)
+        """Read one lease from a majority. Members that disagree mean a transition only if all have answered."""
+
+        def is_enough(reading: Reading) -> bool:
+            return reading.is_vacant or reading.answered == self.driver.quorum.members
+
+        settling.read_lease(self.driver, self.reads, LEASE + name, on_read, is_enough)
 
     def info_from(self, name: str, reading: Reading) -> LeaseInfo | None:
         """Build a ``LeaseInfo`` from the result of a quorum read. Return None if the lease has never been held."""
@@ -142,14 +144,14 @@ class Queries:
         def names_from(first: str) -> Iterator[str]:
             keys = driver.acceptor.keys_after(LEASE + after, LEASE + first)
             stored = (key[len(LEASE) :] for key in takewhile(lambda key: key.startswith(LEASE), keys))
-            return (name for name, _ in groupby(heapq.merge(stored, driver.chosen.names.following(after, first))))
+            return (name for name, _ in groupby(heapq.merge(stored, self.chosen.names.following(after, first))))
 
         found = filter(None, map(self._describe_latest, listed(prefix, names_from)))
         return list(islice(found, limit or None))
 
     def _describe_latest(self, name: str, unloaded: Register | None = None) -> LeaseInfo | None:
         driver = self.driver
-        register = driver.chosen.latest(name, driver.acceptor.registers.get(LEASE + name, unloaded))
+        register = self.chosen.latest(name, driver.acceptor.registers.get(LEASE + name, unloaded))
         if register is None or register.value is None:
             return None
         now_ms = driver.ports.now_ms()
@@ -171,7 +173,7 @@ class Queries:
             unloaded = {
                 one.key[len(LEASE) :]: Register(accepted=one.accepted, value=one.value) for one in page.unloaded
             }
-            announced = self.driver.chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
+            announced = self.chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
             names = {*unloaded, *announced, *(key[len(LEASE) :] for key in page.loaded)}
             shown = sorted(name for name in names if not is_hidden(name, prefix))
             found += filter(None, (self._describe_latest(name, unloaded.get(name)) for name in shown))
@@ -270,7 +272,7 @@ class Queries:
                 request=message.request,
                 spec=self.declarations.covering(name),
                 is_automatic=self.declarations.needs_none(name),
-                transitions=tuple(_hide_nonce(session, one) for one in self.driver.chosen.history(name)),
+                transitions=tuple(_hide_nonce(session, one) for one in self.chosen.history(name)),
                 applicants=(*queued, *self.refusals.of(name)),
                 endpoint_refusals=self.refusals.of_endpoints(name),
             )
@@ -289,14 +291,14 @@ class Queries:
             session.push(_hide_nonce(session, transition))
 
         watch = Watch(message.request, message.prefix, is_exact=message.is_exact, push=push)
-        chosen = self.driver.chosen
+        chosen = self.chosen
         if (replaced := session.watches.get(message.request)) is not None:
             chosen.unsubscribe(replaced)
         session.watches[message.request] = watch
 
         def replay() -> None:
             if not watch.is_exact:
-                Replay(self.driver, session, watch, message, self.open_sessions[session]).start()
+                Replay(self.driver, chosen, session, watch, message, self.open_sessions[session]).start()
 
         def subscribe() -> None:
             if session.watches.get(message.request) is not watch or session.is_closed:
@@ -316,28 +318,29 @@ class Queries:
         """Cancel the session's watch that has the given request ID."""
         watch = session.watches.pop(message.request, None)
         if watch is not None:
-            self.driver.chosen.unsubscribe(watch)
+            self.chosen.unsubscribe(watch)
 
     def on_verify(self, session: Session, message: VerifyRequest) -> None:
         """Check with a majority whether the given term is still current, and send the result to the client."""
         parse_name(message.name)
-        self._verify(session, message, VERIFY_READS_MAX - 1)
 
-    def _verify(self, session: Session, message: VerifyRequest, reads_left: int) -> None:
+        def is_decided(reading: Reading) -> bool:
+            # A held term is on a majority, so one of the members that have answered would report it.
+            return reading.state is ReadState.CHOSEN or reading.is_vacant or message.term not in reading.terms
+
         def on_read(reading: Reading) -> None:
             value = reading.value
             if reading.state is ReadState.UNAVAILABLE:
-                text = self.driver.quorum.missing(reading.answered)
+                session.push(Failed(message.request, "quorum", self.driver.quorum.missing(reading.answered)))
+            elif not is_decided(reading):
+                text = f"{message.name}: the nodes that answer disagree about term {message.term}; try again"
                 session.push(Failed(message.request, "quorum", text))
-            elif reading.state is ReadState.IN_TRANSITION and reads_left and not reading.is_vacant:
-                self.driver.ports.call_later(VERIFY_PAUSE_MS, partial(self._verify, session, message, reads_left - 1))
             else:
-                is_held = reading.state is ReadState.CHOSEN and value is not None and value.holder is not None
+                is_held = value is not None and value.holder is not None and not reading.is_vacant
                 term = value.term if value is not None else 0
-                is_current = is_held and not reading.is_vacant and term == message.term
-                session.push(Verified(message.request, is_current, term))
+                session.push(Verified(message.request, is_held and term == message.term, term))
 
-        self.read_lease(message.name, on_read)
+        settling.read_lease(self.driver, self.reads, LEASE + message.name, on_read, is_decided)
 
 
 def _hide_nonce(session: Session, message: WithHolder) -> WithHolder:

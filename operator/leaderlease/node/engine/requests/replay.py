@@ -11,11 +11,11 @@ from itertools import islice
 from typing import Final
 
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job, SlowJob
-from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.listed import is_hidden, listed, next_key
 from leaderlease.node.engine.core.vacant import keys_of
+from leaderlease.node.engine.views.chosen import ChosenValues, Watch
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire.session import WatchPaused, WatchRequest
 
@@ -27,9 +27,16 @@ class Replay:
     """Sends the state of the leases that one ``WatchRequest`` asks for."""
 
     def __init__(
-        self, driver: Driver, session: Session, watch: Watch, request: WatchRequest, is_congested: Callable[[], bool]
+        self,
+        driver: Driver,
+        chosen: ChosenValues,
+        session: Session,
+        watch: Watch,
+        request: WatchRequest,
+        is_congested: Callable[[], bool],
     ) -> None:
         self._driver = driver
+        self._chosen = chosen
         self._session = session
         self._watch = watch
         self._request = request
@@ -43,23 +50,23 @@ class Replay:
 
     def _from_memory(self) -> Job:
         driver = self._driver
-        while driver.chosen.is_subscribed(self._watch):
+        while self._chosen.is_subscribed(self._watch):
             if driver.acceptor.is_partial and not self._request.is_recent:
                 driver.background.run_slowly(self._with_disk())
                 return
             if self._is_congested():
                 yield CONGESTED_MS
                 continue
-            names_from = partial(driver.chosen.names.following, self._after)
+            names_from = partial(self._chosen.names.following, self._after)
             names = list(islice(listed(self._watch.prefix, names_from), STEP_ITEMS))
             for name in names:
-                driver.chosen.replay(self._watch, name, self._request.since)
+                self._chosen.replay(self._watch, name, self._request.since)
             if len(names) < STEP_ITEMS or self._pauses(names):
                 return
             yield 0
 
     def _with_disk(self) -> SlowJob:
-        chosen = self._driver.chosen
+        chosen = self._chosen
         first, end = keys_of(self._watch.prefix, self._after)
         while first != end and chosen.is_subscribed(self._watch):
             if self._is_congested():

@@ -20,6 +20,7 @@ from leaderlease.node.engine.core.client_session import Outbox, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import SENTENCE_CHARS_MAX, plain_name
+from leaderlease.node.engine.core.settling import is_final
 from leaderlease.node.engine.grants.declarations import Declarations
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.locks import Locks
@@ -100,6 +101,7 @@ class Sessions:
         self.open_sessions: dict[Session, Callable[[], bool]] = {}
         """The ``is_congested`` callback of each open session."""
         self._last_session = 0
+        self.chosen = self.freshness.views.chosen
         self.admission = Admission(
             driver=self.driver,
             reads=self.reads,
@@ -118,6 +120,7 @@ class Sessions:
             declarations=self.declarations,
             refusals=self.admission.refusals,
             freshness=self.freshness,
+            chosen=self.chosen,
             open_sessions=self.open_sessions,
         )
         self.routes: dict[type, Route] = {
@@ -211,7 +214,7 @@ class Sessions:
         """Clean up after a session's connection closes. Its watches are cancelled and its leases are left to expire."""
         self.open_sessions.pop(session, None)
         for watch in session.watches.values():
-            self.driver.chosen.unsubscribe(watch)
+            self.chosen.unsubscribe(watch)
         self.leases.close(session)
 
     def receive(self, session: Session, message: Any) -> None:
@@ -250,8 +253,11 @@ class Sessions:
         self.renewals.keepalive(session, message)
 
     def _record_activity(self, session: Session, seq: int) -> None:
+        now_ms = self.driver.ports.now_ms()
+        if lapsed := session.lapsed(now_ms):
+            self.leases.end_lapsed(session, lapsed)
         session.last_seq = max(session.last_seq, seq)
-        session.heard_ms = self.driver.ports.now_ms()
+        session.heard_ms = now_ms
         if session.asked:
             self.leases.spoke(session)
 
@@ -273,7 +279,17 @@ class Sessions:
 
     def _on_release(self, session: Session, message: ReleaseRequest) -> None:
         parse_name(message.name)
-        self.releases.release(session, message, _reply_callback(session, message.request))
+        reply = _reply_callback(session, message.request)
+
+        def on_end(term: int, code: str, text: str) -> None:
+            # S17: a repeated release succeeds if its term has ended, because its first copy may have ended it.
+            is_done = code == "not_holder" and message.is_repeat
+            if held := self.chosen.term_of(message.name, message.nonce) if is_done else 0:
+                reply(held, "", "")
+            else:
+                reply(term, code, text)
+
+        self.releases.release(session, message, on_end)
 
     def _on_revoke(self, session: Session, message: RevokeRequest) -> None:
         parse_name(message.name)
@@ -319,7 +335,7 @@ class Sessions:
                 session.push(Failed(message.request, "quorum", self.driver.quorum.missing(reading.answered)))
                 return
             merged = with_previous_issuers(body, reading.value, self.driver.ports.wall_ms() / 1000)
-            if reading.state is ReadState.CHOSEN and reading.value is not None and reading.value.body == merged:
+            if is_final(self.driver, reading) and reading.value is not None and reading.value.body == merged:
                 session.push(Done(message.request, reading.value.term))
             else:
                 self.declarations.write(

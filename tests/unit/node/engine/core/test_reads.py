@@ -125,7 +125,9 @@ def test_read_result_includes_highest_ballot_and_responding_members() -> None:
     quorum, both, ballot = quorum_of("123"), frozenset("12"), ballot_of(2)
     old, new = _peeked(1, VALUE), _peeked(2, VALUE)
     assert evaluate({"1": new}, quorum) == Reading(ReadState.UNAVAILABLE, ballot, VALUE, False, None, frozenset("1"))
-    assert evaluate({"1": old, "2": new}, quorum) == Reading(ReadState.IN_TRANSITION, ballot, VALUE, False, 500, both)
+    assert evaluate({"1": old, "2": new}, quorum) == Reading(
+        ReadState.IN_TRANSITION, ballot, VALUE, False, 500, both, behind=frozenset("1"), terms=frozenset({VALUE.term})
+    )
     assert evaluate({"1": new, "2": new}, quorum) == Reading(ReadState.CHOSEN, ballot, VALUE, False, 500, both)
 
 

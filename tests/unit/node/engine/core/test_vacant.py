@@ -27,7 +27,7 @@ def test_node_keeps_the_latest_vacant_leases_in_memory(monkeypatch: pytest.Monke
     for name in names(10):
         release(cluster, name)
     sweep(cluster)
-    assert (in_memory(cluster, 2), sorted(cluster[2].driver.chosen.views)) == (names(10)[-3:], names(10)[-3:])
+    assert (in_memory(cluster, 2), sorted(cluster[2].chosen.views)) == (names(10)[-3:], names(10)[-3:])
     assert cluster[2].driver.acceptor.vacant == 10
 
 

@@ -297,16 +297,3 @@ def test_waiting_candidate_gets_the_lease_even_if_commit_notifications_are_lost(
     alice.release(ALICE)
     cluster.run(50)
     assert bob.got(wire.Granted)
-
-
-@pytest.mark.parametrize(("duration_ms", "releases"), [(60_000, 1), (None, 0)])
-def test_node_releases_the_lease_again_if_a_delayed_ballot_reelects_the_former_holder(
-    duration_ms: int | None, releases: int
-) -> None:
-    """A permanent lock has no timers to stop, so only a write can release it (S7)."""
-    cluster = Cluster()
-    holding(cluster).release(ALICE)
-    cluster.run()
-    cluster.holds = of_kind(Release)
-    cluster[1].driver.on_message("2", Chosen(1, KEY, Ballot(99, "2", 1), Value(1, ALICE, duration_ms), "acquired"))
-    assert len(_held_back(cluster, Release)) == releases

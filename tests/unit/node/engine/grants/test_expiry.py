@@ -1,7 +1,7 @@
 """Tests that a node's expiry timers (``node/engine/grants/expiry.py``) detect each expiry once and on time."""
 
-from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.grants.expiry import EXPIRIES_PER_TURN
+from leaderlease.node.engine.views.chosen import Watch
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Chosen, Prepare, Renew
@@ -12,7 +12,7 @@ from support.nodes import KEY, NAME, Cluster, holding
 
 def _watching(cluster: Cluster, member: int, name: str = NAME) -> list[Transition]:
     seen: list[Transition] = []
-    cluster[member].driver.chosen.subscribe(Watch(1, name, True, seen.append), 1)
+    cluster[member].chosen.subscribe(Watch(1, name, True, seen.append), 1)
     return seen
 
 
@@ -29,7 +29,7 @@ def test_h6_restarted_node_detects_expiry_of_lease_loaded_from_disk() -> None:
     cluster = Cluster()
     holding(cluster, duration_ms=1_000).cut()
     cluster.restart(3)
-    cluster[3].driver.chosen.restore(NAME, *_accepted(cluster, 3))
+    cluster[3].chosen.restore(NAME, *_accepted(cluster, 3))
     seen = _watching(cluster, 3)
     cluster.run(2_000)
     assert _kinds(seen) == ["expired"]

@@ -72,7 +72,7 @@ def test_h35_restarted_node_recognizes_holder_from_disk() -> None:
     cluster = Cluster()
     holding(cluster).cut()
     cluster.restart(2)
-    cluster[2].driver.chosen.views.clear()
+    cluster[2].chosen.views.clear()
     bob, again = cluster[2].client("bob"), cluster[2].client("alice, again")
     bob.acquire(BOB)
     cluster.run(10)

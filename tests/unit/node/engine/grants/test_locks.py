@@ -410,7 +410,7 @@ def test_unblocking_locks_is_atomic_even_if_the_node_crashes(messages: int, rest
     is_stored = any(node.register(LOCKS_KEY).value.body == CONFIRMED for node in alive)
     assert {node.sessions.status().locks_wait for node in alive} == {not is_stored}
     assert is_carried_lock(cluster[2].register().value) == (not is_stored)
-    assert bool(ask(cluster, is_waiting=False).got(wire.Granted)) == is_stored
+    assert bool(ask(cluster).got(wire.Granted)) == is_stored
 
 
 # --- later changes ---------------------------------------------------------------------------------------------------

@@ -74,13 +74,15 @@ def test_releasing_permanent_lock_requires_a_ballot(is_holder: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("nonce", "is_holder", "ballots"), [(BOB.nonce, True, 1), (BOB.nonce, False, 0), ("x", True, 0)]
+    ("nonce", "is_holder", "age_ms", "ballots"),
+    [(BOB.nonce, True, 2_000, 1), (BOB.nonce, True, 0, 0), (BOB.nonce, False, 2_000, 0), ("x", True, 2_000, 0)],
 )
-def test_release_with_wrong_nonce_starts_a_ballot_only_if_sender_claims_to_be_holder(
-    nonce: str, is_holder: bool, ballots: int
+def test_release_with_wrong_nonce_starts_a_ballot_only_if_sender_claims_to_be_holder_of_a_vacant_lease(
+    nonce: str, is_holder: bool, age_ms: int, ballots: int
 ) -> None:
     cluster = Cluster()
-    holding(cluster)
+    holding(cluster, duration_ms=1_000)
+    cluster.run(age_ms)
     assert _release(cluster, nonce, is_holder=is_holder) == [NOT_HOLDER]
     assert cluster[2].driver.stats.ballots_started == ballots
 

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from leaderlease.node.engine.core.chosen import Watch
 from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS, ATTEMPT_TIMEOUT_MS
 from leaderlease.node.engine.lease import releases
 from leaderlease.node.engine.lease.releases import VACATE_RETRIES_MAX
 from leaderlease.node.engine.lease.vacancy import SUCCESSOR_GRACE_MS
+from leaderlease.node.engine.views.chosen import Watch
 from leaderlease.paxos.messages import Accept, Accepted, Peeked, Prepare, Promise, Release, Renewed
 from leaderlease.wire.session import Done, Failed, Granted, KeptAlive, Lost, ReleaseRequest, RevokeRequest
 from support import messages as said
@@ -253,7 +253,7 @@ def test_release_notifies_watchers_and_wakes_candidates() -> None:
     cluster.run(10)
     told: list[list[Any]] = [[], [], []]
     for number, inbox in enumerate(told, 1):
-        cluster[number].driver.chosen.subscribe(Watch(1, NAME, True, inbox.append), 1)
+        cluster[number].chosen.subscribe(Watch(1, NAME, True, inbox.append), 1)
     alice.release(ALICE)
     cluster.run(100)
     kinds = [[(transition.kind, transition.term) for transition in inbox] for inbox in told]
@@ -270,7 +270,7 @@ def test_delayed_duplicate_release_is_ignored() -> None:
     cluster.run()
     holding(cluster, who=BOB)
     told: list[Any] = []
-    cluster[2].driver.chosen.ended = lambda *end: told.append(end)
+    cluster[2].chosen.ended = lambda *end: told.append(end)
     cluster[2].driver.on_message("1", copies[0])
     cluster.run(100)
     assert _holders(cluster) == ["bob"] * 3

@@ -15,6 +15,7 @@ from support.nodes import (
     nowhere,
     of_kind,
     refuse_renewals_at,
+    renew_for,
     wake,
 )
 
@@ -24,7 +25,7 @@ def test_h18_holder_is_notified_as_soon_as_its_node_finds_that_the_lease_was_tak
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
-    cluster.run(1_500)
+    renew_for(cluster, alice, 1_500)
     bob = cluster[2].client("bob")
     bob.acquire(BOB)
     cluster.run(100)
@@ -68,7 +69,7 @@ def test_writes_to_other_kinds_of_registers_do_not_affect_leases() -> None:
     """Cluster configurations and lease declarations are also chosen by Paxos, but they are not leases (H21)."""
     cluster = Cluster()
     cluster[1].driver.on_message("2", Chosen(1, "s/shop/lock", Ballot(9, "2", 1), Value(2, BOB, 1_000), "acquired"))
-    assert list(cluster[1].driver.chosen.views) == []
+    assert list(cluster[1].chosen.views) == []
     assert cluster[1].leases.states == {}
 
 

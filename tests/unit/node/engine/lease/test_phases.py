@@ -11,6 +11,7 @@ from leaderlease.node.engine.lease import events
 from leaderlease.node.engine.lease.machine import HANDLERS, handle
 from leaderlease.node.engine.lease.phases import phase_of
 from leaderlease.node.engine.lease.state import (
+    NO_HINTS,
     CandidateAttempt,
     Confirming,
     Lease,
@@ -47,7 +48,7 @@ def _possible_events(state: Lease) -> Iterator[events.Event]:
         yield events.ReleaseRequested(session, nonce, successor="", is_holder=True, caller=CALLER)
         yield events.ReleaseRequested(session, nonce, successor="bob", is_holder=True, caller=CALLER)
         yield events.TimersStopped(BALLOT, value, is_local=False)
-        yield events.ValueChosen(NEWER, VACANT, released_nonce=nonce)
+    yield events.ValueChosen(NEWER, VACANT)
     yield events.ReleaseQueued(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED))
     yield events.EpochOpened(2)
     yield events.LeaseExpired(is_local=True)
@@ -98,7 +99,7 @@ def test_state_table_lists_exactly_the_transitions_reachable_from_idle_state() -
     while pending:
         before = pending.popleft()
         for event, context in product(_possible_events(before), CONTEXTS):
-            after, _ = handle(before, event, context)
+            after, _ = handle(before, event, context, NO_HINTS)
             reached |= transitions(before, event, context, after=after)
             if (summary := _summary(after)) not in visited:
                 visited.add(summary)

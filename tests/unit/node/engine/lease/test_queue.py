@@ -309,7 +309,7 @@ def test_r7_node_notifies_its_peers_after_completing_a_grant_that_another_node_s
     assert not bob.got(Granted)
     assert heard.targets == ["1", "3"]
     assert [chosen.value for chosen in heard.messages] == [Value(1, CHARLIE, None)] * 2
-    assert cluster[2].driver.chosen.views[NAME].holder == CHARLIE
+    assert cluster[2].chosen.views[NAME].holder == CHARLIE
 
 
 def test_each_lease_queues_a_limited_number_of_candidates_and_release_requests(monkeypatch: pytest.MonkeyPatch) -> None:

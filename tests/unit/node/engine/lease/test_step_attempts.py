@@ -208,11 +208,12 @@ def test_cancelling_a_granted_request_releases_the_lease_only_if_the_final_flag_
         (lease(attempt=Probing(ALICE, Cancel.FINAL)), BallotFinished(Outcome.PREEMPTED, BALLOT)),
     ],
 )
-def test_cancelling_a_request_releases_a_partially_accepted_permanent_lock(before: Lease, event: Event) -> None:
-    assert stepped(before, event, value=LOCKED)[0].attempt == Vacating(
-        PendingRelease(ALICE.nonce, ReleaseKind.RELEASED)
-    )
-    for other in (None, HELD, replace(LOCKED, holder=CAROL.holder)):
+def test_cancelling_a_request_releases_a_partially_accepted_lease(before: Lease, event: Event) -> None:
+    for own in (LOCKED, HELD):
+        assert stepped(before, event, value=own)[0].attempt == Vacating(
+            PendingRelease(ALICE.nonce, ReleaseKind.RELEASED)
+        )
+    for other in (None, replace(LOCKED, holder=CAROL.holder)):
         assert on(before, event, value=other)[0] == []
 
 
@@ -221,8 +222,13 @@ def test_lease_won_after_cancellation_is_released_only_if_the_final_flag_was_set
     assert on(lease(attempt=replace(CONFIRMING, cancel=Cancel.FINAL)), ConfirmationFinished(True)) == gives(
         *RELEASED, attempt=None
     )
-    assert on(lease(attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY)), WON) == gives(ANNOUNCE, attempt=None)
     assert on(lease(attempt=Acquiring(ALICE, is_disconnected=True)), WON) == gives(ANNOUNCE, attempt=None)
+
+
+def test_s5_term_won_for_a_request_that_has_ended_is_revoked_only_if_it_is_new_and_only_under_its_ballot() -> None:
+    before = lease(attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
+    assert stepped(before, WON)[0].attempt == Vacating(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED, at_most=BALLOT))
+    assert on(before, replace(WON, seen=HELD)) == gives(ANNOUNCE, attempt=None)
 
 
 def test_newly_granted_lock_is_revoked_if_the_client_has_already_disconnected() -> None:

@@ -18,7 +18,6 @@ from leaderlease.node.engine.lease.effects import (
 )
 from leaderlease.node.engine.lease.events import (
     BallotFinished,
-    Event,
     LeaseAbandoned,
     LeaseExpired,
     PrepareAllowed,
@@ -205,8 +204,8 @@ def test_node_discards_its_prepared_ballot_when_another_node_grants_the_lease() 
     assert on(before, ValueChosen(OLDER, VACANT)) == gives(consecutive_grants=0)
 
 
-@pytest.mark.parametrize("event", [ValueChosen(NEWER, VACANT, ALICE.nonce), TimersStopped(BALLOT, HELD, False)])
-def test_queued_request_fails_if_its_client_releases_the_lease_through_another_node(event: Event) -> None:
+def test_queued_request_fails_if_its_client_releases_the_lease_through_another_node() -> None:
+    event = TimersStopped(BALLOT, HELD, False)
     expected = waits(Pause.YIELDING, SETTLE_MS + YIELD_MS, FailRequest(ALICE, "refused", TEXT), queue=(BOB,))
     assert on(lease(BOB, ALICE), event) == expected
 

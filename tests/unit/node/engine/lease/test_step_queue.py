@@ -36,6 +36,7 @@ from leaderlease.node.engine.lease.state import (
     Candidate,
     Confirming,
     HandoverOrder,
+    Hints,
     Pause,
     Probing,
     Silence,
@@ -84,7 +85,7 @@ UNREADY = replace(CAROL, info=CandidateInfo("carol", is_unready=True))
 PREFERRED = replace(CAROL, info=CandidateInfo("carol", priority=9))
 SILENT = replace(BOB, is_silent=True)
 ORDER = HandoverOrder(place=2, promised_place=0, step_ms=3, is_steady=True)
-STEADY = GUARDED | {"chosen": BALLOT, "order": ORDER}
+STEADY = GUARDED | {"hints": Hints(is_announced=True), "order": ORDER}
 PROMISES = Prepared(NEWER, frozenset("12"), BALLOT, HELD)
 READY = Standby(BALLOT, TERM, 0, PROMISES, is_released=True)
 
@@ -304,7 +305,7 @@ def test_node_prepares_a_ballot_in_advance_unless_a_higher_ranked_node_already_h
         ((), {}),
         ((POLLER,), {}),
         ((UNREADY,), {}),
-        ((BOB,), {"chosen": OLDER}),
+        ((BOB,), {"hints": Hints()}),
         ((BOB,), {"preference": "Priority"}),
         ((BOB,), {"remaining_ms": None}),
         ((BOB,), {"is_stalled": True}),
@@ -319,7 +320,7 @@ def test_node_rechecks_the_preconditions_before_preparing_a_ballot_in_advance(
 
 
 def test_node_that_granted_the_lease_schedules_the_next_phase_1_immediately() -> None:
-    context = STEADY | {"chosen": OLDER}
+    context = STEADY | {"hints": Hints()}
     assert stepped(reading(BOB, tenure=tenure()), LOOK, **context)[0].standby is not None
     assert on(reading(BOB, tenure=tenure(HELD, OLDER)), LOOK, **context) == NOTHING
 

@@ -282,7 +282,7 @@ def test_member_that_missed_compaction_removes_only_compacted_leases() -> None:
     cluster.restart(3)
     cluster[1].ping()
     cluster.run(CHECK_MS)
-    assert list(cluster[3].driver.chosen.views) == [NAME]
+    assert list(cluster[3].chosen.views) == [NAME]
 
 
 def test_stopped_node_does_not_delete_compacted_registers() -> None:

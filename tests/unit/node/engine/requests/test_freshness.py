@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from leaderlease.node.engine.core.reads import READ_MAX_MS, READ_TIMEOUT_MS
-from leaderlease.node.engine.grants import views
 from leaderlease.node.engine.requests.freshness import CATCH_UP_MAX_MS
 from leaderlease.node.engine.requests.queries import LISTS_MAX
+from leaderlease.node.engine.views import corrections
 from leaderlease.paxos.messages import Accept, Peek, Ping, Renew, SyncPage, SyncRequest
 from leaderlease.paxos.messages import Request as PeerRequest
 from leaderlease.wire import session as wire
@@ -338,7 +338,12 @@ def test_s12_hung_member_barely_delays_the_denial_of_a_candidate_that_loses_a_ra
     clients = [cluster[1].client(), cluster[2].client()]
     for client, who in zip(clients, (ALICE, BOB), strict=True):
         client.acquire(who, is_waiting=False)
-    cluster.run(300)
+    for _ in range(300):
+        cluster.run(1)
+        for client, who in zip(clients, (ALICE, BOB), strict=True):
+            if [answer.code for answer in client.got(wire.Failed)] == ["unknown"]:
+                client.inbox.clear()
+                client.acquire(who, is_waiting=False)
     assert {type(answer) for client in clients for answer in client.inbox} == {wire.Granted, wire.Denied}
 
 
@@ -366,7 +371,7 @@ def test_s10_confirmed_list_waits_while_its_client_reads_too_slowly() -> None:
 
 
 def test_s10_restarted_node_reads_few_leases_that_no_client_asks_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(views, "READS_MAX", 2)
+    monkeypatch.setattr(corrections, "READS_MAX", 2)
     cluster = Cluster()
     for number in range(9):
         holding(cluster, name=f"ns{number}/lock")
@@ -375,7 +380,7 @@ def test_s10_restarted_node_reads_few_leases_that_no_client_asks_for(monkeypatch
     cluster.restart(3)
     ask(cluster, wire.ListRequest(1, "ns7/"))
     assert [peek.key for peek in peeks] == ["l/ns7/lock"]
-    cluster.run(views.CHECK_MS)
+    cluster.run(corrections.CHECK_MS)
     assert len(peeks) == 3
     cluster.run(10_000)
     assert len(peeks) == 9

@@ -9,13 +9,12 @@ from leaderlease.node.engine.core.client_session import SETTLED_MS
 from leaderlease.node.engine.core.driver import STALL_MS
 from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.grants.transfers import DELIVERY_MAX_MS
-from leaderlease.node.engine.requests.queries import VERIFY_PAUSE_MS, VERIFY_READS_MAX
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
-from leaderlease.paxos.messages import Accept, CandidateInfo, Peek, Peeked, Prepare
+from leaderlease.paxos.messages import CandidateInfo, Peek, Peeked, Prepare
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.members import MembersRequest
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, between, declare, holding, lease_at, nowhere, of_kind, reacquire
+from support.nodes import KEY, NAME, Cluster, between, declare, holding, lease_at, nowhere, of_kind
 from support.steps import TEXT
 
 PAUSED = wire.Spec(1_000, mode="Paused", retry_period_ms=200)
@@ -105,20 +104,6 @@ def test_verify_returns_false_for_a_lease_that_was_never_held() -> None:
     client.tell(wire.VerifyRequest(7, NAME, 1))
     cluster.run()
     assert client.inbox == [wire.Verified(7, False, 0)]
-
-
-def test_verify_returns_false_after_limited_retries_when_members_disagree() -> None:
-    cluster = Cluster()
-    alice = holding(cluster)
-    cluster.crash(3)
-    cluster.loses = of_kind(Accept)
-    reacquire(cluster)
-    cluster.run()
-    alice.tell(wire.VerifyRequest(7, NAME, 1))
-    cluster.run((VERIFY_READS_MAX - 1) * VERIFY_PAUSE_MS - 1)
-    assert alice.got(wire.Verified) == []
-    cluster.run(1)
-    assert alice.got(wire.Verified) == [wire.Verified(7, False, 1)]
 
 
 def test_acquire_request_without_a_duration_gets_the_default_duration() -> None:

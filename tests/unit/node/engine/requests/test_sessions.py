@@ -9,7 +9,7 @@ from leaderlease.node.engine.grants import declarations as specs
 from leaderlease.node.engine.requests import admission, queries
 from leaderlease.node.engine.requests.auth import Principal
 from leaderlease.paxos.ballot import Ballot
-from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Accept, Peeked, Renew, Renewed, SyncPage
 from leaderlease.wire.session import (
     AcquireRequest,
@@ -30,7 +30,7 @@ from leaderlease.wire.session import (
 )
 from leaderlease.wire.session import Leases as LeasesAnswer
 from support.core import ALICE, BOB, CHARLIE
-from support.nodes import KEY, NAME, Client, Cluster, holding, nowhere, of_kind, reacquire
+from support.nodes import KEY, NAME, Client, Cluster, between, holding, nowhere, of_kind, reacquire
 
 
 def _declare(cluster: Cluster, spec: Spec | None, member: int = 1) -> list[tuple[int, str]]:
@@ -60,16 +60,39 @@ def _verify(cluster: Cluster, member: int, term: int) -> list[Any]:
     return asker.inbox
 
 
-def test_h21_term_accepted_only_by_minority_fails_verification() -> None:
-    """The new term reached only one node. With node 3 down, no majority reports the previous term either (R7)."""
+def test_h21_term_that_only_one_of_the_answering_members_can_get_is_neither_confirmed_nor_denied() -> None:
+    cluster = Cluster()
+    cluster.loses = of_kind(Accept, SyncPage, source="1", target="2")
+    holding(cluster)
+    cluster.crash(3)
+    (answer,) = _verify(cluster, 1, 1)
+    assert (type(answer), answer.code) == (Failed, "quorum")
+    assert _verify(cluster, 1, 2) == [Verified(1, False, 1)]
+
+
+@pytest.mark.parametrize("duration_ms", [60_000, None])
+def test_s19_verify_and_get_confirm_a_holder_whose_node_is_out_of_reach(duration_ms: int | None) -> None:
+    cluster = Cluster()
+    cluster.loses = between("13")
+    cluster[1].driver.peer_changed("3", False)
+    cluster[3].driver.peer_changed("1", False)
+    for name, request in (("shop/a", VerifyRequest(1, "shop/a", 1)), ("shop/b", GetRequest(1, "shop/b"))):
+        holding(cluster, duration_ms=duration_ms, name=name)
+        asker = cluster[3].client("resource")
+        asker.tell(request)
+        cluster.run(100)
+        (answer,) = asker.inbox
+        assert answer.is_current if name == "shop/a" else answer.items[0].state == "held"
+
+
+def test_s19_verify_confirms_a_holder_whose_new_ballot_has_reached_only_one_member() -> None:
     cluster = Cluster()
     holding(cluster)
-    cluster[2].driver.on_message("2", Accept(1, KEY, Ballot(9, "2", 1), Value(2, BOB, 60_000)))
-    cluster.run()
     cluster.crash(3)
-    for term in (2, 1):
-        (answer,) = _verify(cluster, 1, term)
-        assert (type(answer), answer.is_current) == (Verified, False)
+    cluster.loses = of_kind(Accept, source="1")
+    reacquire(cluster)
+    cluster.run()
+    assert _verify(cluster, 2, 1) == [Verified(1, True, 1)]
 
 
 def test_h21_verify_retries_while_members_disagree() -> None:
@@ -427,7 +450,7 @@ def test_watches_are_removed_when_connection_closes() -> None:
     client = cluster[1].client()
     client.tell(WatchRequest(1, NAME, True))
     client.cut()
-    assert not cluster[1].driver.chosen._watches
+    assert not cluster[1].chosen._watches
 
 
 def test_h16_grant_acknowledges_the_highest_sequence_number_that_the_client_has_sent() -> None:

@@ -14,15 +14,15 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from functools import partial
 from itertools import chain, islice
-from typing import Final
+from typing import Final, Protocol
 
 from leaderlease.node.engine.core.background import in_steps
-from leaderlease.node.engine.core.chosen import last_renewal_ms
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.listed import is_hidden
 from leaderlease.node.engine.core.reads import DISPUTED_MS, Reading, Reads, ReadState
-from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.node.engine.lease.state import Hints
+from leaderlease.node.engine.views.chosen import ChosenValues, last_renewal_ms, released_term
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import NEVER, RELEASED, Record, Register
@@ -39,6 +39,22 @@ OnChecked = Callable[[bool], None]
 """Called with whether a majority has answered."""
 
 
+class Queues(Protocol):
+    """All that a view may do with the leases of its node: wake candidates, and refuse requests that are out of date."""
+
+    def is_awaited(self, key: str) -> bool:
+        """Return whether the next candidate waits until it is granted the lease."""
+
+    def has_candidates(self, key: str) -> bool:
+        """Return whether any request is queued."""
+
+    def on_found_vacant(self, key: str) -> None:
+        """Let the next candidate start a ballot."""
+
+    def refuse_released(self, key: str, nonce: str) -> None:
+        """Refuse the queued requests of a nonce that has released the lease."""
+
+
 class Views:
     """Keeps ``ChosenValues`` up to date with what no ``Chosen`` or ``Release`` message reports.
 
@@ -46,10 +62,11 @@ class Views:
         corrected: How often a read has changed what watchers see.
     """
 
-    def __init__(self, driver: Driver, reads: Reads, leases: Leases) -> None:
+    def __init__(self, driver: Driver, reads: Reads, queues: Queues) -> None:
         self._driver = driver
         self._reads = reads
-        self._leases = leases
+        self._queues = queues
+        self.chosen = ChosenValues(driver.stats, driver.ports.wall_ms, driver.ports.now_ms, self._on_recorded)
         self.corrected = 0
         self._recent: dict[str, None] = {}
         self._due: dict[str, None] = {}
@@ -65,7 +82,7 @@ class Views:
         """The calls that wait for all reads up to a number."""
         self._is_planned = False
         self._has_majority = driver.is_quorum_connected()
-        driver.chosen.floor = driver.configuration.floor
+        self.chosen.floor = driver.configuration.floor
         for key in driver.acceptor.registers:
             self.on_loaded(key)
 
@@ -74,18 +91,18 @@ class Views:
         driver = self._driver
         register = driver.acceptor.registers[key]
         name = key[len(LEASE) :]
-        if key.startswith(LEASE) and register.value is not None and name not in driver.chosen.views:
-            driver.chosen.restore(name, register.accepted, register.value, key not in driver.acceptor.guarded)
+        if key.startswith(LEASE) and register.value is not None and name not in self.chosen.views:
+            self.chosen.restore(name, register.accepted, register.value, key not in driver.acceptor.guarded)
 
     def on_unloaded(self, key: str) -> None:
         """Discard the cached state of a lease that is now only on disk."""
         self._doubts.pop(key, None)
-        self._driver.chosen.unload(key[len(LEASE) :])
+        self.chosen.unload(key[len(LEASE) :])
 
     def on_copied(self, record: Record) -> None:
         """Record a lease value copied from another member during an epoch change, and notify the lease's watchers."""
         if record.key.startswith(LEASE) and record.value is not None:
-            chosen = self._driver.chosen
+            chosen = self.chosen
             name = record.key[len(LEASE) :]
             if name in chosen.views or chosen.is_watched(name):
                 if name in chosen.views and chosen.views[name].ballot > record.accepted:
@@ -102,7 +119,7 @@ class Views:
 
         A register is removed if it was compacted, or if its value was never chosen.
         """
-        chosen = self._driver.chosen
+        chosen = self.chosen
         name = key[len(LEASE) :]
         if key.startswith(LEASE):
             self._doubts.pop(key, None)
@@ -115,7 +132,36 @@ class Views:
         """Schedule a check that a ``Chosen`` message arrives for a value that the local acceptor has just accepted."""
         self._expect(record.key)
 
-    def on_recorded(self, name: str) -> None:
+    def on_chosen(self, key: str, ballot: Ballot, value: Value, reason: str) -> None:
+        """Record a value that its proposer has announced."""
+        view = self.chosen.view_of(key)
+        # A view from this member's disk may name a candidate that never held the lease.
+        before = view.value if view is not None else None
+        self.chosen.record(key[len(LEASE) :], ballot, value, reason=reason)
+        if before is not None and before.holder is not None and before.term == released_term(value, reason):
+            self._queues.refuse_released(key, before.nonce)
+
+    def on_released(self, key: str, ballot: Ballot, value: Value | None) -> None:
+        """End the term of a released value. ``value`` is None if this member does not have it."""
+        view = self.chosen.view_of(key)
+        if view is None:
+            return
+        if value is None and view.ballot == ballot:
+            value = view.value
+        # Two candidates can be proposed for one term, and the one that was not chosen can release its value, too.
+        if value is not None and value.holder == view.holder and not value.is_permanent:
+            self.chosen.ended(key[len(LEASE) :], value.term, "released")
+
+    def hints(self, key: str) -> Hints:
+        """Return what the view of a lease says about the time for a ballot."""
+        register = self._driver.acceptor.registers.get(key)
+        view = self.chosen.view_of(key)
+        return Hints(
+            is_vacant=self.chosen.is_known_vacant(key[len(LEASE) :], register),
+            is_announced=view is not None and register is not None and view.ballot == register.accepted,
+        )
+
+    def _on_recorded(self, name: str) -> None:
         """End the doubt about a lease with a new ballot, and check later that this member has stored its value."""
         key = LEASE + name
         self._doubts.pop(key, None)
@@ -124,19 +170,19 @@ class Views:
 
     def on_seen_elsewhere(self, key: str, ballot: Ballot) -> None:
         """Doubt a lease if another member has accepted a ballot that this node does not know to be chosen."""
-        view = self._driver.chosen.view_of(key)
+        view = self.chosen.view_of(key)
         if key.startswith(LEASE) and (view is None or view.ballot < ballot):
             self._doubt(key)
 
     def on_restarted(self, key: str) -> None:
         """Doubt a lease that appears vacant although its local timer has started again."""
-        view = self._driver.chosen.view_of(key)
-        if key.startswith(LEASE) and view is not None and view.ended == "expired":
+        view = self.chosen.view_of(key)
+        if key.startswith(LEASE) and view is not None and view.ended:
             self._doubt(key)
 
     def on_expired(self, key: str) -> None:
         """Doubt a lease whose local timer has ended."""
-        chosen = self._driver.chosen
+        chosen = self.chosen
         name = key[len(LEASE) :]
         register = self._driver.acceptor.registers[key]
         view = chosen.views.get(name)
@@ -186,9 +232,9 @@ class Views:
         def on_read(reading: Reading) -> None:
             is_answered = reading.state is not ReadState.UNAVAILABLE
             if is_answered:
-                history = self._driver.chosen.history(key[len(LEASE) :])
+                history = self.chosen.history(key[len(LEASE) :])
                 self._correct(key, accepted, reading)
-                self.corrected += history != self._driver.chosen.history(key[len(LEASE) :])
+                self.corrected += history != self.chosen.history(key[len(LEASE) :])
             on_checked(is_answered)
 
         self._reads.read(key, on_read)
@@ -211,9 +257,8 @@ class Views:
 
     def _hurry_if_wanted(self, key: str) -> None:
         # A candidate needs no read when the local timer has ended: it starts a ballot.
-        lease = self._leases.states.get(key)
-        is_kept_waiting = lease is not None and lease.queue.size and key in self._driver.acceptor.guarded
-        if is_kept_waiting or self._driver.chosen.is_watched(key[len(LEASE) :]):
+        is_kept_waiting = self._queues.has_candidates(key) and key in self._driver.acceptor.guarded
+        if is_kept_waiting or self.chosen.is_watched(key[len(LEASE) :]):
             self.hurry(key)
 
     def _enqueue(self, key: str) -> None:
@@ -249,10 +294,10 @@ class Views:
         name = key[len(LEASE) :]
         register = driver.acceptor.registers.get(key)
         accepted = register.accepted if register is not None else ZERO
-        view = driver.chosen.views.get(name)
+        view = self.chosen.views.get(name)
         if accepted > (view.ballot if view is not None else ZERO):
             self._doubt(key)
-        elif view is None or name in driver.chosen.corrections:
+        elif view is None or name in self.chosen.corrections:
             return
         elif accepted < view.ballot:
             if not view.ended:
@@ -292,7 +337,7 @@ class Views:
     def _correct(self, key: str, accepted: Ballot, reading: Reading) -> None:
         """Apply a majority's answer. ``accepted`` is the local register's ballot when the read began."""
         driver = self._driver
-        chosen = driver.chosen
+        chosen = self.chosen
         name = key[len(LEASE) :]
         value = reading.value
         view = chosen.views.get(name)
@@ -317,7 +362,7 @@ class Views:
 
     def _correct_timer(self, key: str, up_to: Ballot, reading: Reading) -> None:
         driver = self._driver
-        chosen = driver.chosen
+        chosen = self.chosen
         name = key[len(LEASE) :]
         now_ms = driver.ports.now_ms()
         register = driver.acceptor.registers.get(key) or Register()
@@ -331,12 +376,13 @@ class Views:
                 chosen.ended(name, view.term, "released")
             else:
                 chosen.ended(name, view.term, "expired", last_renewal_ms(timer))
-        elif view is not None and view.ended == "expired":
+        elif view is not None and (view.ended == "expired" or (view.ended and is_stored and register.is_live(now_ms))):
+            # A read that began before a release still reports the holder. The local timer has stopped in that case.
             chosen.resumed(name)
         if is_vacant:
             if register.is_live(now_ms) or not is_stored:
                 chosen.corrections[name] = Register(accepted=up_to, value=value, expires_ms=RELEASED)
-            self._leases.on_found_vacant(key)
+            self._queues.on_found_vacant(key)
             return
         assert value is not None
         expires_ms = NEVER if reading.remaining_ms is None else now_ms + reading.remaining_ms
@@ -346,15 +392,15 @@ class Views:
                 driver.ports.call_later(_due_ms(value, reading.remaining_ms), partial(self._on_due, key, correction))
 
     def _on_due(self, key: str, correction: Register) -> None:
-        if self._driver.chosen.corrections.get(key[len(LEASE) :]) is correction:
+        if self.chosen.corrections.get(key[len(LEASE) :]) is correction:
             self._doubt(key)
-            if self._leases.is_awaited(key):
+            if self._queues.is_awaited(key):
                 self.hurry(key)
 
     def _end_if_over(self, key: str, term: int) -> None:
         acceptor = self._driver.acceptor
         if key not in acceptor.guarded:
-            self._driver.chosen.ended(key[len(LEASE) :], term, "expired" if key in acceptor.expired else "released")
+            self.chosen.ended(key[len(LEASE) :], term, "expired" if key in acceptor.expired else "released")
 
 
 def _due_ms(value: Value, remaining_ms: int) -> int:

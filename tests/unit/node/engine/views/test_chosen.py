@@ -3,8 +3,8 @@
 import pytest
 
 from leaderlease.log_fields import ATTRIBUTE
-from leaderlease.node.engine.core.chosen import HISTORY_MAX, ChosenValues, Watch
 from leaderlease.node.engine.core.stats import Stats
+from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, Watch
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire.session import Transition

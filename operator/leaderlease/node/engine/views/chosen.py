@@ -13,8 +13,8 @@ import msgspec
 
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.stats import Stats
-from leaderlease.node.engine.core.watches import Watch as Watch
-from leaderlease.node.engine.core.watches import Watches
+from leaderlease.node.engine.views.watches import Watch as Watch
+from leaderlease.node.engine.views.watches import Watches
 from leaderlease.parsing.names import split_part
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
@@ -101,6 +101,9 @@ class ChosenValues:
         view = self._view(name)
         if ballot <= view.ballot:
             return
+        if value.term < view.term or (value.term == view.term and value.holder not in (None, view.holder)):
+            # The view was made from a value that was never chosen.
+            self.replace(name, ballot, value)
         correction = self.corrections.pop(name, None)
         if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
             # The next term has begun before a majority could confirm the expiry.
@@ -140,7 +143,7 @@ class ChosenValues:
                 view.ended_at_ms = min(renewed_ms, view.ended_at_ms)
 
     def resumed(self, name: str) -> None:
-        """Record that a majority guards the holder of a term that was reported as expired."""
+        """Record that a majority guards the holder of a term that was reported as ended."""
         view = self.views[name]
         view.ended = ""
         self._emit(name, view, kind="resync", holder=view.holder)
@@ -161,15 +164,15 @@ class ChosenValues:
             self._remove(name)
 
     def replace(self, name: str, ballot: Ballot, value: Value | None) -> None:
-        """Overwrite a lease's cached state with the value copied from other members during a reconfiguration.
-
-        This discards any local value that Paxos never chose.
-        """
+        """Overwrite a view that may show a value that was never chosen with the value that other members have."""
         view = self._view(name)
         self.corrections.pop(name, None)
         term, holder = (value.term, value.holder) if value is not None else (0, None)
         view.ballot = ballot
         view.value = None
+        if term < view.term and not view.ended:
+            # A client drops the events of an earlier term, and would keep showing this holder.
+            self._emit(name, view, kind="resync", holder=None)
         if (view.term, view.holder) != (term, holder):
             view.term = term
             view.holder = holder

@@ -2,13 +2,13 @@
 
 import pytest
 
-from leaderlease.node.engine.grants import views
+from leaderlease.node.engine.views import corrections
 from leaderlease.paxos.messages import Accept, Chosen, Peek, SyncPage
 from leaderlease.wire.session import Transition, WatchRequest
 from support.core import ALICE, BOB
 from support.nodes import NAME, Client, Cluster, holding, nowhere, of_kind
 
-LATE_MS = 2 * views.CHECK_MS + 100
+LATE_MS = 2 * corrections.CHECK_MS + 100
 
 
 def watching(cluster: Cluster) -> Client:
@@ -88,16 +88,16 @@ def test_node_skips_the_quorum_read_if_a_peer_notifies_it_of_the_grant() -> None
 
 @pytest.mark.parametrize("bound", ["KEYS_MAX", "READS_MAX"])
 def test_node_fetches_the_grants_that_it_missed_in_batches(monkeypatch: pytest.MonkeyPatch, bound: str) -> None:
-    monkeypatch.setattr(views, bound, 2)
+    monkeypatch.setattr(corrections, bound, 2)
     cluster = Cluster()
     cluster.loses = of_kind(Chosen)
     holder = cluster[1].client()
     for number in range(3):
         holder.acquire(ALICE, duration_ms=60_000, name=f"{NAME}-{number}")
     cluster.run(LATE_MS)
-    assert len(cluster[3].driver.chosen.views) == 2
-    cluster.run(views.CHECK_MS)
-    assert len(cluster[3].driver.chosen.views) == 3
+    assert len(cluster[3].chosen.views) == 2
+    cluster.run(corrections.CHECK_MS)
+    assert len(cluster[3].chosen.views) == 3
 
 
 def test_frequently_changing_lease_does_not_delay_events_for_other_leases() -> None:
@@ -106,7 +106,7 @@ def test_frequently_changing_lease_does_not_delay_events_for_other_leases() -> N
     watcher, holder = watching(cluster), holding(cluster)
     for _ in range(2):
         holder.acquire(BOB, name=f"{NAME}-busy")
-        cluster.run(views.CHECK_MS + 10)
+        cluster.run(corrections.CHECK_MS + 10)
     assert [transition.name for transition in watcher.got(Transition)] == [NAME]
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaderlease.node.engine.core.chosen import HISTORY_MAX, ChosenValues, Watch, released_term
 from leaderlease.node.engine.core.stats import Stats
+from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, Watch, released_term
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
 from leaderlease.wire.session import Transition

@@ -1,0 +1,70 @@
+"""Ends the renewals of a nonce at whichever node serves it, now or later (S7).
+
+The holder's node may be hung or out of reach, and the holder may move. So every member remembers the order until its
+timer ends, and repeats it to each node that asks it to renew that holder. The holder needs a majority, and a majority
+has the order.
+
+Nothing here stops a timer: the holder may still be working.
+"""
+
+from functools import partial
+from typing import Final
+
+from leaderlease.node.engine.core.driver import Driver
+from leaderlease.node.engine.grants.leases import Leases
+from leaderlease.paxos.messages import Renew, StepDown
+
+ORDERS_MAX: Final = 65_536
+"""Maximum number of leases for which a member remembers an order. It forgets the oldest one first."""
+AWAIT_VALUE_MS: Final = 15_000
+"""How long a member remembers an order for a value that it lacks. Members compare their registers more often."""
+
+
+class EndedNonces:
+    """The orders to stop renewing a holder that this member has received."""
+
+    def __init__(self, driver: Driver, leases: Leases) -> None:
+        self._driver = driver
+        self._leases = leases
+        self._orders: dict[str, StepDown] = {}
+
+    def end(self, key: str, nonce: str, term: int = 0) -> None:
+        """Tell all members to end the requests and renewals of a nonce. ``term`` is 0 if it holds none."""
+        order = StepDown(key=key, successor="", term=term, nonce=nonce)
+        self._driver.broadcast(order)
+        self.on_order(order)
+
+    def on_order(self, order: StepDown) -> None:
+        """End the requests and renewals of a nonce at this node, and remember the order if it names a term."""
+        self._leases.end_for_others(order.key, order.nonce)
+        if order.term and self._orders.get(order.key) != order:
+            if len(self._orders) >= ORDERS_MAX:
+                del self._orders[next(iter(self._orders))]
+            self._orders[order.key] = order
+            self._forget_after(self._remaining_ms(order) or AWAIT_VALUE_MS, order)
+
+    def on_renew(self, origin: str, message: Renew) -> None:
+        """Repeat the orders for the leases that a node still renews."""
+        for item in message.items if self._orders else ():
+            order = self._orders.get(item.key)
+            if order is not None and self._remaining_ms(order):
+                self._driver.reply(origin, order)
+
+    def _remaining_ms(self, order: StepDown) -> int:
+        """Return the time left on this member's timer for the term that an order ends."""
+        register = self._driver.acceptor.registers.get(order.key)
+        value = register.value if register is not None else None
+        if register is None or value is None or (value.term, value.nonce) != (order.term, order.nonce):
+            return 0
+        return register.remaining_ms(self._driver.ports.now_ms()) or 0
+
+    def _forget_after(self, delay_ms: int, order: StepDown) -> None:
+        self._driver.ports.call_later(delay_ms, partial(self._forget_if_over, order))
+
+    def _forget_if_over(self, order: StepDown) -> None:
+        if self._orders.get(order.key) is not order:
+            return
+        if remaining_ms := self._remaining_ms(order):
+            self._forget_after(remaining_ms, order)
+        else:
+            del self._orders[order.key]
