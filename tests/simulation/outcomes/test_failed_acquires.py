@@ -57,12 +57,13 @@ def test_s5_waiter_that_times_out_releases_its_nonce_although_its_node_fails_aft
         alice = await _client(cluster, "alice", "123")
         await alice.declare(NAME, duration=duration)
         await (await alice.acquire(NAME, "before")).release()
+        other = await alice.acquire("shop/other", "alice")
         await asyncio.sleep(1)
         cluster.write_ms = 900
         with pytest.raises(TimeoutError):
             await alice.acquire(NAME, "alice", timeout=0.05)
         cluster.write_ms = 1
-        await asyncio.sleep(0.7)
+        assert await other.renew(), "the node has read the cancellation"
         cluster.crash("1")
         return await _state_later(cluster)
 
