@@ -67,6 +67,23 @@ def compact(scene: Scene) -> None:
     assert scene.holds(holder)
 
 
+def hand_over_beside_a_wrong_view(scene: Scene) -> None:
+    """The history of n0 says that the successor has held and released the present term.
+
+    A node could get such a history if it restarted with a value that was never chosen.
+    """
+    holder, successor = scene.candidate("c0", "n1"), scene.candidate("c1", "n2")
+    node = scene.nodes["n0"]
+    register = node.driver.acceptor.registers[KEY]
+    unchosen = replace(register.value, holder=successor.campaigns[NAME].holder)
+    views = node.engine_parts.views.chosen
+    views.replace(NAME, register.accepted, unchosen)
+    views.ended(NAME, unchosen.term, "released")
+    holder.release(NAME, "")
+    scene.wait()
+    assert scene.holds(successor)
+
+
 # --- faults ---
 
 
@@ -152,6 +169,10 @@ def test_planted_fault_breaks_the_invariant_without_a_second_believer(
     violation = verdict_of_invariant(script)
     assert violation.startswith("protection:")
     assert flaw in violation
+
+
+def test_h23_wrong_history_at_one_node_stops_no_timer() -> None:
+    assert not verdict_of_invariant(hand_over_beside_a_wrong_view)
 
 
 @pytest.mark.parametrize(

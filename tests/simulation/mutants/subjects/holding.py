@@ -24,6 +24,12 @@ MUTANTS = (
     Mutant("a renewal is acknowledged while another value is written", "R2 S2 H3", "Acceptor._accept",
            "if msg.value != register.value:\n    register.since = None", "",
            ("test_h3_renewal_is_rejected_while_a_grant_to_another_holder_is_being_written",)),
+    Mutant("a node stops timers because of its history", "S7 H23", "Leases.on_chosen",
+           "driver.upcalls.on_chosen(message.key, ballot, value, message.reason)",
+           "driver.upcalls.on_chosen(message.key, ballot, value, message.reason)\n"
+           "if value.holder and driver.upcalls.views.chosen.has_released(message.key[len(LEASE) :], value.holder):\n"
+           "    self.stop_timers(message.key, effects.StopTimers(frozenset({ballot}), value))",
+           ("test_h23_wrong_history_at_one_node_stops_no_timer",)),
     Mutant("a late renewal restarts the timer of a released lease", "R2 H23", "Acceptor.release",
            "register.since = None", "pass",
            ("test_h23_duplicate_renewal_after_release_does_not_restart_timer",)),
