@@ -1,7 +1,7 @@
 """Refuses functions of the application whose body would run after the release of their lease, or never (H23).
 
 Calling an ``async def`` or a generator function runs none of its body. Such a function is refused when it is passed.
-A wrapper can hide it, so the result of each call is checked too. ``__wrapped__`` is not followed, because a wrapper
+A wrapper can hide it, so the result of each call is checked too. ``__wrapped__`` alone proves nothing: a wrapper
 that calls ``asyncio.run`` or ``list`` is correct. A task or future is accepted: like a thread, it runs by itself.
 """
 
@@ -41,6 +41,14 @@ def finished(field: str, result: T) -> T:
     """Return what a function has returned to the blocking client, or raise ``ConfigError`` if it has yet to run."""
     _refuse_unfinished(field, result, for_coroutine=f"call asyncio.run() inside the function; or, {_FOR_COROUTINE}")
     return result
+
+
+def may_be_data(function: Callable[..., object], result: object) -> bool:
+    """Return whether a decorated function has returned a generator that may only go through what it has fetched.
+
+    That is correct, and cannot be told from work that is left for later, unless the function wraps a generator.
+    """
+    return inspect.isgenerator(result) and not _is_kind(inspect.unwrap(function), inspect.isgeneratorfunction)
 
 
 async def finish(field: str, result: object, *, needs_awaitable: bool = False) -> None:

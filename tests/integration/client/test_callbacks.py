@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import threading
 import types
 import uuid
@@ -94,6 +95,20 @@ def test_h23_decorated_function_cannot_return_code_that_runs_after_the_release(
     with raises(ConfigError, "function"):
         client.lead(name, "alice")(function)()
     until("the lease is released", lambda: client.get(name).state == "vacant")
+
+
+def test_decorated_function_may_return_a_generator_of_its_own_with_one_warning(
+    client: Any, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    @client.lead(name, "alice")
+    def states() -> Iterator[str]:
+        fetched = [client.get(name)]
+        return (info.state for info in fetched)
+
+    assert [*states(), *states()] == ["held", "held"]
+    logging.getLogger("leaderlease.lease").warning("the end")
+    until("all is logged", lambda: "the end" in caplog.text)
+    assert caplog.text.count("<genexpr>") == 1
 
 
 def test_wrapper_that_runs_the_code_itself_is_decorated(client: Any, name: str) -> None:

@@ -124,7 +124,7 @@ class Client:
         while another thread or a child process is alive, or gevent or eventlet is imported.
 
         The result also decorates a function. Like every callback of this client, that function must be neither async
-        nor a generator, and must not return a coroutine or generator. Otherwise ``ConfigError`` is raised.
+        nor a generator, and must not wrap one without running it. Otherwise ``ConfigError`` is raised.
 
         Args:
             name: The lease name, as ``namespace/name``.
