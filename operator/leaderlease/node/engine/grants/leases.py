@@ -183,9 +183,10 @@ class Leases:
 
     def _step(self, key: str, event: Event) -> None:
         before = self.states.get(key) or Lease(key)
-        has_candidates = before.queue.size or type(event) is events.AcquireRequested
-        hints = self._driver.upcalls.hints(key) if has_candidates else NO_HINTS
-        after, to_do = handle(before, event, self._context(before, event), hints)
+        context = self._context(before, event)
+        # Hints matter only to a candidate that has to wait for this member's guard.
+        may_wait = context.remaining_ms != 0 and (context.order is not None or type(event) is events.AcquireRequested)
+        after, to_do = handle(before, event, context, self._driver.upcalls.hints(key) if may_wait else NO_HINTS)
         if after.is_idle():
             self.states.pop(key, None)
         else:
