@@ -266,14 +266,17 @@ async def test_h23_hung_watchdog_is_killed_and_lease_is_not_released(run: Run) -
 
 @pytest.mark.parametrize("is_elected", [True, False])
 async def test_h23_wrapper_exits_without_releasing_lease_when_watchdog_dies(run: Run, is_elected: bool) -> None:
-    """If the command was running, the wrapper first kills its remaining processes (R6)."""
+    """If the command was running, the wrapper first kills its remaining processes (R6).
+
+    A wrapper that was still waiting releases its nonce, under which no command has run (S5).
+    """
     if not is_elected:
         run.quorum.take(NAME, Holder("bob", "", "b" * 32))
     await run.start()
     run.watchdog.close()
     with pytest.raises(WatchdogGone):
         await run.task
-    assert (run.releases(), bool(run.kills["watchdog"]), elapsed_ms()) == ([], is_elected, 0)
+    assert (run.releases(), bool(run.kills["watchdog"]), elapsed_ms()) == ([] if is_elected else [""], is_elected, 0)
 
 
 async def test_wrapper_starts_new_term_after_watchdog_stops_command(run: Run) -> None:
