@@ -109,6 +109,7 @@ class Campaign:
         unused_term: The term of a grant that arrived late and must be confirmed before use, or 0.
         early_step_down: The term and successor from a step-down request received before the grant was confirmed.
         may_be_granted: Whether a node may have granted the lease, or may yet grant it, without the client knowing.
+        is_astray: Whether a request has ended with its connection, or at a node that could not decide it.
         is_supplied: Whether the caller has chosen the nonce, so that it may hold the lease through another call.
         is_inherited: Whether another process previously held the lease under this nonce.
         is_listening: Whether the holder waits for a request to step down or a revocation, and so counts as a call.
@@ -129,6 +130,7 @@ class Campaign:
         "early_step_down",
         "failures",
         "holder",
+        "is_astray",
         "is_inherited",
         "is_listening",
         "is_released",
@@ -168,7 +170,7 @@ class Campaign:
         self.early_step_down: tuple[int, str] | None = None
         self.failures = 0
         self.may_be_granted = self.is_released = self.is_inherited = self.is_unready = self.is_listening = False
-        self.is_supplied = False
+        self.is_supplied = self.is_astray = False
         self.lock_delay_ms: int | None = None
         self.renew_deadline_ms = self.retry_period_ms = 0
         self.retry: tuple[Instant, float] | None = None
@@ -306,6 +308,7 @@ class Campaign:
         """Handle a rejected acquire request. ``code`` is the error code, or empty if another client holds the lease."""
         is_held = self.phase is Phase.HELD
         self.may_be_granted = self.may_be_granted or code == "unknown"
+        self.is_astray = self.is_astray or code == "unknown"
         # If an unused term has ended, the lease may be free for a new one.
         may_ask_again = self._may_wait() or self.unused_term != 0
         self.unused_term = 0
@@ -343,6 +346,7 @@ class Campaign:
     def disconnected(self) -> None:
         """Handle a lost connection. The node may still grant a pending request."""
         self.may_be_granted = self.may_be_granted or self.request != 0
+        self.is_astray = self.is_astray or self.request != 0
         self.request = 0
         self.retry = None
         self.obstacle = ""

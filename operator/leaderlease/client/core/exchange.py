@@ -17,7 +17,7 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Event, Failure, Observed, Replied
 from leaderlease.client.core.greeting import lacks_sets, unsendable
 from leaderlease.client.core.keepalive import KeepAlives
-from leaderlease.client.core.repeats import Repeat, could_act_twice, lacks_majority, repeat_of
+from leaderlease.client.core.repeats import Repeat, could_act_twice, is_write, lacks_majority, repeat_of
 from leaderlease.client.core.requests import Request, Watch, error_of
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
 from leaderlease.parsing.names import split_part
@@ -186,6 +186,15 @@ class Exchange:
             self._forget(request)
         if request.is_kept and self._behind_release:
             self._to_send += self._behind_release.pop(request.message.name, ())
+
+    def _refuse_requests(self, refused: wire.Refused, now: Instant) -> None:
+        """Fail the sent requests of a connection that the node has refused.
+
+        One of them may be the cause, and every other node would refuse it too. The others may have acted.
+        """
+        for request in [one for one in self._requests.values() if one.is_sent and not one.is_kept]:
+            code = OutcomeUnknown.code if is_write(request.message) else refused.code
+            self._take_answer(request, wire.Failed(request.id, code, refused.text), now)
 
     def _on_majority(self, seq: int) -> None:
         """Go on with the calls from before message ``seq``, after which a majority has answered the node."""

@@ -7,6 +7,7 @@ import msgspec
 
 from leaderlease.client.core.repeats import Repeat, is_write
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
+from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import (
     DeclaredSpecs,
     DeclareRequest,
@@ -30,6 +31,8 @@ Pages bound the memory of a slow reader. Reading more slowly from the connection
 """
 WATCH_NAMES_MAX: Final = 65_536
 """Maximum number of leases for which a watch remembers the last transition, or keeps an unread one."""
+FINAL_KINDS: Final = frozenset({"released", "revoked"})
+"""The transitions after which a term cannot continue. An expired one can, if a majority starts its timers again."""
 
 
 def _errors(root: type[LeaderLeaseError]) -> Iterator[type[LeaderLeaseError]]:
@@ -56,6 +59,7 @@ class Request:
         repeat: When the request is sent again.
         may_have_acted: Whether an earlier copy of ``message`` may have taken effect, or may still do so.
         is_kept: Whether to retry until a majority has it, even if the caller has stopped waiting.
+        is_for_unseen_nonce: Whether it releases a nonce that no caller has chosen or seen. See ``leftovers``.
         is_answered: Whether the node has confirmed such a request, which a majority may still lack.
         is_awaited: Whether the caller is waiting for the response.
         failures: The number of attempts that failed to get a response from a majority.
@@ -67,6 +71,7 @@ class Request:
         "id",
         "is_answered",
         "is_awaited",
+        "is_for_unseen_nonce",
         "is_kept",
         "is_sent",
         "may_have_acted",
@@ -84,7 +89,7 @@ class Request:
             message = SpecsRequest(message.request, message.name, is_exact=True)
         self.message = message
         self.repeat = repeat
-        self.may_have_acted = self.is_kept = self.is_answered = False
+        self.may_have_acted = self.is_kept = self.is_answered = self.is_for_unseen_nonce = False
         self.is_awaited = True
         self.is_sent = False
         self.failures = 0
@@ -142,8 +147,8 @@ class Watch:
 
     __slots__ = (
         "_condensed",
+        "_holders",
         "_kinds",
-        "_resyncs",
         "_terms",
         "buffer",
         "error",
@@ -172,8 +177,8 @@ class Watch:
         """The length of the buffer when it was last condensed."""
         self._terms: dict[str, int] = {}
         self._kinds: dict[str, set[str]] = {}
-        self._resyncs: dict[str, Transition] = {}
-        """The latest transition of each lease, if it was a ``resync``."""
+        self._holders: dict[str, Holder | None] = {}
+        """The holder in the latest transition of each lease."""
 
     def message(self, after: str = "") -> WatchRequest:
         """Build the request that starts this watch, resumes it from the last known term, or asks for the next page."""
@@ -197,16 +202,12 @@ class Watch:
         if known is not None and term < known:
             return False
         kinds = self._kinds.get(name, set()) if term == known else set()
-        # Skip the initial state if the same grant or release was already delivered.
-        holding = {"acquired", "transferred", "state+"}
-        ending = {"released", "expired", "revoked", "state-"}
+        is_same_state = term == known and transition.holder == self._holders[name]
         kind = transition.kind
         if kind == "state":
-            kind = "state+" if transition.holder is not None else "state-"
-            same = ending if transition.holder is None else holding | ending
-            if kinds & same or self._repeats_resync(transition):
+            if is_same_state or (kinds & FINAL_KINDS and transition.holder is not None):
                 return False
-        elif kind != "resync" and kind in kinds:
+        elif kind != "resync" and kind in kinds and (is_same_state or kind != "expired"):
             return False
         if self.is_resumed and known is not None and term > known + 1 and kind != "resync":
             transition = _as_resync(transition)
@@ -225,22 +226,14 @@ class Watch:
         self.buffer = list(latest.values()) if len(latest) <= WATCH_NAMES_MAX else [_as_resync(self.buffer[-1])]
         self._condensed = len(self.buffer)
 
-    def _repeats_resync(self, state: Transition) -> bool:
-        resync = self._resyncs.get(state.name)
-        return resync is not None and (resync.term, resync.holder) == (state.term, state.holder)
-
     def _remember(self, transition: Transition, kinds: set[str]) -> None:
         name = transition.name
         if name not in self._terms and len(self._terms) >= WATCH_NAMES_MAX:
             oldest = next(iter(self._terms))
-            del self._terms[oldest], self._kinds[oldest]
-            self._resyncs.pop(oldest, None)
+            del self._terms[oldest], self._kinds[oldest], self._holders[oldest]
         self._terms[name] = transition.term
         self._kinds[name] = kinds
-        if transition.kind == "resync":
-            self._resyncs[name] = transition
-        else:
-            self._resyncs.pop(name, None)
+        self._holders[name] = transition.holder
 
 
 def _as_resync(transition: Transition) -> Transition:

@@ -46,6 +46,7 @@ from leaderlease.client.core.events import (
 from leaderlease.client.core.exchange import Exchange
 from leaderlease.client.core.greeting import ANY_LEVEL, NO_HELLO, REFUSES, SILENT, remembered, why_unusable
 from leaderlease.client.core.keepalive import IDLE, Pace, Paces
+from leaderlease.client.core.leftovers import Leftovers
 from leaderlease.client.core.repeats import lacks_majority
 from leaderlease.client.core.requests import Request
 from leaderlease.client.core.resumes import Resumes
@@ -149,6 +150,7 @@ class SessionCore(Exchange):
         self._paces = Paces()
         self._confirmations = Confirmations()
         self._cancelled: dict[str, None] = {}
+        self._leftovers = Leftovers()
         self._connection = ConnectionState()
 
     # --- the connection --------------------------------------------------------------------------------------
@@ -236,6 +238,9 @@ class SessionCore(Exchange):
             campaign.disconnected()
         for _, name, nonce in closed.cancels:
             self._release_at_node(name, nonce, now)
+        for nonce, release in self._releases.items():
+            if release.is_sent and release.is_for_unseen_nonce:
+                self._leftovers.add(release.message.name, nonce, now)
         self.calls.disconnected()
         self._interrupt_requests()
 
@@ -247,9 +252,7 @@ class SessionCore(Exchange):
             case wire.Hello():
                 self._on_hello(message, now)
             case wire.Refused():
-                # One of the sent requests caused the refusal, and every other node would refuse it too.
-                for number in [n for n, request in self._requests.items() if request.is_sent and not request.is_kept]:
-                    self._take_answer(self._requests[number], wire.Failed(number, message.code, message.text), now)
+                self._refuse_requests(message, now)
                 self.close(f"{REFUSES}: {message.text}", now)
             case _ if not self.is_ready:
                 self.close(NO_HELLO, now)
@@ -304,6 +307,8 @@ class SessionCore(Exchange):
                 self._send(who, now)
             else:
                 self._carry_out(who, who.woken(now), now)
+        for name, nonce in self._leftovers.take(now):
+            self._release_at_node(name, nonce, now)
         for call in [call for call in self.calls.held if self.calls.hold_ms(call, now) <= 0]:
             self.stop_holding(call, now)
         if not self.is_open:
@@ -328,7 +333,7 @@ class SessionCore(Exchange):
 
     def due_ms(self, now: Instant) -> float:
         """Return the milliseconds until ``tick`` must be called, or infinity if nothing is scheduled."""
-        due = min(self._alarms.due_ms(now), self.calls.due_ms(now))
+        due = min(self._alarms.due_ms(now), self.calls.due_ms(now), self._leftovers.due_ms(now))
         if self.is_ready:
             pace = self.pace
             due = min(due, self._keepalives.due_ms(pace, now), self._connection.resumes.due_ms(pace.period_ms, now))
@@ -566,6 +571,7 @@ class SessionCore(Exchange):
             raise ConfigError(
                 f"a client can have at most {LEASES_MAX} leases in total, held or requested; use another client"
             )
+        self._leftovers.discard(nonce, now)
         campaign = Campaign(name, holder, duration_ms, is_waiting, self.rho_ppm)
         campaign.is_unready = not is_ready
         self._campaigns[nonce] = campaign
@@ -675,6 +681,7 @@ class SessionCore(Exchange):
         campaign.request = 0
         if lacks_majority(answer) and campaign.phase is Phase.WANTED:
             self.calls.lacks_majority()
+            campaign.is_astray = True
             campaign.left_undecided()
             if not campaign.is_waiting and self.calls.hold(campaign, answer, now):
                 return
@@ -798,7 +805,7 @@ class SessionCore(Exchange):
                     self._connection.cancels.append((self._keepalives.last, name, nonce))
                     self._leave(campaign, is_final=True)
                 case Do.RELEASE:
-                    self._release_at_node(name, nonce, now)
+                    self._release_given_up(campaign, now)
                 case Do.DROP if campaign.request or nonce in self._connection.tenures:
                     self._leave(campaign, is_final=False)
                     self._keepalives.drop(nonce)
@@ -821,6 +828,16 @@ class SessionCore(Exchange):
         self._alarms.set(campaign, now, campaign.due_ms(now))
         if self._confirmations.waiting:
             self._decide(campaign)
+
+    def _release_given_up(self, campaign: Campaign, now: Instant) -> None:
+        nonce = campaign.holder.nonce
+        self._release_at_node(campaign.name, nonce, now)
+        if campaign.term or campaign.is_supplied:
+            return
+        if (release := self._releases.get(nonce)) is not None:
+            release.is_for_unseen_nonce = True
+        if campaign.is_astray:
+            self._leftovers.add(campaign.name, nonce, now)
 
     def _record_grant(self, campaign: Campaign) -> None:
         if campaign.duration_ms is None:

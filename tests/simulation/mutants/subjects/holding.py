@@ -313,7 +313,7 @@ MUTANTS = (
            "    register.expires_ms = max(register.expires_ms, expiry(register.value, now_ms))",
            ("test_h21_reading_a_lease_does_not_change_the_state_of_the_acceptor",)),
     Mutant("the token of an expired lease is verified", "H21 H32", "Queries.on_verify.on_read",
-           "and not reading.is_vacant", "",
+           "and not reading.is_over", "",
            ("test_h21_verify_accepts_only_current_term_of_unexpired_lease",)),
     Mutant("a late read undoes a newer declaration", "H21", "Declarations._store_declaration",
            "if ballot < self._known.get(name, (ZERO, 0))[0]:", "if False:",
@@ -348,4 +348,7 @@ MUTANTS = (
     Mutant("the answer of one node ends the repeats of a release", "S9", "Exchange._take_answer",
            "request.is_kept and error is None and self.calls.may_move", "False",
            ("test_s9_release_that_only_a_partitioned_node_has_confirmed_is_repeated",)),
+    Mutant("a nonce that the caller may use again is released late", "S5", "SessionCore._release_given_up",
+           "campaign.term or campaign.is_supplied", "campaign.term",
+           ("test_s5_nonce_that_the_caller_has_chosen_is_never_released_again",)),
 )  # fmt: skip

@@ -50,6 +50,8 @@ class Reading(msgspec.Struct, frozen=True):
         is_released: Whether any member reports that the chosen holder has released the lease.
         behind: The members that have reported a lower ballot than ``ballot``, if the state is ``IN_TRANSITION``.
         terms: The terms of all reported values, if the state is ``IN_TRANSITION``.
+        may_be_locked: Whether a majority may still hold a permanent lock. Evidence of its end lifts the guards (R1),
+            but the lock continues if that end is never chosen.
     """
 
     state: ReadState
@@ -66,6 +68,12 @@ class Reading(msgspec.Struct, frozen=True):
     is_released: bool = False
     behind: frozenset[str] = frozenset()
     terms: frozenset[int] = frozenset()
+    may_be_locked: bool = False
+
+    @property
+    def is_over(self) -> bool:
+        """Whether a client may be told that nobody holds the lease."""
+        return self.is_vacant and not self.may_be_locked
 
     @property
     def waiting(self) -> list[CandidateInfo]:
@@ -292,6 +300,7 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
                     remaining_ms=free_in_ms,
                     answered=answered,
                     is_disputed=disputed,
+                    may_be_locked=value is not None and value.is_permanent,
                 )
     return Reading(
         state=ReadState.IN_TRANSITION,
@@ -302,7 +311,30 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
         answered=answered,
         behind=answered.difference(groups[best.accepted]),
         terms=frozenset(answer.value.term for answer in answers.values() if answer.value is not None),
+        may_be_locked=_may_be_locked(answers, quorum, best.accepted),
     )
+
+
+def _may_be_locked(answers: dict[str, Peeked], quorum: Quorum, highest: Ballot) -> bool:
+    """Return whether members that disagree leave it open that a permanent lock is still the chosen value.
+
+    A member with the end of a lock may have been part of that lock's majority. So a member that has missed the whole
+    term proves nothing.
+    """
+    ending = (
+        answer.value.term
+        for answer in answers.values()
+        if answer.value is not None
+        and answer.value.duration_ms is None
+        and (answer.value.holder is None or answer.accepted < highest)
+    )
+    term = max(ending, default=0)
+    free = {
+        member
+        for member, answer in answers.items()
+        if answer.remaining_ms is not None and (answer.value.term if answer.value is not None else 0) >= term
+    }
+    return not quorum.is_met(free)
 
 
 def _guard_ms(answers: dict[str, Peeked], answer: Peeked, epoch: int) -> int | None:

@@ -115,7 +115,7 @@ class Transfers:
             elif is_current and self._may_be_moving(request, reading):
                 again = partial(self._check_successor, request._replace(term=term))
                 self.driver.ports.call_later(LOOK_AGAIN_MS, again)
-            elif request.needs_successor and is_current and not reading.is_vacant:
+            elif request.needs_successor and is_current and not reading.is_over:
                 refuse("is not waiting for the lease")
             else:
                 self._deliver(request)
@@ -133,7 +133,7 @@ class Transfers:
     def _may_be_moving(self, request: _Request, reading: Reading) -> bool:
         """Return whether the successor of a held lease may be on its way from a member that has not answered."""
         is_early = self.driver.ports.now_ms() < request.began_ms + MOVE_MAX_MS
-        is_held = reading.state is not ReadState.UNAVAILABLE and not reading.is_vacant
+        is_held = reading.state is not ReadState.UNAVAILABLE and not reading.is_over
         return is_early and is_held and not self.driver.quorum.members <= reading.answered
 
     def _deliver(self, request: _Request) -> None:
@@ -152,7 +152,7 @@ class Transfers:
                 return
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", driver.quorum.missing(reading.answered))
-            elif reading.is_vacant or value is None:
+            elif reading.is_over or value is None:
                 on_end(0, "not_holder", f"{name}: the lease is not held")
             elif term not in (0, value.term):
                 on_end(

@@ -215,9 +215,8 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
     elif event.outcome is None:
         _handle_timeout(step, candidate, seen=event.seen, missing=event.missing)
     elif event.outcome is Outcome.FAILED:
-        # The candidate's term has ended (H18). Waiting cannot change that, so deny it now.
+        # The candidate's term has ended (H18). Waiting cannot change that, so deny it now. The lease may be free.
         _answer_if_queued(step, DenyRequest(candidate, event.seen, retry_after_ms=None))
-        deny_non_waiting(step, event.seen, retry_after_ms=None)
     else:
         lease.failures = 0
         if event.outcome is Outcome.COMPLETED and value is not None:
@@ -340,7 +339,8 @@ def _begin_tenure(step: Step, candidate: Candidate, *, ballot: Ballot, value: Va
         since_ms=step.context.now_ms,
     )
     step.effects.append(BeginTenure(lease.tenure, candidate, seq))
-    deny_non_waiting(step, value, value.duration_ms)
+    if lease.queue.has_non_waiting:
+        step.effects += [DenyRequest(other, value, value.duration_ms) for other in _remove_non_waiting(step)]
 
 
 # --- denials and retries -----------------------------------------------------------------------------------------
@@ -357,10 +357,23 @@ def pause_while_held(step: Step, remaining_ms: int | None) -> None:
     pause_queue(step, Pause.LEASE_HELD, wait_ms + step.context.yield_ms)
 
 
+def is_looking(step: Step) -> bool:
+    """Return whether a read or ballot is running whose result can deny requests."""
+    return step.lease.is_reading or isinstance(step.lease.attempt, Acquiring | Probing)
+
+
 def deny_non_waiting(step: Step, seen: Value | None, retry_after_ms: int | None) -> None:
-    """Deny all non-blocking acquire requests. Blocking requests stay in the queue."""
-    if step.lease.queue.has_non_waiting:
-        step.effects += [DenyRequest(candidate, seen, retry_after_ms) for candidate in _remove_non_waiting(step)]
+    """Deny the non-blocking requests from before the read or ballot that has found a holder.
+
+    The holder may have left before the later ones arrived, so those stay in the queue for the next read.
+    """
+    lease = step.lease
+    if not lease.queue.has_non_waiting:
+        return
+    denied = _remove_non_waiting(step, keeps_late=True)
+    step.effects += [DenyRequest(candidate, seen, retry_after_ms) for candidate in denied]
+    if not is_looking(step):
+        lease.queue = lease.queue.updated(replace(late, is_late=False) for late in lease.queue.non_waiting())
 
 
 def report_no_quorum(step: Step, missing: str) -> None:
@@ -369,12 +382,13 @@ def report_no_quorum(step: Step, missing: str) -> None:
     pause_queue(step, Pause.BACKOFF, BACKOFF_MAX_MS)
 
 
-def _remove_non_waiting(step: Step) -> list[Candidate]:
-    """Dequeue and return all non-blocking candidates, except the candidate for which an attempt is in progress."""
+def _remove_non_waiting(step: Step, *, keeps_late: bool = False) -> list[Candidate]:
+    """Dequeue and return the non-blocking candidates, except the candidate for which an attempt is in progress."""
     lease = step.lease
     attempt = step.lease.attempt
     in_progress = request_key(attempt.candidate) if isinstance(attempt, CandidateAttempt) else None
-    removed = [candidate for candidate in lease.queue.non_waiting() if request_key(candidate) != in_progress]
+    others = (candidate for candidate in lease.queue.non_waiting() if request_key(candidate) != in_progress)
+    removed = [candidate for candidate in others if not (keeps_late and candidate.is_late)]
     if removed:
         lease.queue = lease.queue.without(removed)
     return removed

@@ -45,6 +45,7 @@ class Candidate(Struct, frozen=True, gc=False):
         is_barred: Whether the request is for a permanent lock while such locks are blocked after a recovery. If so, no
             new term is granted (F8).
         first_grant_epoch: See ``Session``.
+        is_late: Whether a non-blocking request has arrived during a read or ballot, whose result is too old to deny it.
     """
 
     session: int
@@ -61,6 +62,7 @@ class Candidate(Struct, frozen=True, gc=False):
     says_unready: bool = False
     is_barred: bool = False
     first_grant_epoch: int = 0
+    is_late: bool = False
 
     @property
     def nonce(self) -> str:

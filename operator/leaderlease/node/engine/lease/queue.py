@@ -49,6 +49,8 @@ def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
     if lease.tenure is not None and lease.tenure.supersedes(candidate):
         step.effects.append(FailRequest(candidate, "unknown", attempts.ANOTHER_WAS_GRANTED))
         return
+    if not candidate.is_waiting and attempts.is_looking(step):
+        candidate = replace(candidate, is_late=True)
     is_accepted = context.value is not None and context.value.nonce == candidate.nonce
     if is_accepted or event.is_last_holder or candidate.held_term:
         # The holder has moved here from another node. The guards block only other candidates.

@@ -96,7 +96,7 @@ class Queries:
         """Read one lease from a majority. Members that disagree mean a transition only if all have answered."""
 
         def is_enough(reading: Reading) -> bool:
-            return reading.is_vacant or reading.answered == self.driver.quorum.members
+            return reading.is_over or (reading.answered == self.driver.quorum.members and not reading.may_be_locked)
 
         settling.read_lease(self.driver, self.reads, LEASE + name, on_read, is_enough)
 
@@ -105,10 +105,11 @@ class Queries:
         value = reading.value
         if value is None:
             return None
-        state = "vacant" if reading.is_vacant else "held"
-        if reading.state is ReadState.IN_TRANSITION and not reading.is_vacant:
+        state = "vacant" if reading.is_over else "held"
+        if reading.state is ReadState.IN_TRANSITION and not reading.is_over:
             state = "in transition"
-        return self._describe_lease(name, state, value, reading.remaining_ms)
+        remaining_ms = reading.remaining_ms if reading.is_over == reading.is_vacant else None
+        return self._describe_lease(name, state, value, remaining_ms)
 
     def _queue(self, name: str) -> tuple[Candidate, ...]:
         """Return the first candidates that wait for a lease at this node."""
@@ -326,7 +327,7 @@ class Queries:
 
         def is_decided(reading: Reading) -> bool:
             # A held term is on a majority, so one of the members that have answered would report it.
-            return reading.state is ReadState.CHOSEN or reading.is_vacant or message.term not in reading.terms
+            return reading.state is ReadState.CHOSEN or reading.is_over or message.term not in reading.terms
 
         def on_read(reading: Reading) -> None:
             value = reading.value
@@ -336,7 +337,7 @@ class Queries:
                 text = f"{message.name}: the nodes that answer disagree about term {message.term}; try again"
                 session.push(Failed(message.request, "quorum", text))
             else:
-                is_held = value is not None and value.holder is not None and not reading.is_vacant
+                is_held = value is not None and value.holder is not None and not reading.is_over
                 term = value.term if value is not None else 0
                 session.push(Verified(message.request, is_held and term == message.term, term))
 

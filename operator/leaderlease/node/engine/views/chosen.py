@@ -259,7 +259,13 @@ class ChosenValues:
         of a lease that is only on disk.
         """
         view = self.views.get(name) or View(term=vacant_term)
-        missed = [t for t in view.history or () if t.term > since or (t.term == since and t.holder is None)]
+        missed: list[Transition] = []
+        for one in view.history or ():
+            if one.term == since and one.holder is not None:
+                # Its holder has continued after any earlier end of that term.
+                missed.clear()
+            elif one.term >= since:
+                missed.append(one)
         # The transition that follows term ``since`` is its end, or the start of the next term.
         first = missed[0] if missed else None
         if since and first and (first.term == since or (first.term == since + 1 and first.holder is not None)):

@@ -228,16 +228,24 @@ class Views:
         """Read one lease from a majority now, correct its view, and then call ``on_checked``."""
         register = self._driver.acceptor.registers.get(key)
         accepted = register.accepted if register is not None else ZERO
+        announced = self._announced(key)
 
         def on_read(reading: Reading) -> None:
             is_answered = reading.state is not ReadState.UNAVAILABLE
-            if is_answered:
+            if reading.state is ReadState.IN_TRANSITION and self._announced(key) != announced:
+                # The members that had no holder may have accepted one since.
+                self._look_again(key)
+            elif is_answered:
                 history = self.chosen.history(key[len(LEASE) :])
                 self._correct(key, accepted, reading)
                 self.corrected += history != self.chosen.history(key[len(LEASE) :])
             on_checked(is_answered)
 
         self._reads.read(key, on_read)
+
+    def _announced(self, key: str) -> Ballot:
+        view = self.chosen.view_of(key)
+        return view.ballot if view is not None else ZERO
 
     # --- doubts ------------------------------------------------------------------------------------------------
 
@@ -297,8 +305,12 @@ class Views:
         view = self.chosen.views.get(name)
         if accepted > (view.ballot if view is not None else ZERO):
             self._doubt(key)
-        elif view is None or name in self.chosen.corrections:
+        elif view is None:
             return
+        elif name in self.chosen.corrections:
+            # The write may have started this member's timer after a read had found the lease vacant.
+            if view.ended == "expired" and key in driver.acceptor.guarded:
+                self._doubt(key)
         elif accepted < view.ballot:
             if not view.ended:
                 self._doubt(key)
@@ -353,9 +365,10 @@ class Views:
                 # The value does not say whether a vacant lease was released or revoked.
                 chosen.record(name, reading.ballot, value, reason="" if value.holder else "resync")
         register = driver.acceptor.registers.get(key)
-        may_be_chosen = register is not None and accepted > reading.ballot and register.is_live(driver.ports.now_ms())
+        is_ahead = accepted > reading.ballot or reading.state is ReadState.IN_TRANSITION
+        may_be_chosen = register is not None and is_ahead and register.is_live(driver.ports.now_ms())
         is_decided = reading.state is ReadState.CHOSEN or reading.is_vacant
-        if may_be_chosen or not is_decided:
+        if may_be_chosen or not is_decided or reading.is_vacant != reading.is_over:
             self._look_again(key)
         if is_decided:
             self._correct_timer(key, max(accepted, reading.ballot), reading)
@@ -381,7 +394,10 @@ class Views:
             chosen.resumed(name)
         if is_vacant:
             if register.is_live(now_ms) or not is_stored:
-                chosen.corrections[name] = Register(accepted=up_to, value=value, expires_ms=RELEASED)
+                correction = chosen.corrections[name] = Register(accepted=up_to, value=value, expires_ms=RELEASED)
+                if local_ms := register.remaining_ms(now_ms):
+                    # If renewals continue, the local timer never ends, and nothing else would cause another read.
+                    driver.ports.call_later(local_ms, partial(self._on_due, key, correction))
             self._queues.on_found_vacant(key)
             return
         assert value is not None
