@@ -98,6 +98,11 @@ FAULTS = {
     # A node that is away cannot act, so it comes back before the request at the latest.
     "back": Fault(_come_back, MOMENTS[:3], prelude=_be_away),
 }
+LINK_FAULTS = {
+    f"no-link-to-{other}": Fault(_cut(lambda opener, *ends, other=other: {*ends} == {BAD, other})) for other in "23"
+}
+"""One link between two nodes is down. Both still reach a majority, so no client moves, and each misses what the other
+writes. Most other clients are at node 2, and waiting candidates at node 3."""
 
 
 class Outcome(NamedTuple):

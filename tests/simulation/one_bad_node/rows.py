@@ -165,6 +165,14 @@ async def verify(scene: Scene, state: Play) -> Any:
     return answer.is_current, answer.term
 
 
+@row("Client.verify", **durations((True, 1)))
+async def verify_new(scene: Scene, duration: str) -> Any:
+    """The term begins after the fault."""
+    client = await scene.ready()
+    answer = await client.verify(NAME, (await alice(scene, duration)).term)
+    return answer.is_current, answer.term
+
+
 @row("Client.declared", before=(declared_before, {NAME: 30_000}), changed=(declared_again, {NAME: 40_000}))
 async def declared(scene: Scene, state: Play) -> Any:
     return {name: spec.duration_ms for name, spec in (await (await state(scene)).declared(PREFIX)).items()}

@@ -4,11 +4,31 @@ To run one cell: ``CELL=answer,one-address pytest tests/simulation/one_bad_node 
 """
 
 import functools
+from itertools import product
 
 import pytest
 
-from simulation.one_bad_node.cells import FAULTS, HEALTHY, LONG_AGO, ONE_ADDRESS, Fault, Outcome, cells, play
+from leaderlease import OutcomeUnknown
+from simulation.one_bad_node.cells import (
+    FAULTS,
+    HEALTHY,
+    LINK_FAULTS,
+    LONG_AGO,
+    ONE_ADDRESS,
+    Fault,
+    Outcome,
+    cells,
+    play,
+)
 from simulation.one_bad_node.rows import ROWS
+from support.tables import first_in_ci
+
+SHORT_CASE = ("verify_new_lock", "no-link-to-2")
+UNROUTABLE = [
+    (name, "no-link-to-2") for name in ("step_down_any_term", "step_down_with_term", "step_down_obeyed_at_once")
+]
+"""Only the caller's node passes on a request to step down, so it needs a link to the holder's node."""
+LINK_CASES = [SHORT_CASE, *(case for case in product(ROWS, LINK_FAULTS) if case not in (SHORT_CASE, *UNROUTABLE))]
 
 
 @functools.cache
@@ -40,15 +60,31 @@ def test_call_on_a_healthy_quorum(name: str) -> None:
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("name", ROWS)
 def test_call_with_one_bad_node(name: str, fault: str) -> None:
+    check_cells(name, fault, FAULTS[fault])
+
+
+@pytest.mark.parametrize(("name", "fault"), first_in_ci(LINK_CASES))
+def test_call_with_one_link_down(name: str, fault: str) -> None:
+    check_cells(name, fault, LINK_FAULTS[fault])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "fault"), UNROUTABLE)
+def test_step_down_has_an_unknown_outcome_without_a_link_to_the_holders_node(name: str, fault: str) -> None:
+    assert play(ROWS[name].play, LINK_FAULTS[fault]).result is OutcomeUnknown
+
+
+def check_cells(name: str, fault_name: str, fault: Fault) -> None:
+    """Fail with every cell of a row and a fault that differs from the healthy outcome."""
     failures = []
-    for moment, route in cells(FAULTS[fault], healthy(name)):
-        cell = f"{name}-{fault} CELL={moment},{route}"
+    for moment, route in cells(fault, healthy(name)):
+        cell = f"{name}-{fault_name} CELL={moment},{route}"
         try:
-            found = play(ROWS[name].play, FAULTS[fault], moment, route)
+            found = play(ROWS[name].play, fault, moment, route)
         except Exception as error:
             error.add_note(cell)
             raise
-        if text := difference(found, healthy(name), FAULTS[fault]):
+        if text := difference(found, healthy(name), fault):
             failures.append(f"{cell}: {text}")
     if failures:
         pytest.fail("\n".join(failures), pytrace=False)
