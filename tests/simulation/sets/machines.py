@@ -4,7 +4,10 @@ import errno
 import random
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
+from leaderlease.paxos.messages import Release
+from leaderlease.paxos.register import LEASE
 from support.memory import MemoryDisk, MemoryStorage
 from support.nodes import Ports
 from support.served import HOST, Process, ServedCluster, Wire
@@ -25,12 +28,16 @@ class CuttableWire(Wire):
     """A connection whose packets wait while its client is cut off."""
 
     _cluster: "Machines"
+    is_cut = False
+    """Whether this one connection loses all packets, so that neither side learns when the other closes it."""
 
     def _to_node(self, call: Callable[[], None]) -> None:
-        self._cluster.carry_for(self.client, partial(super()._to_node, call))
+        if not self.is_cut:
+            self._cluster.carry_for(self.client, partial(super()._to_node, call))
 
     def _deliver(self, data: bytes) -> None:
-        self._cluster.carry_for(self.client, partial(super()._deliver, data))
+        if not self.is_cut:
+            self._cluster.carry_for(self.client, partial(super()._deliver, data))
 
 
 class Machines(ServedCluster):
@@ -39,6 +46,8 @@ class Machines(ServedCluster):
     def __init__(self, time: VirtualTime) -> None:
         self._unsent: dict[str, list[Callable[[], None]]] = {}
         self._retired: set[str] = set()
+        self._released: set[tuple[str, int]] = set()
+        self._released_before_crash: set[tuple[str, int]] = set()
         super().__init__(time)
 
     @property
@@ -63,6 +72,28 @@ class Machines(ServedCluster):
     def cut_off(self, client: str) -> None:
         """Hold back all packets from and to a client."""
         self._unsent.setdefault(client, [])
+
+    def cut_connections(self, client: str) -> None:
+        """Drop all packets of the connections that a client has now. New connections work."""
+        for wire in self.wires:
+            if isinstance(wire, CuttableWire) and wire.client == client:
+                wire.is_cut = True
+
+    def crash(self, member: int | str) -> None:
+        self._released_before_crash |= self._released
+        super().crash(member)
+
+    def send(self, source: str, target: str, message: Any) -> None:
+        if type(message) is Release:
+            for node in self.nodes.values():
+                register = node.driver.acceptor.registers.get(message.key)
+                if register is not None and register.value is not None and register.digest == message.digest:
+                    self._released.add((message.key, register.value.term))
+        super().send(source, target, message)
+
+    def may_have_forgotten_release(self, name: str, term: int) -> bool:
+        """Return whether a node was killed after the release of a term. Its timer may then start again (R5)."""
+        return (LEASE + name, term) in self._released_before_crash
 
     def mend(self, client: str) -> None:
         """Deliver the packets of a client again, beginning with the old ones."""

@@ -23,12 +23,14 @@ class Referee:
     Attributes:
         seen: How often each kind of event has occurred.
         counts: The number of shards that the quorum has confirmed for each name.
+        possible_counts: The names and numbers of the declarations that succeeded, or whose outcome is unknown.
         moved_ms: When work on a shard last began or ended.
     """
 
     def __init__(self) -> None:
         self.seen: Counter[str] = Counter()
         self.counts: dict[str, int] = {}
+        self.possible_counts: set[tuple[str, int]] = set()
         self.moved_ms = 0
         self._history: list[Event] = []
         self._shards: dict[Lease, int] = {}
@@ -68,6 +70,11 @@ class Referee:
         """Check a number of shards that the quorum has accepted or reported (P12)."""
         if self.counts.setdefault(name, count) != count:
             raise Violation(f"count: {name} had {self.counts[name]} shards, and has {count} at {elapsed_ms()} ms")
+
+    def check_failed_declarations(self) -> None:
+        """Check that no set has a number of shards from a declaration whose caller was told that it had failed."""
+        for name, count in self.counts.items() - self.possible_counts:
+            raise Violation(f"effect: {name} has {count} shards, although every such declaration has failed")
 
     def check_holders(self) -> None:
         """Check that each part had one believer at a time, and rising terms."""

@@ -26,6 +26,7 @@ FEW = 12
 EVENTS = {
     *("shard taken", "shard drained", "shard lost", "key locked", "race won", "race lost"),
     *("candidate stops", "candidate vanishes", "client cut off", "node cut off", "all nodes apart"),
+    *("contest won", "waiter timed out", "call failed", "waiter cut from its node"),
     *("set paused", "set withdrawn", "stale declaration", "compacted", "member added", "member replaced"),
 }
 

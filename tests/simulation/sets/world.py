@@ -16,7 +16,8 @@ from typing import Any
 import pytest
 
 import leaderlease
-from leaderlease import Client, LeaderLeaseError
+from leaderlease import Client, LeaderLeaseError, OutcomeUnknown
+from simulation.sets.contests import CONTESTED, DURATION, Contests
 from simulation.sets.machines import NODES, SPARES, Machines
 from simulation.sets.referee import Referee
 from support.checkers.history import Violation
@@ -27,6 +28,7 @@ SHARDS = "shop/queues"
 LOCKS = "shop/jobs"
 KEYS = ("a", "B.2", "seat-0")
 LOCKERS = ("locker-0", "locker-1")
+CONTENDERS = ("contender-0", "contender-1", "contender-2")
 CANDIDATES_MAX = 6
 FAULTS_S = 30
 SETTLING_S = 15
@@ -48,6 +50,7 @@ class World:
         self.count = chance.choice((1, 2, 3, 5, 5, 8, 8, 16, 16, 64))
         self.duration_s = chance.choice((2, 3, 3, 5))
         self.lock_delay_s = chance.choice((0, 0, 1))
+        self._contests = Contests(machines, self.referee, chance)
         self._candidates: dict[str, asyncio.Task[None]] = {}
         self._numbers = itertools.count()
         self._tasks: list[asyncio.Task[None]] = []
@@ -72,18 +75,24 @@ class World:
         referee.note("start", f"{self.count} shards of {self.duration_s} s, messages of {self.machines.delay_ms} ms")
         async with self._connect("installer") as client:
             await self._declare_both(client)
+            await client.declare(CONTESTED, duration=DURATION, keys=True)
         for _ in range(self.chance.randint(1, CANDIDATES_MAX - 1)):
             self._join()
         for name in LOCKERS:
             self._start(self._lock(name))
+        for name in CONTENDERS:
+            self._contests.clients[name] = await self.machines.client(name, *self._endpoints())
         troubles = (self._break_nodes, self._upset_clients, self._redeclare, self._race, self._change_members)
         async with asyncio.timeout(FAULTS_S + FINISH_S):
-            await asyncio.gather(*(self._start(trouble()) for trouble in troubles))
+            await asyncio.gather(*(self._start(trouble()) for trouble in (*troubles, self._contend)))
+        await self._contests.try_without_majority()
         referee.note("last fault")
+        self._start(self._contests.hold_calm_ones())
         await asyncio.sleep(2 * self.duration_s + SETTLING_S)
         settled_ms = elapsed_ms()
         await asyncio.sleep(QUIET_S)
         referee.check_holders()
+        referee.check_failed_declarations()
         if referee.moved_ms > settled_ms:
             raise Violation(f"moves: a shard moved at {referee.moved_ms} ms, later than {settled_ms} ms")
         referee.check_balance(self.count, self._candidates)
@@ -95,6 +104,7 @@ class World:
             for key in KEYS:
                 if not (answer := await client.try_acquire(f"{LOCKS}/{key}", "checker")):
                     raise Violation(f"progress: a key that nobody uses is still held: {answer}")
+            await self._contests.check(client)
 
     async def _check_declarations(self) -> None:
         """Check that every member has the counts, and gives a new key the last duration of its set (P2)."""
@@ -111,9 +121,11 @@ class World:
         self._tasks.append(asyncio.create_task(work))
         return self._tasks[-1]
 
+    def _endpoints(self) -> list[str]:
+        return [endpoint(node) for node in self.chance.sample(NODES, len(NODES))]
+
     def _connect(self, name: str) -> Client:
-        endpoints = [endpoint(node) for node in self.chance.sample(NODES, len(NODES))]
-        return leaderlease.connect(endpoints, name=name, wait=TEST_MAX_S)
+        return leaderlease.connect(self._endpoints(), name=name, wait=TEST_MAX_S)
 
     async def _goes_on(self, pause_max_s: float) -> bool:
         """Pause, and return whether there is time for another fault."""
@@ -160,6 +172,10 @@ class World:
             await asyncio.gather(take_turns(), take_turns())
             await asyncio.Event().wait()  # An open client would keep renewing a lock that it has forgotten.
 
+    async def _contend(self) -> None:
+        while await self._goes_on(2):
+            await self._contests.hold_one(has_faults=True)
+
     # --- faults ----------------------------------------------------------------------------------------------
 
     async def _break_nodes(self) -> None:
@@ -191,7 +207,7 @@ class World:
         while await self._goes_on(4):
             event = self.chance.choice(("joins", "joins", "stops", "vanishes", "cut off", "cut off"))
             if event == "cut off":
-                name = self.chance.choice([*self._candidates, *LOCKERS])
+                name = self.chance.choice([*self._candidates, *LOCKERS, *CONTENDERS])
                 self.referee.note("client cut off", name)
                 self.machines.cut_off(name)
                 await self._goes_on(2 * self.duration_s)
@@ -213,6 +229,7 @@ class World:
         declare = partial(client.declare, duration=self.duration_s)
         await self._insist(partial(declare, SHARDS, shards=self.count, lock_delay=self.lock_delay_s))
         await self._insist(partial(declare, LOCKS, keys=True))
+        self.referee.possible_counts.add((SHARDS, self.count))
         self.referee.confirm_count(SHARDS, self.count)
 
     async def _redeclare(self) -> None:
@@ -250,9 +267,12 @@ class World:
                 await (client.withdraw(name) if fields is None else client.declare(name, **fields))
             except LeaderLeaseError as error:
                 self.referee.note("race lost", fields, error)
+                if fields and "shards" in fields and isinstance(error, OutcomeUnknown):
+                    self.referee.possible_counts.add((name, fields["shards"]))
             else:
                 self.referee.note("race won", fields, name)
                 if fields and "shards" in fields:
+                    self.referee.possible_counts.add((name, fields["shards"]))
                     self.referee.confirm_count(name, fields["shards"])
             was_confirmed = name in self.referee.counts
             with suppress(LeaderLeaseError):
