@@ -116,12 +116,15 @@ class Actor:
         self.name = name
         self.is_admin = is_admin
         self.engine, self.counts, self.referee = world.engine, world.counts, world.referee
+        self.answers = world.answers
         self.process = Process(self.engine, name, name.partition("/")[0], world.clocks[name.partition("/")[0]])
         self.core = SessionCore(name=name, rho_ppm=world.plan.rho_ppm, software="sim")
         self.campaigns: dict[str, Campaign] = {}
         self.node = ""
         self.times_asked: Counter[str] = Counter()
         self.watched_terms: dict[str, int] = {}
+        self.last_watched: dict[str, wire.Transition | None] = {}
+        """The latest transition of each lease that this client watches."""
         self.is_asking: Counter[str] = Counter()
         """The number of unanswered queries and revocations for each lease."""
         self.asked_at: dict[str, set[str]] = {}
@@ -160,6 +163,7 @@ class Actor:
         campaign.owner = lease
         self.campaigns[lease.name] = campaign
         self.referee.asked(self, campaign)
+        self.answers.wanted(campaign)
         self.pump()
 
     def release(self, name: str, successor: str) -> None:
@@ -172,6 +176,7 @@ class Actor:
         request = self.core.release(campaign, successor, self.clock())
         if request is not None:
             request.owner = self.referee.releasing(self, campaign, successor)
+            self.answers.asked(self, request, is_own=True)
         self.pump()
 
     def abandon(self, name: str) -> None:
@@ -187,6 +192,7 @@ class Actor:
         """Send a request and pass the reply to the safety checker."""
         self.world.invariant.asked(message)
         request = self.core.ask(message, self.clock())
+        self.answers.asked(self, request)
         judge, name = self.referee.reading(self, message), getattr(message, "name", "")
         self.is_asking[name] += 1
 
@@ -201,6 +207,7 @@ class Actor:
     def watch(self, name: str) -> None:
         """Start watching a lease."""
         self.watched_terms[name] = 0
+        self.last_watched[name] = None
         self.core.watch(name, True, 0, self.clock())
         self.pump()
 
@@ -209,6 +216,13 @@ class Actor:
         if self.core.is_open:
             self.core.close("it goes elsewhere", self.clock())
             self.pump()
+
+    def has_finished(self, nonce: str) -> bool:
+        """Return whether this client neither wants, holds nor releases a lease with this nonce, or did when it died."""
+        cancelled = (nonce for _, _, nonce in self.core._connection.cancels)
+        return nonce not in {*self.core._campaigns, *self.core._releases, *cancelled} and (
+            nonce not in self.core._leftovers
+        )
 
     def die(self, how: str) -> None:
         """Kill this process and notify the safety checker that its campaigns have stopped."""
@@ -320,6 +334,7 @@ class Actor:
                     self._seqs[nonce] = belief.seq
                     self.counts["a lease was renewed over a spare connection"] += is_spare
                     self.referee.renewed(self, campaign)
+                    self.answers.renewed(self, campaign)
 
     def _take_events(self) -> None:
         while self.core.events:
@@ -334,10 +349,12 @@ class Actor:
                 self._seqs[campaign.holder.nonce] = campaign.belief.seq
                 self._held_at[campaign.holder.nonce] = self.node
                 self.referee.won(self, campaign)
+                self.answers.won(campaign)
                 self.world.plans_for(self, campaign)
             case Lapsed(campaign, reason):
                 self.campaigns.pop(campaign.name, None)
                 self.referee.stopped(self, campaign, f"lost: {reason}")
+                self.answers.lapsed(campaign)
                 self.world.wants_again(self, campaign)
                 # The work stops shortly afterwards, and the client then releases the lease early (H23).
                 if self.engine.random.random() < 0.5:
@@ -346,19 +363,24 @@ class Actor:
             case Rejected(campaign, denied, error):
                 self.campaigns.pop(campaign.name, None)
                 self.referee.rejected(self, campaign, denied, error)
+                self.answers.rejected(self, campaign, denied)
                 self.world.wants_again(self, campaign)
             case StepDown(campaign, successor):
                 self.counts["a holder was asked to step down"] += 1
+                self.answers.asked_to_step_down(campaign)
                 self.process.soon(lambda: self.release(campaign.name, successor))
             case Replied(request, message):
+                self.answers.answered(request, message, None)
                 if request.owner is not None:
                     request.owner(message, None)
             case Failure(request, error):
+                self.answers.answered(request, None, error)
                 if request.owner is not None:
                     request.owner(None, error)
             case Observed(watch):
                 for transition in watch.buffer:
                     self.referee.watched(self, transition)
+                    self.last_watched[transition.name] = transition
                 watch.buffer.clear()
             case Ready(hello):
                 self.node = hello.name

@@ -6,7 +6,9 @@
 """
 
 import random
-from typing import TYPE_CHECKING
+from functools import partial
+from itertools import permutations
+from typing import TYPE_CHECKING, Any
 
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.node.engine.core.client_session import LEASE
@@ -24,6 +26,15 @@ SLOW_MS = (600.0, 1_000.0, 2_000.0)
 LOOKS_MAX = 400
 """The maximum number of times to poll for a grant in order to cancel it."""
 
+QUESTIONS = 20
+ABOUT_A_TERM = (wire.VerifyRequest, wire.StepDownRequest, wire.RevokeRequest)
+RACED = "sim/raced"
+"""A lease that all clients declare and withdraw, and that nobody acquires."""
+CUTS_MS = (100.0, 700.0, 2_500.0)
+"""How long a fault during a call lasts. Nodes give up their connections in the longest time."""
+NO_MAJORITY_MS = 5_000.0
+"""Long enough for a ballot to time out, and for its client to find no better node."""
+
 
 class Deeds:
     """Performs random client actions until the faults stop."""
@@ -31,6 +42,7 @@ class Deeds:
     def __init__(self, world: "World") -> None:
         self.world = world
         self.engine, self.counts = world.engine, world.counts
+        self._apart_until_ms = 0.0
 
     def begin(self) -> None:
         """Schedule the first action of each kind."""
@@ -51,6 +63,13 @@ class Deeds:
 
     def _actors(self) -> list[Actor]:
         return [a for a in self.world.actors.values() if not a.process.is_dead and a.core.is_ready]
+
+    def _running(self) -> list[Actor]:
+        return [actor for actor in self._actors() if not actor.process.is_stopped]
+
+    def _call_ms(self, chance: random.Random) -> float:
+        """Return a random time within that of a write."""
+        return (self.world.plan.weather.latency_ms * 6 + self.world.plan.fsync_ms * 3) * chance.random()
 
     def _campaigns(self, phase: Phase) -> list[tuple[Actor, Campaign]]:
         return [(a, c) for a in self._actors() for c in a.campaigns.values() if c.phase is phase]
@@ -99,8 +118,7 @@ class Deeds:
         actor.want(lease, True)
         latency_ms = self.world.plan.weather.latency_ms
         if chance.random() < 0.5:
-            wait_ms = (latency_ms * 6 + self.world.plan.fsync_ms * 3) * chance.random()
-            actor.process.later(wait_ms, lambda: actor.abandon(lease.name))
+            actor.process.later(self._call_ms(chance), lambda: actor.abandon(lease.name))
         else:
             self._cancel_what_is_granted(actor, lease.name, latency_ms / 4, LOOKS_MAX)
 
@@ -178,6 +196,93 @@ class Deeds:
                 wire.Spec(lease.duration_ms, preference=preference, no_failback_ms=300 * (preference != "None")),
             ]
         )
+
+    def _question(self, chance: random.Random) -> None:
+        """Make many calls in the time until the next such action."""
+        for _ in range(QUESTIONS):
+            self.engine.later(self.world.plan.fault_every_ms * chance.random(), lambda: self._ask_one(chance))
+
+    def _ask_one(self, chance: random.Random) -> None:
+        """Read a lease, or try to end a term that is over or does not end in that way. No call ends a valid term."""
+        if self.world.is_healed or not (actors := self._running()):
+            return
+        referee, name = self.world.referee, chance.choice(self.world.plan.leases).name
+        term, duration_ms, nonce = referee.last_term(name)
+        calls: list[Any] = [wire.GetRequest(0, name), wire.SpecsRequest(0, name, is_exact=True)]
+        if term:
+            calls += [wire.VerifyRequest(0, name, term)] * 6
+            calls.append(wire.VerifyRequest(0, name, term + 1))
+        if term > 1:
+            calls += [kind(0, name, term=term - 1) for kind in ABOUT_A_TERM]
+        if term and (duration_ms is not None or referee.is_orphaned(nonce)):
+            calls.append(wire.RevokeRequest(0, name, term))
+        if term and referee.is_orphaned(nonce):
+            calls.append(wire.ReleaseRequest(0, name, nonce, is_holder=chance.random() < 0.5))
+        chance.choice(actors).ask(chance.choice(calls))
+
+    def _write_and_leave(self, chance: random.Random) -> None:
+        """Declare, withdraw or ask a holder to step down, and lose the node or its majority during the call."""
+        holding = self._campaigns(Phase.HELD)
+        for actor in self._running():
+            specs = [None, *(wire.Spec(chance.randrange(1_000, 9_000)) for _ in range(2))]
+            message: Any = wire.DeclareRequest(0, RACED, chance.choice(specs))
+            if holding and chance.random() < 0.2:
+                _, campaign = chance.choice(holding)
+                message = wire.StepDownRequest(0, campaign.name, term=campaign.term)
+            actor.process.later(self._call_ms(chance) * 3, partial(self._ask_and_leave, actor, message, chance))
+
+    def _ask_and_leave(self, actor: Actor, message: Any, chance: random.Random) -> None:
+        actor.ask(message)
+        if chance.random() < 0.3:
+            cut = chance.choice([self._cut_from_node, self._cut_from_node, self._cut_majority])
+            self.engine.later(self._call_ms(chance) * 2, partial(cut, actor, chance.choice(CUTS_MS)))
+
+    def _give_up(self, chance: random.Random) -> None:
+        """End a lease, and let the other clients fail to get it: they time out, or lose their node or its majority.
+
+        Permanent locks come first, because only they still show at the end what was won for such a client.
+        """
+        leases = self.world.plan.leases
+        lease = chance.choice([one for one in leases if one.duration_ms is None] or leases)
+        way = chance.choice(["timeout", "timeout", "link", "link", "majority"])
+        handover_ms = chance.choice([1.0, 50.0]) if way != "link" else 900 * chance.random()
+        for actor in self._running():
+            campaign = actor.campaigns.get(lease.name)
+            if campaign is not None and campaign.phase is Phase.HELD:
+                actor.process.later(handover_ms, partial(self.world.hand_on, actor, lease))
+                continue
+            actor.abandon(lease.name)
+            if way == "majority":
+                actor.process.later(handover_ms + self._call_ms(chance), partial(self._try, actor, lease, chance))
+                continue
+            actor.want(lease, True)
+            timeout_ms = handover_ms + 2 * self._call_ms(chance)
+            if way == "link" and chance.random() < 0.5:
+                self.engine.later(self._call_ms(chance), partial(self._cut_from_node, actor, CUTS_MS[-1]))
+                timeout_ms = 900 * chance.random()
+            actor.process.later(timeout_ms, partial(self._time_out, actor, lease))
+
+    def _try(self, actor: Actor, lease: "Lease", chance: random.Random) -> None:
+        """Try to acquire a lease while the members lose each other."""
+        actor.want(lease, False)
+        self.engine.later(self._call_ms(chance), lambda: self._cut_majority(actor, NO_MAJORITY_MS))
+
+    def _time_out(self, actor: Actor, lease: "Lease") -> None:
+        if not self.world.is_healed and (campaign := actor.campaigns.get(lease.name)) is not None:
+            self.counts["a waiter timed out"] += campaign.phase is Phase.WANTED
+            actor.abandon(lease.name)
+            self.world.wants_again(actor, campaign)
+
+    def _cut_from_node(self, actor: Actor, span_ms: float) -> None:
+        if not self.world.is_healed:
+            pair = (actor.process.host, actor.node)
+            self.world.faults.cut([pair, pair[::-1]], f"{actor.name} from its node", span_ms)
+
+    def _cut_majority(self, actor: Actor, span_ms: float) -> None:
+        if not self.world.is_healed and self.engine.now >= self._apart_until_ms:
+            self._apart_until_ms = self.engine.now + span_ms
+            pairs = list(permutations(self.world.plan.node_names, 2))
+            self.world.faults.cut(pairs, f"all nodes apart, during a call of {actor.name}", span_ms)
 
     def _poll(self, chance: random.Random) -> None:
         """Send repeated non-waiting acquire requests to a holder's node."""

@@ -65,6 +65,15 @@ EVENTS = (
     "a holder moved while it was asked to step down",
     "a holder's node was polled",
     "a holder moved while nobody new was admitted",
+    "a waiter timed out",
+    # Answers.
+    "the term of a holder was verified",
+    "judged: a denial",
+    "judged: DeclareRequest, refused",
+    "judged: ReleaseRequest, not_holder",
+    "judged: RevokeRequest, not_holder",
+    "judged: RevokeRequest, refused",
+    "judged: StepDownRequest, not_holder",
     # Paxos.
     "evidence shown",
     "evidence lifted a guard",

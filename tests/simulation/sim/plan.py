@@ -61,6 +61,8 @@ STORMS = (
 """Combined faults; ``storms.py`` has a method for each. A run has either these or ``FAULTS``."""
 STORM_DIGIT = 5
 """Seeds that end in this digit use the combined faults in ``STORMS``."""
+CALLS = ("question", "write_and_leave", "give_up")
+"""The client actions that exist for the sake of their answers. See ``answers.py``."""
 DEEDS = (
     "release_for_another",
     "ask_elsewhere",
@@ -70,6 +72,7 @@ DEEDS = (
     "poll",
     "poll_stale_node",
     "redeclare",
+    *CALLS,
     "change_members",
 )
 """Client actions other than holding leases. ``changes.py`` implements the last one, and ``deeds.py`` the others."""
@@ -87,6 +90,9 @@ SHELVING_DIGITS = (0, 1, 2)
 AMBUSH_FROM = 500
 AMBUSH_EVERY = 20
 """From that seed on, the last of every so many seeds has the faults of ``ambushes.py``."""
+CALLS_FROM = 500
+CALLS_DIGIT = 7
+"""From that seed on, the seeds that end in this digit have few faults and many calls."""
 DURATIONS_MS = (100, 150, 300, 300, 500, 1_000, 1_000, 2_000, 3_000)
 
 
@@ -195,6 +201,7 @@ class Plan:
     """Whether each lease has one regular client until the faults end. Other clients only poll it."""
     shelving: Shelving | None = None
     has_ambushes: bool = False
+    has_calls: bool = False
 
     @property
     def node_names(self) -> list[str]:
@@ -360,6 +367,21 @@ def _add_ambushes(plan: Plan, cut: Cut) -> None:
         _add_shelving(plan)
 
 
+def _add_calls(plan: Plan, cut: Cut) -> None:
+    """Make the plan small and quick, with permanent locks, so that many calls fail and what they leave stays."""
+    draw = random.Random(f"calls plan {plan.seed}")
+    plan.has_calls, plan.is_uncontended = True, False
+    plan.leases = [Lease("sim/l0", None), Lease("sim/l1", draw.choice([None, 3_000])), Lease("sim/l2", 3_000)]
+    plan.clients = min(plan.clients, 4)
+    plan.weather = Weather(latency_ms=draw.choice([0.3, 1.0, 3.0]), cut=plan.weather.cut)
+    plan.fsync_ms = draw.choice([0.5, 2.0, 10.0])
+    plan.deeds = tuple(deed for deed in CALLS if draw.random() < 0.7 and deed not in cut.without)
+    plan.nodes, plan.changes, plan.spare = min(plan.nodes, draw.choice([3, 3, 3, 5])), (), 0
+    plan.drawn = tuple(draw.sample(("cut_link", "restart_unchosen", "kill", "kill_client", "pause_node"), 2))
+    plan.faults = tuple(fault for fault in plan.drawn if fault not in cut.without)
+    plan.active_ms, plan.fault_every_ms, plan.hold_ms = 10_000.0, 1_500.0, 1_000.0
+
+
 def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) -> Plan:
     """Generate the plan for a seed and apply ``cut`` to it."""
     draw = random.Random(f"plan {seed}")
@@ -409,6 +431,8 @@ def make_plan(seed: int, cut: Cut = NOTHING, *, may_have_storms: bool = True) ->
         _shelve(plan, cut)
     if seed >= AMBUSH_FROM and (seed + 1) % AMBUSH_EVERY == 0:
         _add_ambushes(plan, cut)
+    if seed >= CALLS_FROM and seed % 10 == CALLS_DIGIT:
+        _add_calls(plan, cut)
     if plan.is_declared:
         plan.auto_declare = draw.random() < 0.5
     if cut.active_ms is not None:

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.paxos.lease import Value
+from leaderlease.paxos.register import Record
 from leaderlease.wire import session as wire
 from simulation.sim.judge import MemberJudge
 from simulation.sim.linearizability import Op
@@ -21,10 +23,38 @@ from support.checkers.history import Event, Kind
 if TYPE_CHECKING:
     from simulation.sim.actor import Actor
     from simulation.sim.engine import Process
+    from simulation.sim.member import Node
 
 
 class Referee(MemberJudge):
     """Extends ``MemberJudge`` to check responses to clients, and which leases the clients believe they hold."""
+
+    era_began_ms = -1.0
+    """When the quorum was last given up."""
+
+    # --- what is true ---
+
+    def begin_era(self) -> None:
+        """Record the time of a recovery."""
+        super().begin_era()
+        self.era_began_ms = self.world.engine.now
+
+    def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
+        """Pass a stored value to the judge of answers."""
+        before = self.chosen_value(record.key)
+        super().installed(node, record, is_whole=is_whole, is_vote=is_vote)
+        if record.value is not None:
+            self.world.answers.truth.stored(record.key, record.value)
+        if (value := self.chosen_value(record.key)) is not None and value != before:
+            self.world.answers.chosen(record.key, before, value)
+
+    def chosen_value(self, key: str) -> Value | None:
+        """Return the latest chosen value of a register."""
+        return self._key(key).top_value
+
+    def renewed_ms(self, key: str, nonce: str) -> float:
+        """Return when a member last started a whole timer for this nonce, or -1 if none has."""
+        return max(self._armed.get((key, nonce), {}).values(), default=-1.0)
 
     # --- replies to clients ---
 
@@ -169,6 +199,7 @@ class Referee(MemberJudge):
         """Record that a campaign ended without a grant."""
         nonce = campaign.holder.nonce
         op = self._acquires[nonce]
+        self._ended[nonce] = "denied" if error is None else f"failed with {type(error).__name__}"
         if denied is not None and actor.times_asked[nonce] > 1:
             # The denial covers only one node's queue. A request sent to another node may still be granted.
             self.counts["denied after it had asked elsewhere"] += 1
@@ -184,6 +215,12 @@ class Referee(MemberJudge):
         """Record an abandoned campaign, whose outcome stays unknown."""
         self._event(Kind.UNKNOWN, campaign.name, campaign.holder.nonce, 0)
         self.counts["abandoned while it asked"] += 1
+        has_moved = len(actor.asked_at.get(campaign.holder.nonce, ())) > 1
+        self._ended[campaign.holder.nonce] = "gave up after a move" if has_moved else "gave up"
+
+    def outcome(self, nonce: str) -> str:
+        """Return how the campaign with this nonce has ended for its client."""
+        return self._ended[nonce]
 
     def is_wanted(self, nonce: str) -> bool:
         """Return whether a live process is requesting or holding a lease with this nonce."""
@@ -193,6 +230,14 @@ class Referee(MemberJudge):
             and not actor.process.is_dead
             and any(campaign.holder.nonce == nonce for campaign in actor.campaigns.values())
         )
+
+    def is_orphaned(self, nonce: str) -> bool:
+        """Return whether the client of this nonce has died while it still wanted, held or released its lease.
+
+        An administrator revokes only such a lock. Any other lock that nobody holds is a fault of the product.
+        """
+        actor = self.live_nonces[nonce]
+        return actor.process.is_dead and not actor.has_finished(nonce)
 
     # --- requests ------------------------------------------------------------------------------------------------
 
@@ -218,10 +263,6 @@ class Referee(MemberJudge):
             case wire.GetRequest(_, name):
                 began = self.world.engine.now
                 return lambda answer, error: self._read(actor, name, began, answer, error)
-            case wire.VerifyRequest(_, name, term):
-                asked_ms = self.world.engine.now
-                guards = self._guards(LEASE + name)
-                return lambda answer, error: self._verified(actor, name, term, asked_ms, guards, answer)
             case wire.RevokeRequest(_, name, _):
                 self.world.chronicle.revoked(name, message.term)
                 op = Op("revoke", "", self.world.engine.now, term=message.term)
@@ -266,28 +307,6 @@ class Referee(MemberJudge):
             self.world.was_read(actor, info)
         else:
             self.counts[f"read as {info.state}"] += 1
-
-    def _guards(self, key: str) -> set[int]:
-        """Return the terms whose lease timer is still running on at least one member."""
-        terms = set()
-        for node in self.world.nodes.values():
-            register = node.driver.acceptor.registers.get(key)
-            if register is not None and register.value is not None and register.is_live(node.ports.now_ms()):
-                terms.add(register.value.term)
-        return terms
-
-    def _verified(self, actor: "Actor", name: str, term: int, asked_ms: float, guards: set[int], answer: Any) -> None:
-        """Check that a fencing token is reported as current only if its lease timer was running during the request."""
-        if answer is None or not answer.is_current or term in guards or term in self._guards(LEASE + name):
-            return
-        key = LEASE + name
-        if self._timed_ms.get(key, -1.0) >= asked_ms:
-            return
-        if any(at_ms >= asked_ms for (k, _), armed in self._armed.items() if k == key for at_ms in armed.values()):
-            return
-        self.violated(
-            f"honesty: term {term} of {name} is reported as current, but no timer has run since {asked_ms:.3f}"
-        )
 
     def watched(self, actor: "Actor", transition: wire.Transition) -> None:
         """Check that a watch reports missed terms instead of skipping them silently."""

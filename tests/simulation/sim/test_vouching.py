@@ -3,6 +3,7 @@
 import pytest
 
 from leaderlease.node.engine.grants.renewals import PendingKeepAlive
+from simulation.sim.plan import CALLS_DIGIT, CALLS_FROM
 from simulation.sim.swarm import run_seed
 
 
@@ -18,5 +19,5 @@ def test_checker_detects_keepalive_reply_that_omits_failed_renewals(monkeypatch:
         finish_round(ask)
 
     monkeypatch.setattr(PendingKeepAlive, "finish_round", finish_as_if_all_went_well)
-    violations = (run_seed(seed).violation for seed in range(40))
+    violations = (run_seed(seed).violation for seed in range(CALLS_FROM + CALLS_DIGIT, CALLS_FROM + 1_000, 10))
     assert any("was renewed after" in violation for violation in violations)

@@ -23,6 +23,7 @@ from leaderlease.storage.base import Boot
 from leaderlease.wire import session as wire
 from simulation.sim.actor import Actor
 from simulation.sim.ambushes import Ambushes
+from simulation.sim.answers import Answers
 from simulation.sim.changes import Changes
 from simulation.sim.chronicle import Chronicle, WatchedPlatter
 from simulation.sim.convergence import Writes, check_convergence
@@ -40,6 +41,7 @@ from simulation.sim.network import Network
 from simulation.sim.plan import Lease, Plan
 from simulation.sim.referee import Referee
 from simulation.sim.roster import Roster
+from simulation.sim.settling import check_settling, check_stranded
 from simulation.sim.storms import Storms
 from simulation.sim.timers import TimerChecker
 from simulation.sim.trace import show_write
@@ -100,6 +102,7 @@ class World:
         self.referee = Referee(self)
         self.invariant = InvariantChecker(self)
         self.engine.after_step = self.invariant.after_step
+        self.answers = Answers(self)
         self.timers = TimerChecker(self)
         self.faults = Storms(self) if plan.has_storms else Faults(self)
         self.is_rolling = False
@@ -179,8 +182,10 @@ class World:
         healed_ms = engine.now
         wait_ms = max(self._patience_ms(lease) for lease in plan.leases) + PROGRESS_MS
         self._run_until_held(healed_ms, healed_ms + wait_ms)
+        check_stranded(self)
         check_convergence(self)
         self._check(healed_ms)
+        check_settling(self)
 
     def _end_changes(self, until_ms: float) -> None:
         """Wait for the last membership change to complete, so that progress is checked with the final members."""
@@ -396,6 +401,7 @@ class World:
         request = self._declaring[lease.name] = core.ask(
             wire.DeclareRequest(0, lease.name, spec), self.operator.clock()
         )
+        self.answers.asked(self.operator, request)
         if spec is not None and spec.duration_ms is None:
             self.endless.add(lease.name)
 
@@ -533,8 +539,8 @@ class World:
         self.declare(lease, lease.spec(duration_ms))
 
     def was_read(self, actor: Actor, info: wire.LeaseInfo) -> None:
-        """Make the operator revoke a permanent lock whose holder is known to be gone."""
+        """Make the operator revoke a permanent lock whose client has died."""
         if actor is not self.operator or info.duration_ms is not None or info.holder is None:
             return
-        if not self.referee.is_wanted(info.holder.nonce):
+        if self.referee.is_orphaned(info.holder.nonce):
             actor.ask(wire.RevokeRequest(0, info.name, info.term))
