@@ -239,7 +239,7 @@ async def test_release_raises_only_for_permanent_locks_when_there_is_no_majority
     )
     assert not await sdk.call(timed.release)
     assert timed.remaining() == 0
-    with pytest.raises(leaderlease.QuorumUnavailable):
+    with pytest.raises(leaderlease.OutcomeUnknown):
         await sdk.call(lock.release)
 
 
