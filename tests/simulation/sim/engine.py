@@ -33,6 +33,12 @@ class Clock:
         self.suspended_ms = 0.0
         self.suspended_since: float | None = None
 
+    def wake(self, now: float) -> None:
+        """End a suspend, if there is one."""
+        if self.suspended_since is not None:
+            self.suspended_ms += now - self.suspended_since
+            self.suspended_since = None
+
     def _awake_ms(self, now: float) -> float:
         if self.suspended_since is None:
             return now - self.since_ms - self.suspended_ms

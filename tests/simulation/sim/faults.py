@@ -256,10 +256,7 @@ class Faults:
         self._for(self._span_ms(), lambda: self._wake(process))
 
     def _wake(self, process: Process) -> None:
-        clock = process.clock
-        assert clock.suspended_since is not None
-        clock.suspended_ms += self.engine.now - clock.suspended_since
-        clock.suspended_since = None
+        process.clock.wake(self.engine.now)
         self._go_on(process)
 
     def _pause_node(self) -> None:

@@ -104,8 +104,6 @@ class MemberJudge:
         self._released_nonces: set[str] = set()
         """Nonces that were released, whether by their holder or by another client."""
         self._armed: dict[tuple[str, str], dict[str, float]] = {}
-        self._timed_ms: dict[str, float] = {}
-        """For each register, when a member last installed a value and possibly started its timer."""
         self._released: set[tuple[str, Ballot, bytes]] = set()
         self._runs: dict[tuple[str, str], Ballot] = {}
         """By member and register: the ballot since which every promise and accept was for the current holder."""
@@ -536,7 +534,6 @@ class MemberJudge:
         acks = key.acks.setdefault((record.accepted, epoch), set())
         if is_vote:
             acks.add(node.member)
-        self._timed_ms[record.key] = self.world.engine.now
         if is_whole:
             self._arm(record.key, record.value.nonce, node.member)
         if epoch == 0 or not node.driver.quorum.is_met(acks):

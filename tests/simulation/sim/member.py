@@ -210,6 +210,8 @@ class Node:
         self.disk = disk
         self.is_leaving = False
         self.process = Process(self.engine, self.name, self.name, world.clocks[self.name])
+        # A machine that starts a process is no longer suspended.
+        self.process.clock.wake(self.engine.now)
         self.loop = Loop(self.engine, self.process)
         self.wall_rate = world.wall_rates[self.name]
         self.ports = Ports(self)

@@ -84,4 +84,5 @@ FOUND = {
     1010908918: "a read called a permanent lock vacant, although only one member had its end "
     "(rules/test_wrong_no.py::test_member_that_has_missed_a_lock_does_not_prove_its_end)",
     1010909179: "a view stayed vacant, because its node stored the holder after a read and its timer never ended",
+    71201310: "false alarm: a node was started on a suspended machine, and ran while its clock stood still",
 }
