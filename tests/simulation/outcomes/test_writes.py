@@ -51,13 +51,14 @@ def test_s7_release_by_nonce_ends_a_holder_whose_node_does_not_hear_it(fault: Ca
     assert simulate(scenario) == (0, "vacant")
 
 
-def test_s7_release_by_nonce_at_a_partitioned_node_of_the_holder_has_an_unknown_outcome() -> None:
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_s7_release_by_nonce_at_a_partitioned_node_of_the_holder_has_an_unknown_outcome(has_ended: bool) -> None:
     async def scenario(cluster: ServedCluster) -> None:
         holder, administrator = await _client(cluster, "123"), await _client(cluster, "1")
         lease = await holder.acquire(NAME, "alice", duration="15s")
         cluster.block(lambda opener, *ends: "1" in ends)
         with pytest.raises(leaderlease.OutcomeUnknown):
-            await administrator.release(NAME, nonce=lease.nonce)
+            await administrator.release_for(NAME, lease.nonce, has_ended=has_ended)
 
     simulate(scenario)
 

@@ -55,6 +55,9 @@ class Releases:
         nonce = message.nonce
         is_holder = message.is_holder
         if is_known_here(self.leases.states.get(key), nonce):
+            if is_holder and key not in session.tenures:
+                # A holder repeats its own release until a majority has it, but this caller may exit at the answer.
+                on_end = partial(self._end_renewals, message, on_end)
             caller = self.leases.caller(on_end)
             event = ReleaseRequested(
                 session=session.number, nonce=nonce, successor=successor, is_holder=is_holder, caller=caller
@@ -106,7 +109,7 @@ class Releases:
         def on_read(reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
                 missing = self.driver.quorum.missing(reading.answered)
-                on_end(0, "unknown", f"{message.name}: term {term} may still be renewed: {missing}; try again")
+                on_end(0, "unknown", f"{message.name}: term {term} may still be held: {missing}; try again")
             else:
                 on_end(term, "", "")
 
@@ -122,7 +125,9 @@ class Releases:
             value = reading.value
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", self.driver.quorum.missing(reading.answered))
-            elif value is None or value.holder is None or value.term != term:
+            elif value is not None and value.holder is None and value.term == term:
+                on_end(0, "not_holder", f"{name}: the lease is not held in term {term}, which has already ended")
+            elif value is None or value.term != term:
                 now = f"its term is {value.term}" if value is not None else "the lease has never been held"
                 on_end(0, "not_holder", f"{name}: the lease is not held in term {term}; {now}")
             elif not value.is_permanent:
