@@ -120,7 +120,7 @@ MUTANTS = {
                    RULES["a late grant, two changes"], "Belief"),
     "seenold": ("K5, R1", "evidence is of the current epoch", RULES["a late grant, three to five"], "Belief"),
     "flatballots": ("K6", "ballots are ordered by epoch first",
-                    Configuration("B123", 3, clients="1 2 3", new="a1 a2 a3"), "Belief"),
+                    Configuration("B123", 3, clients="1 2 3", never="1", new="a1 a2 a3"), "Belief"),
     "epochblind": ("R8, K7", "messages count in their own epoch", SHRINKS, "Belief"),
     "dropany": ("K9", "only a vacant register is dropped", COMPACTED, "Belief"),
     "dropbest": ("K9", "it is vacant at every source",
