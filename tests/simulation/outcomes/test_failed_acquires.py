@@ -83,6 +83,8 @@ def test_s5_request_on_a_cut_connection_ends_when_its_client_gives_up_at_another
             await waiting
         await asyncio.sleep(0.2)
         await held.release()
+        await asyncio.sleep(0.2)
+        assert (await alice.get(NAME)).term == held.term, "the abandoned request was granted"
         return await _state_later(cluster)
 
     assert simulate(scenario, Machines) == "vacant"

@@ -40,13 +40,13 @@ def _superseded_grant(size: int) -> tuple[Cluster, Program, Program]:
     members = [cluster[number + 1] for number in range(size)]
     assert [(node.driver.epoch, node.holder()) for node in members] == [(2, "alice")] * (size - 1) + [(2, "bob")]
     cluster.loses = lambda source, target, message: last in (source, target)
+    # Nodes of earlier releases renew the lease, however long its client has been silent.
+    alice.link.session.heard_ms = cluster.now_ms
     return cluster, alice, bob
 
 
 def _wake(cluster: Cluster, alice: Program) -> None:
     """Let Alice send her overdue keepalive, which restarts her timers, and then read her grant."""
-    # Nodes of earlier releases renew the lease, however long its client has been silent.
-    alice.link.session.heard_ms = cluster.now_ms
     alice.core.tick(alice.now)
     alice.send()
     cluster.run(10)

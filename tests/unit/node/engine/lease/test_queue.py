@@ -25,6 +25,7 @@ from support.nodes import (
     prepared_in_advance,
     reacquire,
     refuse_renewals_at,
+    renew_for,
     wake,
 )
 from support.traffic import Traffic
@@ -92,7 +93,7 @@ def test_h18_reacquiring_lost_lease_does_not_grant_new_term() -> None:
     cluster = Cluster()
     alice = holding(cluster, duration_ms=1_000)
     cluster.loses = between("12", "13")
-    cluster.run(1_500)
+    renew_for(cluster, alice, 1_500)
     bob = cluster[2].client("bob")
     bob.acquire(BOB)
     cluster.run(100)
