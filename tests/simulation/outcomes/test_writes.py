@@ -45,6 +45,7 @@ def test_s7_release_by_nonce_ends_a_holder_whose_node_does_not_hear_it(fault: Ca
         lease = await holder.acquire(NAME, "alice", duration="15s")
         fault(cluster)
         await administrator.release(NAME, nonce=lease.nonce)
+        assert not await lease.renew()
         await asyncio.sleep(30)
         return lease.remaining(), (await administrator.get(NAME)).state
 

@@ -85,4 +85,6 @@ FOUND = {
     "(rules/test_wrong_no.py::test_member_that_has_missed_a_lock_does_not_prove_its_end)",
     1010909179: "a view stayed vacant, because its node stored the holder after a read and its timer never ended",
     71201310: "false alarm: a node was started on a suspended machine, and ran while its clock stood still",
+    172: "a holder renewed once more after a release by its nonce was confirmed",
+    244: "a read named no holder of a permanent lock whose end only one member had",
 }

@@ -428,10 +428,12 @@ class Driver:
 
     def renew(self, origin: str, message: Renew) -> Renewed:
         """Restart the local acceptor's timers, and return its reply."""
-        self.upcalls.on_renew(origin, message)
+        ended = self.upcalls.on_renew(origin, message)
         last_change = self.acceptor.changes.last
         reply = self.acceptor.renew(message, self.ports.now_ms())
         self._report_restarted(last_change)
+        if ended and not reply.epoch:
+            return msgspec.structs.replace(reply, nacked=tuple(sorted({*reply.nacked, *ended} - {*reply.unknown})))
         return reply
 
     def _report_restarted(self, last_change: int) -> None:

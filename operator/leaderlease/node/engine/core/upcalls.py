@@ -43,8 +43,8 @@ class Upcalls(Protocol):
     def confirm(self, key: str, ballot: Ballot, value: Value, on_count: OnCount) -> None:
         """Renew a value once, and report the result."""
 
-    def on_renew(self, origin: str, message: Renew) -> None:
-        """Handle a request of a member, or of this node, to renew leases."""
+    def on_renew(self, origin: str, message: Renew) -> list[int]:
+        """Handle a node's request to renew leases, and return the positions that must not be confirmed (S7)."""
 
     def on_granted(self, key: str) -> None:
         """Handle a grant that this node has sent to its client."""

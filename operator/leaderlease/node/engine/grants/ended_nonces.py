@@ -1,8 +1,8 @@
 """Ends the renewals of a nonce at whichever node serves it, now or later (S7).
 
 The holder's node may be hung or out of reach, and the holder may move. So every member remembers the order until its
-timer ends, and repeats it to each node that asks it to renew that holder. The holder needs a majority, and a majority
-has the order.
+timer ends. It confirms no renewal of that holder, and repeats the order to the node that asks. The holder needs a
+majority, and a majority has the order.
 
 Nothing here stops a timer: the holder may still be working.
 """
@@ -43,12 +43,15 @@ class EndedNonces:
             self._orders[order.key] = order
             self._forget_after(self._remaining_ms(order) or AWAIT_VALUE_MS, order)
 
-    def on_renew(self, origin: str, message: Renew) -> None:
-        """Repeat the orders for the leases that a node still renews."""
-        for item in message.items if self._orders else ():
+    def on_renew(self, origin: str, message: Renew) -> list[int]:
+        """Repeat the orders for the leases that a node still renews, and return their positions in ``message``."""
+        ended = []
+        for position, item in enumerate(message.items if self._orders else ()):
             order = self._orders.get(item.key)
             if order is not None and self._remaining_ms(order):
                 self._driver.reply(origin, order)
+                ended.append(position)
+        return ended
 
     def _remaining_ms(self, order: StepDown) -> int:
         """Return the time left on this member's timer for the term that an order ends."""

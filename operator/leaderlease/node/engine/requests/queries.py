@@ -88,6 +88,9 @@ class Queries:
                 session.push(Failed(message.request, "quorum", text))
                 return
             info = self.info_from(message.name, reading)
+            if info is not None and info.holder is None and reading.may_be_locked:
+                session.push(_undecided(message.request, message.name, info.term))
+                return
             session.push(LeasesAnswer(message.request, () if info is None else (_hide_nonce(session, info),)))
 
         self.read_lease(message.name, on_read)
@@ -334,14 +337,17 @@ class Queries:
             if reading.state is ReadState.UNAVAILABLE:
                 session.push(Failed(message.request, "quorum", self.driver.quorum.missing(reading.answered)))
             elif not is_decided(reading):
-                text = f"{message.name}: the nodes that answer disagree about term {message.term}; try again"
-                session.push(Failed(message.request, "quorum", text))
+                session.push(_undecided(message.request, message.name, message.term))
             else:
                 is_held = value is not None and value.holder is not None and not reading.is_over
                 term = value.term if value is not None else 0
                 session.push(Verified(message.request, is_held and term == message.term, term))
 
         settling.read_lease(self.driver, self.reads, LEASE + message.name, on_read, is_decided)
+
+
+def _undecided(request: int, name: str, term: int) -> Failed:
+    return Failed(request, "quorum", f"{name}: the nodes that answer disagree about term {term}; try again")
 
 
 def _hide_nonce(session: Session, message: WithHolder) -> WithHolder:
