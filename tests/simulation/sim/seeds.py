@@ -87,4 +87,5 @@ FOUND = {
     71201310: "false alarm: a node was started on a suspended machine, and ran while its clock stood still",
     172: "a holder renewed once more after a release by its nonce was confirmed",
     244: "a read named no holder of a permanent lock whose end only one member had",
+    969902607032: "false alarm: a disk was restored although a member whose damage never came could not detect that",
 }

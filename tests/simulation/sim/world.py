@@ -372,7 +372,9 @@ class World:
         return all(life.conflicts_with(disk.boot.next("")) for life in known)
 
     def _honest(self, name: str) -> list[tuple[str, Rows]]:
-        return [(other, disk) for other, disk in self.disks.items() if other != name and other not in self.lost_disks]
+        # A member in ``lost_disks`` still votes while its damage waits for a write, which may never come.
+        intact = ((other, disk) for other, disk in self.disks.items() if other not in self.images and not disk.damage)
+        return [(other, disk) for other, disk in intact if other != name]
 
     def roll_back(self, name: str, backup: Rows) -> None:
         """Replace a disk with a backup. The node is started once, and its peers must reject it."""
