@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from simulation.explore.values import DURATION, forget
+from simulation.explore.values import DURATION, MEMBERS, forget
 from simulation.explore.world import (
     ANSWERS,
     CLIENT,
@@ -19,6 +19,7 @@ from simulation.explore.world import (
     PAST,
     REQUESTS,
     UP,
+    LateBallot,
     Past,
     Violated,
     World,
@@ -55,13 +56,17 @@ Move = tuple[str, dict[str, Any], Callable[..., None] | None, tuple[Any, ...]]
 
 
 class Found(Struct, frozen=True):
-    """The result of a search. ``problem`` is empty if all checks passed; otherwise ``events`` is the trace to it."""
+    """The result of a search. ``problem`` is empty if all checks passed; otherwise ``events`` is the trace to it.
+
+    ``known`` is the shortest trace to a violation that the search was told to continue after.
+    """
 
     states: int
     depth: int
     is_complete: bool
     problem: str = ""
     events: tuple[str, ...] = ()
+    known: tuple[str, ...] = ()
 
 
 def _moves(world: World, faults: tuple[str, ...]) -> Iterator[Move]:
@@ -139,9 +144,16 @@ def check(world: World) -> None:
     if is_quiet and not any(node.running or node.polls or node.state().pending_releases for node in world[NODE:CLIENT]):
         for number, client in enumerate(world[CLIENT:REQUESTS]):
             if client.how in ("cancelled", "released") and client.phase == "ended" and guards(world, client.nonce) > 1:
-                raise Violated(
+                kind = LateBallot if client.how == "released" and _is_granted_again(world, client) else Violated
+                raise kind(
                     f"all messages were delivered, but the lease is still held for client {number}, which {client.how}"
                 )
+
+
+def _is_granted_again(world: World, client: Any) -> bool:
+    """Return whether all timers for a client run under a ballot of the node that it has left."""
+    ballots = (member.accepted for member in world[:NODE] if member.guards() == client.nonce)
+    return all(ballot.member == MEMBERS[1 - client.node] for ballot in ballots)
 
 
 class Progress:
@@ -230,6 +242,7 @@ def explore(
     are_writes_events: bool = False,
     is_pausing: bool = False,
     states_max: int = 1_000_000,
+    continues_after: tuple[type[Violated], ...] = (),
 ) -> Found:
     """Search until a check fails, all states are visited, or ``states_max`` states are reached.
 
@@ -241,17 +254,25 @@ def explore(
         has_slow_disks: Also check liveness when each write takes a full lease duration.
         are_writes_events: Make the completion of each write a separate event.
         is_pausing: Admit no new candidate after the first grant.
+        continues_after: The kinds of violations that do not end the search.
     """
     forget()
     first = tuple(begin(Past(faults, steps, delays, has_slow_disks=are_writes_events, is_pausing=is_pausing)))
     gc.disable()  # There are no reference cycles here, and the collector takes a third of the run time.
     try:
-        return _explore(first, kinds, has_slow_disks, states_max)
+        return _explore(first, kinds, has_slow_disks, states_max, continues_after)
     finally:
         gc.enable()
 
 
-def _explore(first: tuple[Any, ...], kinds: tuple[str, ...], has_slow_disks: bool, states_max: int) -> Found:
+def _explore(
+    first: tuple[Any, ...],
+    kinds: tuple[str, ...],
+    has_slow_disks: bool,
+    states_max: int,
+    continues_after: tuple[type[Violated], ...],
+) -> Found:
+    known: tuple[str, ...] = ()
     parents: dict[int, tuple[int, str] | None] = {_key(first): None}
     progress, frontier, depth = Progress(), [first], 0
     while frontier and len(parents) < states_max:
@@ -274,9 +295,11 @@ def _explore(first: tuple[Any, ...], kinds: tuple[str, ...], has_slow_disks: boo
                         progress.check(tuple(after), has_slow_disks=True)
                 except Violated as problem:
                     events = (*_trace(parents, _key(world)), words, *progress.tail)
-                    return Found(len(parents), depth, False, str(problem), events)
+                    if not isinstance(problem, continues_after):
+                        return Found(len(parents), depth, False, str(problem), events, known)
+                    known = known or events
                 frontier.append(tuple(after))
-    return Found(len(parents), depth, not frontier)
+    return Found(len(parents), depth, not frontier, known=known)
 
 
 def _key(world: Any) -> int:

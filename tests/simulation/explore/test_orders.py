@@ -9,6 +9,7 @@ import pytest
 
 from simulation.explore.search import explore
 from simulation.explore.values import without
+from simulation.explore.world import LateBallot
 
 CONNECTION, RESTART = ("connection",), ("restart",)
 
@@ -42,7 +43,6 @@ def test_invariants_hold_with_one_fault_while_time_passes() -> None:
         pytest.param({"faults": 1, "steps": 1, "kinds": RESTART, "states_max": 300_000}, id="restart and time"),
         pytest.param({"faults": 2, "kinds": CONNECTION}, id="two connections"),
         pytest.param({"faults": 2, "kinds": ("release", *CONNECTION), "states_max": 200_000}, id="release, connection"),
-        pytest.param({"faults": 1, "delays": 1, "kinds": CONNECTION, "states_max": 200_000}, id="connection and link"),
         pytest.param({"faults": 1, "delays": 1, "kinds": RESTART, "states_max": 200_000}, id="restart and link"),
         pytest.param({"are_writes_events": True, "states_max": 100_000}, id="writes"),
     ],
@@ -51,6 +51,15 @@ def test_invariants_hold_with_combined_faults_and_delays(bounds: dict[str, Any])
     """The search covers all event orders, or only the shortest if there are too many."""
     found = explore(**bounds)
     assert found.problem == "", found.events
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1_800)
+def test_lost_connection_and_slow_link_cause_only_the_late_ballot_that_the_protocol_lists_as_a_limit() -> None:
+    """The lease then expires. No node may release that ballot: the same nonce may have acquired the lease again."""
+    found = explore(faults=1, delays=1, kinds=CONNECTION, states_max=200_000, continues_after=(LateBallot,))
+    assert found.problem == "", found.events
+    assert found.known, "the limit is gone: remove it from docs/protocol.md"
 
 
 @pytest.mark.parametrize(

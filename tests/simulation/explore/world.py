@@ -33,6 +33,10 @@ class Violated(Exception):
     """A check has failed."""
 
 
+class LateBallot(Violated):
+    """A lease outlasts its release, because the node that its holder had left has granted it again."""
+
+
 class Past(Struct, frozen=True):
     """The remaining budget of faults, time steps and delays, and the history that the checks need.
 
