@@ -19,7 +19,7 @@ from leaderlease.sidecar.lease import effects, events, machine
 from leaderlease.sidecar.lease.state import Application, Phase, State, StepContext, Term
 
 VALIDITY, GRACE = 2, 1
-STATES_MAX = 500_000
+STATES_MAX = 1_000_000
 ALWAYS_POSSIBLE = (
     events.ResumeFailed(""),
     events.TermLost(""),
