@@ -70,6 +70,7 @@ class Stuck(logging.Handler):
 
 @pytest.fixture
 def stuck() -> Iterator[Stuck]:
+    assert relay._backlog.worker.join(PATIENCE_S)  # the clients of an earlier test may have left records
     handler = Stuck()
     sdk.logger.parent.addHandler(handler)
     yield handler
