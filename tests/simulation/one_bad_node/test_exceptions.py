@@ -84,7 +84,8 @@ def test_change_of_members_ends_and_happens_at_most_once(call: str) -> None:
         for moment in [one for one in fault.moments if one in (LONG_AGO, REQUEST, PROPOSAL)]:
             found = play(row, fault, moment)
             assert found.result == healthy.result or is_error(found.result), (name, moment)
-            assert found.final_effect in ((1, 2) if is_error(found.result) else (2,)), (name, moment)
+            epochs = (1, 2) if found.result is OutcomeUnknown else (1,) if is_error(found.result) else (2,)
+            assert found.final_effect in epochs, (name, moment, found.result)
 
 
 def test_compaction_at_a_node_that_hangs_says_that_it_may_continue() -> None:
