@@ -13,7 +13,9 @@ from leaderlease.paxos.messages import Accept, Chosen, Peeked, Promise, Renew
 from leaderlease.wire import session as wire
 from support import session
 from support.core import ALICE, BOB
-from support.nodes import KEY, NAME, Cluster, holding, nowhere, of_kind, renew_for
+from support.messages import TERM_ENDED
+from support.nodes import KEY, NAME, Cluster, declare, holding, nowhere, of_kind, renew_for
+from support.programs import Program, run
 
 
 def lock_whose_end_only_node_1_has() -> Cluster:
@@ -48,8 +50,25 @@ def test_member_that_has_missed_a_lock_does_not_prove_its_end() -> None:
     assert [cluster[member].holder() for member in (1, 2, 3)] == ["", ALICE.name, ""]
     reader = cluster[1].client()
     reader.tell(wire.VerifyRequest(7, NAME, 1))
+    reader.tell(wire.GetRequest(8, NAME))
     cluster.run(2 * LEASE_MAX_MS)
-    assert [(type(answer), answer.code) for answer in reader.inbox] == [(wire.Failed, "quorum")]
+    assert [(type(answer), answer.code) for answer in reader.inbox] == [(wire.Failed, "quorum")] * 2
+
+
+def test_s4_holder_of_a_paused_lock_is_not_refused_while_the_end_of_the_lock_is_not_chosen() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(None))
+    holding(cluster, 2, duration_ms=None).cut()
+    declare(cluster, wire.Spec(None, mode="Paused"))
+    moved = holding(cluster, 3, name="shop/other")
+    moved.inbox.clear()
+    cluster.loses = of_kind(Accept, source="1")
+    cluster[1].client().tell(wire.RevokeRequest(1, NAME, 1))
+    cluster.run(10)
+    moved.acquire(ALICE, duration_ms=None, held_term=1)
+    cluster.run(1_000)
+    is_held = [cluster[member].holder() for member in (1, 2, 3)].count(ALICE.name) >= 2
+    assert [type(answer) for answer in moved.inbox][:1] == [wire.Granted if is_held else wire.Denied]
 
 
 def test_holder_of_a_lock_is_asked_to_step_down_while_its_end_is_not_chosen() -> None:
@@ -58,6 +77,21 @@ def test_holder_of_a_lock_is_asked_to_step_down_while_its_end_is_not_chosen() ->
     caller.tell(wire.StepDownRequest(7, NAME, term=1))
     cluster.run()
     assert caller.inbox == [wire.Done(7, 1)]
+
+
+def test_holder_that_moves_after_a_revocation_is_not_told_of_another_holder() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(None))
+    alice = Program(cluster, 1)
+    run(cluster, 20, alice)
+    campaign = alice.want(ALICE)
+    run(cluster, 20, alice)
+    alice.link.cut()
+    cluster[3].client().tell(wire.RevokeRequest(1, NAME, 1))
+    cluster.run(10)
+    alice.connect(2)
+    run(cluster, 100, alice)
+    assert campaign.reason == TERM_ENDED
 
 
 def test_free_lease_is_not_denied_because_a_former_holder_has_asked_first() -> None:

@@ -691,7 +691,9 @@ class SessionCore(Exchange):
         denied, error = (
             (answer, None) if isinstance(answer, wire.Denied) else (None, self._error_of(answer, campaign.name))
         )
-        reason, code = ("another candidate holds it", "") if error is None else (str(error), error.code)
+        is_ended = denied is not None and denied.holder is None and campaign.phase is Phase.HELD
+        denial = "its term has ended" if is_ended else "another candidate holds it"
+        reason, code = (denial, "") if error is None else (str(error), error.code)
         if NOT_DECLARED in reason and campaign.is_waiting and campaign.phase is Phase.WANTED and self._is_era_new(now):
             code = "quorum"  # try again, as without a majority
             self._block(campaign, f"waiting for a declaration that the recovery has lost: {reason}")

@@ -48,8 +48,8 @@ def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None
 
     def on_reading(reading: Reading) -> None:
         nonlocal has_waited
-        is_over = reading.state is ReadState.UNAVAILABLE or ports.now_ms() >= until_ms or driver.is_stopped
-        if is_over or is_final(driver, reading):
+        is_last = reading.state is ReadState.UNAVAILABLE or ports.now_ms() >= until_ms or driver.is_stopped
+        if is_last or is_final(driver, reading):
             on_read(reading)
             return
         if (has_waited or reading.state is ReadState.CHOSEN) and key not in driver.attempts:
@@ -74,8 +74,8 @@ def read_lease(driver: Driver, reads: Reads, key: str, on_read: OnRead, is_enoug
 
     def on_reading(reading: Reading) -> None:
         nonlocal has_waited
-        is_over = reading.state is not ReadState.IN_TRANSITION or ports.now_ms() >= until_ms or driver.is_stopped
-        if is_over or is_enough(reading):
+        is_last = reading.state is not ReadState.IN_TRANSITION or ports.now_ms() >= until_ms or driver.is_stopped
+        if is_last or is_enough(reading):
             on_read(reading)
             return
         # K6: what was accepted in an earlier epoch is copied as a whole, or not at all.

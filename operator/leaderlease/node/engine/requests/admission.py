@@ -132,7 +132,9 @@ class Admission:
             spec = self._declarations.effective(message.name)
             no_room = self._no_room(message.name, spec) if reading.value is None else ""
             is_named = reading.value is not None and reading.value.nonce == message.holder.nonce
-            if (is_named or message.term) and not reading.is_vacant and reading.state is not ReadState.UNAVAILABLE:
+            # A request that names a term can only continue it, so its ballot may decide a lock whose end is not chosen.
+            may_continue = not reading.is_over if message.term else is_named and not reading.is_vacant
+            if may_continue and reading.state is not ReadState.UNAVAILABLE:
                 self._add_candidate(session, message, spec or AUTOMATIC)
             elif reading.state is ReadState.UNAVAILABLE:
                 self._refuse_without_quorum(session, message, self._driver.quorum.missing(reading.answered))

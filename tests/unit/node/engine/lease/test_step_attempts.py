@@ -124,6 +124,14 @@ def test_node_proposes_the_same_term_again_if_renewal_of_a_pending_grant_is_reje
     )
 
 
+def test_s5_candidate_that_does_not_wait_learns_that_its_interrupted_ballot_may_have_won() -> None:
+    def effects(proposed: Any) -> list[Any]:
+        return on(lease(POLLER, attempt=Acquiring(POLLER)), BallotFinished(Outcome.PREEMPTED, BALLOT, proposed))[0]
+
+    assert FailRequest(POLLER, "unknown", TEXT) in effects(replace(HELD, holder=POLLER.holder))
+    assert FailRequest(POLLER, "unknown", TEXT) not in effects(None)
+
+
 @pytest.mark.parametrize("attempt", [Acquiring(BOB), Probing(BOB)])
 @pytest.mark.parametrize(
     ("failures", "limit_ms"), [(0, 2 * BACKOFF_FIRST_MS), (1, 4 * BACKOFF_FIRST_MS), (99, BACKOFF_MAX_MS)]

@@ -143,8 +143,16 @@ def test_ballot_for_previous_holder_does_not_affect_current_holder(present: Tenu
 def test_holder_loses_its_lease_if_its_node_finds_another_value_while_reacquiring_it(outcome: Outcome) -> None:
     before = lease(tenure=REACQUIRING, attempt=Reacquiring(REACQUIRING))
     reason = said.TERM_ENDED if outcome is Outcome.CHOSEN else said.OTHER_HOLDER
-    assert on(before, BallotFinished(outcome, NEWER, BOBS)) == gives(
+    assert on(before, BallotFinished(outcome, NEWER, BOBS, seen=BOBS)) == gives(
         EndTenure(REACQUIRING, reason), tenure=None, attempt=None
+    )
+
+
+@pytest.mark.parametrize("outcome", [Outcome.COMPLETED, Outcome.FAILED])
+def test_holder_of_an_ended_term_is_not_told_of_another_holder_if_there_is_none(outcome: Outcome) -> None:
+    before = lease(tenure=REACQUIRING, attempt=Reacquiring(REACQUIRING))
+    assert on(before, BallotFinished(outcome, NEWER, seen=VACANT)) == gives(
+        EndTenure(REACQUIRING, said.TERM_ENDED), tenure=None, attempt=None
     )
 
 
