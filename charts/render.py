@@ -67,6 +67,7 @@ PATTERNS: Final = {
 UNSET: Final = {
     r".*\.minAvailable": {"type": ["integer", "null"], "minimum": 1, "maximum": 9},
     r".*\.revisionHistoryLimit": {"type": ["integer", "null"], "minimum": 0, "maximum": 3_600},
+    r".*\.tolerationSeconds": {"type": ["integer", "null"], "minimum": 0, "maximum": 31_536_000},
     r".*\.hostUsers": {"type": ["boolean", "null"]},
 }
 """The schemas of the values whose default is null."""

@@ -1065,6 +1065,8 @@ spec:
               app.kubernetes.io/name: leaderlease
               app.kubernetes.io/instance: leaderlease
               app.kubernetes.io/component: operator
+          matchLabelKeys: [pod-template-hash]
+          nodeTaintsPolicy: Honor
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
@@ -1073,6 +1075,8 @@ spec:
               app.kubernetes.io/name: leaderlease
               app.kubernetes.io/instance: leaderlease
               app.kubernetes.io/component: operator
+          matchLabelKeys: [pod-template-hash]
+          nodeTaintsPolicy: Honor
       containers:
         - name: operator
           image: leaderlease/operator:0.12.0

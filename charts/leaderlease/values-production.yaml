@@ -16,13 +16,28 @@ tls:
     schedule: "*/5 * * * *"
 
 node:
+  # Otherwise any pod with a priority can preempt the nodes, whatever their disruption budget says. A class of our own
+  # would not be enough: the kubelet under pressure and the descheduler spare only the system classes.
+  priorityClassName: system-cluster-critical
+  # A node may still work on a host that Kubernetes cannot reach. Its eviction would ignore the disruption budget.
+  tolerationSeconds: 86400
   resources:
     # On a busy host, a node gets only the CPU time that it requests. This serves 1,000 sidecars (docs/sizing.md).
     requests: {cpu: 500m, memory: 128Mi}
 
 operator:
+  # The rollout pod and the certificate Jobs get this class, too.
+  priorityClassName: system-cluster-critical
+  # The replicas share a host only if no other host accepts them.
+  topologySpread: {host: DoNotSchedule}
+  # Replace a replica about a minute after its host has failed, instead of six.
+  tolerationSeconds: 10
   # Drop the records of vacant leases before they slow down a restart. Terms keep rising.
   compactThreshold: 100000
+
+rbac:
+  # GKE refuses system-cluster-critical in a namespace without a quota for it.
+  priorityClassQuota: true
 
 networkPolicy:
   # The metrics ports show the leases and holders of all namespaces. Name the namespace of your Prometheus.

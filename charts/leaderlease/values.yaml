@@ -121,6 +121,8 @@ node:
   nodeSelector: {}
   # -- Tolerations of the pods.
   tolerations: []
+  # -- Seconds until Kubernetes evicts a pod from a host that is unreachable or not ready, unless `tolerations` cover that. Default: that of Kubernetes, usually 300.
+  tolerationSeconds: null
   # -- Affinity of the pods.
   affinity: {}
   # -- Additional labels of the pods.
@@ -221,6 +223,8 @@ operator:
   nodeSelector: {}
   # -- Tolerations of the pods.
   tolerations: []
+  # -- Seconds until Kubernetes evicts a pod from a host that is unreachable or not ready, unless `tolerations` cover that. Default: that of Kubernetes, usually 300.
+  tolerationSeconds: null
   # -- Affinity of the pods.
   affinity: {}
   # -- Additional labels of the pods.
@@ -366,6 +370,8 @@ rbac:
   create: true
   # -- Add the permissions for LeaderLeases to the built-in roles view, edit and admin.
   aggregateClusterRoles: true
+  # -- Create a ResourceQuota that permits the pods' PriorityClass, if it is system-cluster-critical or system-node-critical. GKE requires one. Needs rbac.create.
+  priorityClassQuota: false
 
 networkPolicy:
   # -- Create NetworkPolicies that restrict connections to the nodes and the operator.

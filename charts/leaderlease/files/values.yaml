@@ -77,6 +77,7 @@ node:
   priorityClassName: ''
   nodeSelector: {}
   tolerations: []
+  tolerationSeconds: null
   affinity: {}
   podLabels: {}
   podAnnotations: {}
@@ -134,6 +135,7 @@ operator:
   priorityClassName: ''
   nodeSelector: {}
   tolerations: []
+  tolerationSeconds: null
   affinity: {}
   podLabels: {}
   podAnnotations: {}
@@ -210,6 +212,7 @@ crds:
 rbac:
   create: true
   aggregateClusterRoles: true
+  priorityClassQuota: false
 networkPolicy:
   enabled: true
   egress: false

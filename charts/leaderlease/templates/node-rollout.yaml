@@ -44,18 +44,8 @@ spec:
       {{- with .Values.images.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.operator.priorityClassName }}
-      priorityClassName: {{ . | quote }}
-      {{- end }}
-      {{- with .Values.operator.nodeSelector }}
-      nodeSelector: {{- include "leaderlease.more" (dict "more" .) | nindent 8 }}
-      {{- end }}
-      {{- with .Values.operator.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with dig "nodeAffinity" dict (.Values.operator.affinity | default dict) }}
-      affinity:
-        nodeAffinity: {{- toYaml . | nindent 10 }}
+      {{- with include "leaderlease.besideOperator" . }}
+      {{- . | nindent 6 }}
       {{- end }}
       initContainers:
         - name: wait

@@ -96,8 +96,8 @@ spec:
       {{- with .nodeSelector }}
       nodeSelector: {{- include "leaderlease.more" (dict "more" .) | nindent 8 }}
       {{- end }}
-      {{- with .tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
+      {{- with include "leaderlease.tolerations" . }}
+      tolerations: {{- . | nindent 8 }}
       {{- end }}
       {{- with include "leaderlease.affinity" (dict "affinity" .affinity "spread" .topologySpread "labels" $labels) }}
       affinity: {{- . | nindent 8 }}

@@ -63,13 +63,14 @@ spec:
       {{- with .nodeSelector }}
       nodeSelector: {{- include "leaderlease.more" (dict "more" .) | nindent 8 }}
       {{- end }}
-      {{- with .tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
+      {{- with include "leaderlease.tolerations" . }}
+      tolerations: {{- . | nindent 8 }}
       {{- end }}
-      {{- with include "leaderlease.affinity" (dict "affinity" .affinity "spread" .topologySpread "labels" $labels) }}
+      {{- $hasLabelKeys := semverCompare ">=1.31.0-0" $.Capabilities.KubeVersion.Version }}
+      {{- with include "leaderlease.affinity" (dict "affinity" .affinity "spread" .topologySpread "labels" $labels "byRevision" $hasLabelKeys) }}
       affinity: {{- . | nindent 8 }}
       {{- end }}
-      {{- with include "leaderlease.topologySpread" (dict "spread" .topologySpread "labels" $labels) }}
+      {{- with include "leaderlease.topologySpread" (dict "spread" .topologySpread "labels" $labels "byRevision" true) }}
       topologySpreadConstraints: {{- . | nindent 8 }}
       {{- end }}
       containers:

@@ -134,11 +134,8 @@ spec:
   {{- with $root.Values.images.pullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with $root.Values.operator.nodeSelector }}
-  nodeSelector: {{- include "leaderlease.more" (dict "more" .) | nindent 4 }}
-  {{- end }}
-  {{- with $root.Values.operator.tolerations }}
-  tolerations: {{- toYaml . | nindent 4 }}
+  {{- with include "leaderlease.besideOperator" $root }}
+  {{- . | nindent 2 }}
   {{- end }}
   containers:
     - name: certificates

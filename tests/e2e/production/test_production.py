@@ -1,4 +1,4 @@
-"""What ``values-production.yaml`` promises, on an installation that began with an earlier release's defaults."""
+"""What ``values-production.yaml`` promises, on an installation that began with an earlier release."""
 
 import contextlib
 import json
@@ -31,14 +31,6 @@ while not json.load(urllib.request.urlopen("http://localhost:4040/"))["is_leader
 """
 
 
-@pytest.fixture(scope="module", autouse=True)
-def restored(installed: None) -> Iterator[None]:
-    yield
-    kube.remove_everything()
-    kube.install()
-    kube.settle()
-
-
 @pytest.fixture(params=[V0_10_0, RELEASES[-1]], ids=str)
 def earlier(request: pytest.FixtureRequest) -> Release:
     source = unpack(request.param).root
@@ -50,8 +42,14 @@ def earlier(request: pytest.FixtureRequest) -> Release:
 
 
 @pytest.fixture
-def production() -> None:
-    kube.upgrade("--values", str(PRODUCTION), "--wait-for-jobs")
+def earlier_production() -> None:
+    """An installation of the last release with its own production values."""
+    source = unpack(RELEASES[-1]).root
+    chart = source / "charts" / "leaderlease"
+    kube.build_images(source, kube.PREVIOUS_TAG)
+    kube.remove_everything()
+    files = ("-f", str(chart / PRODUCTION.name), "-f", "-")
+    kube.helm("install", kube.RELEASE, str(chart), "--create-namespace", *files, given=kube.values(chart))
     kube.settle()
 
 
@@ -100,6 +98,27 @@ def test_upgrade_from_the_defaults_keeps_the_leader_and_all_secrets(earlier: Rel
     app.force_delete(leader.pod)
     app.journal.next_reign(leader.term)
     app.wait_ready()
+
+
+def test_upgrade_from_earlier_production_values_and_its_rollback_keep_the_leader(
+    earlier_production: None, deploy: Deploy
+) -> None:
+    app = deploy()
+    before, leader, began = secrets(), app.leader(), boottime_ms()
+
+    def classes() -> set[str | None]:
+        kube.settle()
+        nodes = kube.get("pods", "-n", kube.NAMESPACE, "-l", kube.QUORUM_LABELS)
+        return {pod["spec"].get("priorityClassName") for pod in nodes}
+
+    earlier_classes, revision = classes(), kube.current_revision()
+    kube.helm("upgrade", kube.RELEASE, str(kube.CHART), "-f", str(PRODUCTION), "-f", "-", given=kube.values())
+    assert classes() == {"system-cluster-critical"}
+    app.assert_uninterrupted(leader, began)
+    kube.roll_back(revision)
+    assert classes() == earlier_classes
+    assert secrets() == before
+    app.assert_uninterrupted(leader, began)
 
 
 def test_rollout_and_cronjob_wait_for_the_operator_and_the_leader_stays(production: None, deploy: Deploy) -> None:
