@@ -43,7 +43,7 @@ def exclude_inbound(annotations: Json, spec: Json, port: int) -> None:
     """Modify a pod's annotations and containers so that inbound connections to ``port`` bypass the Istio proxy.
 
     The annotation is not added to a pod without the proxy, because it would override the mesh-wide exclusions. If Istio
-    injects such a pod later, Istio rewrites the LeaderLease sidecar's probes itself.
+    injects such a pod later, Istio rewrites the LeaderLease sidecar's readiness probe itself.
     """
     if ANNOTATION_EXCLUDED in annotations or any(one.get("name") == PROXY for one in containers_of(spec)):
         annotations[ANNOTATION_EXCLUDED] = _with_port(annotations.get(ANNOTATION_EXCLUDED, ""), port)

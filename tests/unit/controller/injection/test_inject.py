@@ -24,11 +24,10 @@ def test_sidecar_is_injected_as_native_sidecar_before_other_init_containers() ->
 def test_sidecar_probes_check_api_availability_instead_of_leadership() -> None:
     """A probe that passed only on the leader would block rollouts.
 
-    The probes use the sidecar's port on the pod IP, which the kubelet can reach.
+    The readiness probe uses the sidecar's port on the pod IP, which the kubelet can reach.
     """
     pod = inject(make(), INJECTION)
-    for probe in ("startupProbe", "readinessProbe"):
-        assert sidecar(pod)[probe]["httpGet"] == {"path": "/readyz", "port": "leaderlease"}
+    assert sidecar(pod)["readinessProbe"]["httpGet"] == {"path": "/readyz", "port": "leaderlease"}
     assert sidecar(pod)["ports"] == [{"name": "leaderlease", "containerPort": 4041, "protocol": "TCP"}]
     assert flags(pod)["--listen-pod"] == [":4041"]
     assert flags(pod)["--listen"] == [f"127.0.0.1:{PORT_API}"]

@@ -5,7 +5,7 @@ import copy
 import pytest
 
 from leaderlease.controller.injection.inject import inject
-from support.pods import INJECTION, make
+from support.pods import INJECTION, make, sidecar
 
 EXCLUDED = "traffic.sidecar.istio.io/excludeInboundPorts"
 
@@ -40,3 +40,10 @@ def test_sidecar_port_is_appended_to_existing_istio_exclusion_annotation() -> No
 def test_pod_without_istio_gets_no_exclusion_annotation() -> None:
     """The annotation would override the mesh-wide exclusions. If Istio injects later, it rewrites the probes."""
     assert EXCLUDED not in inject(make(), INJECTION)["metadata"]["annotations"]
+
+
+@pytest.mark.parametrize("annotations", [{}, {"image": "mine:1"}, {"lease_endpoint": "a/b", "pass_through": "false"}])
+def test_startup_probe_does_not_need_a_proxy_that_starts_after_it(annotations: dict[str, str]) -> None:
+    """A mesh sends every other kind of probe to its proxy, and no ordinary container starts before this one passes."""
+    probe = sidecar(inject(make(**annotations), INJECTION))["startupProbe"]
+    assert probe.keys() & {"exec", "httpGet", "tcpSocket", "grpc"} == {"exec"}
