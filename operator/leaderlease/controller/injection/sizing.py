@@ -5,6 +5,7 @@
 - Any other value is replaced with the nearest acceptable value, unless a pod annotation sets it explicitly.
 - If there are no acceptable values, the pod is rejected. The API server would also reject the pod, but its error would
   not mention the annotation to change.
+- The sidecar's small request never replaces a larger one that Kubernetes would have derived from ``spec.resources``.
 - A warning is issued if the pod loses its Guaranteed QoS class, or if the sidecar gets too little CPU to renew leases
   in time.
 - A BestEffort pod becomes Burstable, because a sidecar without a resource request can be starved on a busy host. The
@@ -172,6 +173,24 @@ def fit(
     return found, [*warnings, *_warn_if_burstable(spec, found, usual, needs)]
 
 
+def kept_reservation(spec: Json) -> Json:
+    """Return the fields of a pod spec without the sidecar that must change so that the sidecar lowers no request.
+
+    A pod-level limit is also the pod's request, but only if neither the pod nor a container has one. Kubernetes applies
+    that rule to the pod with its sidecar: always after ``leaderlease inject``, and since 1.37 also after the webhook.
+    """
+    implied = {
+        name: limit
+        for name in NAMES
+        if (limit := value_at(spec, ("resources", "limits", name))) is not None
+        if value_at(spec, ("resources", "requests", name)) is None and not _has_container_request(spec, name)
+    }
+    requests = value_at(spec, ("resources", "requests")) or {}
+    if not implied or not isinstance(requests, dict):
+        return {}
+    return {"resources": spec["resources"] | {"requests": requests | implied}}
+
+
 def _nearest(
     name: str, bounds: _Bounds, request: int, limit: int | None, *, fixed: Collection[str], needs: Needs
 ) -> tuple[int, int | None]:
@@ -264,11 +283,13 @@ def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None], 
     ``usual`` contains the limits to recommend in the warning.
     """
     if _has_own_resources(spec):
-        # Without requests of its own, a pod gets the sum of its containers' requests, or else its limits.
-        own = spec["resources"]
-        inherited = [name for name in NAMES if _amount(own, "requests", name) is None]
-        if _is_guaranteed(own) and any(not _total(spec, "requests", name) for name in inherited):
-            yield f"{LOST_CLASS}: set spec.resources.requests to the pod's limits"
+        containers = [{"restartPolicy": "Always", "resources": ours}, *(spec.get("initContainers") or ())]
+        injected = spec | kept_reservation(spec) | {"initContainers": containers}
+        if _is_guaranteed_as_whole(spec) and not _is_guaranteed_as_whole(injected):
+            yield (
+                f"on Kubernetes 1.37 and later, {LOST_CLASS}: set equal spec.resources.limits and requests for both "
+                "cpu and memory"
+            )
     elif all(_is_guaranteed(one.get("resources")) for one in containers_of(spec)) and not _is_guaranteed(ours):
         cpu, memory = usual["cpu"], usual["memory"]
         if cpu is None or memory is None:
@@ -283,6 +304,25 @@ def _warn_if_burstable(spec: Json, ours: Json, usual: Mapping[str, int | None], 
 
 def _is_guaranteed(resources: Any) -> bool:
     return all((limit := _amount(resources, "limits", name)) and limit == _request(resources, name) for name in NAMES)
+
+
+def _is_guaranteed_as_whole(spec: Json) -> bool:
+    """Return whether ``spec.resources`` is Guaranteed once Kubernetes 1.37 has derived its missing values."""
+    for name in NAMES:
+        request, limit = (_amount(spec["resources"], kind, name) for kind in ("requests", "limits"))
+        if request is None:
+            request = _total(spec, "requests", name) if _has_container_request(spec, name) else limit
+        if limit is None and all(_amount(one.get("resources"), "limits", name) for one in containers_of(spec)):
+            limit = max(request or 0, _total(spec, "limits", name))
+        if not limit or limit != request:
+            return False
+    return True
+
+
+def _has_container_request(spec: Json, name: str) -> bool:
+    """Return whether a container has a request for a resource, even one of 0, or a limit that implies one."""
+    fields = [("resources", kind, name) for kind in ("requests", "limits")]
+    return any(value_at(one, field) is not None for one in containers_of(spec) for field in fields)
 
 
 def _has_own_resources(spec: Json) -> bool:

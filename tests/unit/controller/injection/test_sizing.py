@@ -1,13 +1,15 @@
 """Sizing the sidecar's resources from manifests that the API server has not defaulted or validated."""
 
+import copy
 from typing import Any
 
 import pytest
 
+from leaderlease.controller.injection.inject import inject
 from leaderlease.controller.injection.parameters import DEFAULT_RESOURCES, read_parameters
 from leaderlease.controller.injection.sizing import Policies
 from leaderlease.errors import ConfigError
-from support.pods import make
+from support.pods import INJECTION, make
 
 LIMITS = {"limits": {"cpu": 0.2, "memory": "129e6"}}
 
@@ -40,15 +42,41 @@ def test_sidecar_resource_request_is_rejected_if_it_exceeds_pod_level_resources(
 
 
 @pytest.mark.parametrize(
-    ("spec", "advice"),
+    ("whole", "advice"),
     [
-        ({"containers": [{"name": "app", "resources": LIMITS}]}, "leaderlease.dev/resources-requests-cpu"),
-        ({"resources": LIMITS}, "spec.resources.requests"),
+        (None, "leaderlease.dev/resources-requests-cpu"),
+        ({"requests": {"cpu": "210m", "memory": "200Mi"}}, "spec.resources.limits"),
+        ({"limits": {"memory": "200Mi"}, "requests": {"memory": "200Mi"}}, "spec.resources.limits"),
     ],
 )
-def test_pod_with_only_limits_gets_warning_about_guaranteed_qos(spec: Any, advice: str) -> None:
+def test_pod_that_is_guaranteed_by_the_limits_of_its_containers_gets_a_warning(whole: Any, advice: str) -> None:
+    spec = {"resources": whole, "containers": [{"name": "app", "resources": LIMITS}]}
     [warning] = read_parameters(make("billing", spec)).warnings
     assert advice in warning
+
+
+@pytest.mark.parametrize("annotations", [{}, {"lease_endpoint": "shop/lock", "pass_through": "false"}])
+@pytest.mark.parametrize(
+    ("whole", "app", "requests"),
+    [
+        ({"limits": {"cpu": 2, "memory": "4Gi"}}, {}, {"cpu": 2, "memory": "4Gi"}),
+        ({"limits": {"memory": "1Pi"}}, {}, {"memory": "1Pi"}),
+        ({"limits": {"cpu": 2, "memory": "4Gi"}, "requests": {"cpu": 1}}, {}, {"cpu": 1, "memory": "4Gi"}),
+        ({"limits": {"cpu": 2, "memory": "4Gi"}}, {"requests": {"memory": "1Gi"}}, {"cpu": 2}),
+        ({"limits": {"cpu": 2}}, {"limits": {"cpu": 1}}, None),
+        ({"limits": {"cpu": 2}}, {"requests": {"cpu": "0"}}, None),
+        ({"requests": {"cpu": 1}}, {}, {"cpu": 1}),
+    ],
+)
+def test_pod_level_limit_stays_the_request_if_no_container_has_one(
+    whole: Any, app: Any, requests: Any, annotations: dict[str, str]
+) -> None:
+    pod = make("billing", {"resources": whole, "containers": [{"name": "app", "resources": app}]}, **annotations)
+    unchanged = copy.deepcopy(pod)
+    found = inject(pod, INJECTION)
+    assert found["spec"]["resources"] == whole | ({"requests": requests} if requests else {})
+    assert "leaderlease.dev/warning" not in found["metadata"]["annotations"]
+    assert pod == unchanged
 
 
 def test_limit_range_overrides_installation_defaults() -> None:
