@@ -329,7 +329,8 @@ paths:
   /readyz:
     get:
       operationId: checkReady
-      summary: Succeeds whenever the API answers, so that standbys do not block a rollout
+      summary: Succeeds also in a standby, so that it does not block a rollout
+      description: The answer is 503 if the sidecar has stopped competing after its `preStop` hook, and holds nothing.
       responses:
         "200": {$ref: "#/components/responses/Probe"}
         default: {$ref: "#/components/responses/Error"}

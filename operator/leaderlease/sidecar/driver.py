@@ -29,6 +29,7 @@ PULSES_PER_MAX_REMAINING: Final = 5
 PROOF_TIMEOUT_S: Final = 5.0
 """Maximum time that a slow ``leader.json`` write may block a ``release`` request or keep the lock file locked."""
 FILE_IS_STUCK: Final = "--file hangs or can be neither written nor removed, and still reports the term"
+TOLD_TO_STOP: Final = "the sidecar was told to stop, and no longer competes; if its pod keeps running, delete the pod"
 UNCHECKED: Final = "the health check has not passed yet"
 
 log = logging.getLogger("leaderlease.sidecar.candidate")  # users filter logs by this name
@@ -58,6 +59,12 @@ class LeaseDriver:
     def is_free(self) -> bool:
         """Return whether there is no term, meaning that the application cannot still be acting as the leader."""
         return self._state.phase is Phase.IDLE
+
+    @property
+    def is_holding(self) -> bool:
+        """Return whether there is a term that has not been left to expire."""
+        term = self._state.term
+        return term is not None and (term.is_permanent or self._state.phase is not Phase.ABANDONED)
 
     def exit_delay_s(self) -> float:
         """Return the longest time for which the terminating sidecar keeps running in order to release this lease."""

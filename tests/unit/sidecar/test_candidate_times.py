@@ -11,6 +11,7 @@ import pytest
 from leaderlease.paxos.lease import Holder
 from leaderlease.pod.state_dir import StateDir
 from leaderlease.sidecar.candidate import inherited
+from leaderlease.sidecar.driver import TOLD_TO_STOP
 from leaderlease.sidecar.lease.events import (
     HealthChanged,
     LockChecked,
@@ -438,7 +439,7 @@ async def test_h23_exiting_sidecar_marks_a_lease_for_later_release_only_if_it_is
         await life.candidate.retire(False)
         assert (life.view.state, _marks(tmp_path)) == ("stopped", marks)
         await life.task
-        assert (life.view.state, life.view.reason, elapsed_ms()) == ("stopped", "", 0)
+        assert (life.view.state, life.view.reason, elapsed_ms()) == ("stopped", TOLD_TO_STOP, 0)
 
 
 @pytest.mark.parametrize("is_shutdown", [True, False])

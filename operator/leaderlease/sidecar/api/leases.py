@@ -2,8 +2,9 @@
 
 - Requests are served from memory. Only ``verify``, ``step-down``, ``transfer``, ``release`` and a request for a lock
   contact the quorum.
-- The readiness probe checks only that the API responds. It does not require leadership, because a standby is a healthy
-  pod.
+- The readiness probe does not require leadership, because a standby is a healthy pod. It fails only if the sidecar has
+  stopped competing and holds nothing. A copy that never competes is ready, because the startup probe of earlier
+  manifests asks the same path.
 - The address that is reachable from outside the pod is read-only.
 - Cross-origin browser requests cannot change any state.
 """
@@ -67,6 +68,9 @@ class Parts(Protocol):
     servers: list[Server]
     locks: "LocksApi | None"
 
+    def why_unready(self) -> str:
+        """Return why the readiness probe must fail, or an empty string."""
+
 
 class Api:
     """Handles the HTTP requests for one of the sidecar's listen addresses.
@@ -98,7 +102,7 @@ class Api:
             Route(READ, "/v1/shards/NAME", self._shards),
             Route(READ, "/v1/events", self._events),
             Route(READ, "/livez", probes.ok_as_json),
-            Route(READ, "/readyz", probes.ok_as_json),
+            Route(READ, "/readyz", self._readyz),
             Route(READ, "/metrics", self._metrics),
         ]
         self._router = Router(routes, split=self._split, conceal=_without_lock_id)
@@ -178,6 +182,10 @@ class Api:
                 f"leaderlease.dev/shards, lists {known}",
             )
         return json_response(200, self._owners[name].document())
+
+    def _readyz(self, request: Request) -> Answer:
+        why = self._parts.why_unready()
+        return error_response(503, why) if why else probes.ok_as_json(request)
 
     def _metrics(self, request: Request) -> Answer:
         parts = self._parts

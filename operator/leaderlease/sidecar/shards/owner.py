@@ -17,7 +17,7 @@ from leaderlease.conventions.sidecar import shortened_reason
 from leaderlease.errors import CauseCode, ConfigError
 from leaderlease.pod.client import Trouble, trouble_of
 from leaderlease.sidecar.config import SidecarConfig
-from leaderlease.sidecar.driver import UNCHECKED, first_state
+from leaderlease.sidecar.driver import TOLD_TO_STOP, UNCHECKED, first_state
 from leaderlease.sidecar.lease import events, machine
 from leaderlease.sidecar.lease.state import Phase, StepContext
 from leaderlease.sidecar.releases import Released
@@ -147,7 +147,7 @@ class ShardOwner:
         """Return why the application cannot work on further shards, if it cannot."""
         application = self._standby.application
         if application.is_terminating:
-            return Trouble(reason=machine.SHUTDOWN)
+            return Trouble(reason=TOLD_TO_STOP)
         if self._stopped is not None:
             return self._stopped
         if not application.is_healthy:

@@ -1,0 +1,135 @@
+"""The probes of an injected container, against real sidecars and Lease endpoints."""
+
+import socket
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.controller.injection.inject import inject
+from leaderlease.conventions.sidecar import FILE_TERMINATING
+from leaderlease.local.quorum import LocalQuorum
+from support import pods
+from support.application import Application
+from support.durations import LONG_LEASE
+from support.endpoints import LeaseEndpoint
+from support.program import Program, free_ports
+from support.releases import RELEASES, Release, unpack
+from support.sidecars import Sidecar, Sidecars
+from support.waiting import PATIENCE_S, until
+
+POD_PORT = ("--listen-pod", ":0")
+
+# --- startup -----------------------------------------------------------------------------------------------------
+
+
+def startup_probe(pod_port: int, **annotations: str) -> "subprocess.Popen[str]":
+    """Start the probe of a pod with this ``pod-port``, as the kubelet does."""
+    pod = inject(pods.make(pod_port=str(pod_port), **annotations), pods.INJECTION)
+    command = pods.sidecar(pod)["startupProbe"]["exec"]["command"]
+    return subprocess.Popen(command, env={"PATH": str(Path(sys.executable).parent)}, stderr=subprocess.PIPE, text=True)
+
+
+def outcome(probe: "subprocess.Popen[str]") -> tuple[int, int]:
+    """Return the exit code of a probe, and the number of lines that the kubelet would put into an Event."""
+    _, errors = probe.communicate(timeout=PATIENCE_S)
+    return probe.returncode, len(errors.splitlines())
+
+
+def test_startup_probe_passes_without_a_quorum_when_the_sidecar_answers(sidecars: Sidecars) -> None:
+    nowhere = f"127.0.0.1:{free_ports(1)[0]}"
+    sidecar = sidecars.start("pod-a", "starting", *POD_PORT, "--endpoints", nowhere)
+    assert outcome(startup_probe(sidecar.pod_port)) == (0, 0)
+    sidecar.kill()
+    assert outcome(startup_probe(sidecar.pod_port)) == (1, 1)
+
+
+def test_startup_probe_needs_more_than_an_open_port() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        probe = startup_probe(server.getsockname()[1])
+        server.settimeout(PATIENCE_S)
+        with server.accept()[0] as connection:
+            connection.recv(1_024)
+            connection.sendall(b"HTTP/1.1 404 Not Found\r\n\r\n")
+        assert outcome(probe) == (1, 1)
+
+
+@pytest.mark.slow
+def test_startup_probe_passes_when_the_lease_endpoint_answers(nodes: LocalQuorum, tmp_path: Path) -> None:
+    endpoint = LeaseEndpoint(tmp_path, "pod-a", "test/served", "test/lock", ("--endpoints", nodes.endpoints[0]))
+    try:
+        annotations = {"lease_endpoint": "test/lock", "pass_through": "false"}
+        assert outcome(startup_probe(endpoint.start().pod_port, **annotations)) == (0, 0)
+    finally:
+        endpoint.kill()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_startup_probe_passes_with_the_sidecar_of_an_earlier_release(release: Release, tmp_path: Path) -> None:
+    code = unpack(release)
+    port, pod_port, nowhere = free_ports(3)
+    addresses = ("--listen", f"127.0.0.1:{port}", "--listen-pod", f":{pod_port}", "--endpoints", f"127.0.0.1:{nowhere}")
+    sidecar = Program("sidecar", tmp_path / "sidecar.log")
+    sidecar.launch([*code.command, "sidecar", "--lease", "test/old", *addresses], code.environment())
+    try:
+        until("the probe passes", lambda: outcome(startup_probe(pod_port)) == (0, 0))
+    finally:
+        sidecar.kill()
+
+
+# --- readiness ---------------------------------------------------------------------------------------------------
+
+
+def run_stop_hook(sidecar: Sidecar) -> None:
+    """Run the ``preStop`` hook, as a kubelet does that is restarted before it sends a signal."""
+    (sidecar.state / FILE_TERMINATING).touch()
+    until("the sidecar has seen the hook", lambda: "preStop" in sidecar.output)
+
+
+def until_unready(sidecar: Sidecar) -> str:
+    """Wait until the readiness probe fails, and return the reason."""
+    until("it is unready", lambda: sidecar.ask("GET", "/readyz").status == 503)
+    assert sidecar.ask("GET", "/livez").status == 200
+    return str(sidecar.ask("GET", "/readyz").json["error"])
+
+
+def test_sidecar_that_no_longer_competes_is_ready_only_while_it_holds_a_lease(sidecars: Sidecars) -> None:
+    with closing(Application().start()) as application:
+        drain = ("--drain", f"tcp://127.0.0.1:{application.port}")
+        holder = sidecars.start("pod-a", "forgotten", *drain)
+        holder.until_leader()
+        standby = sidecars.start("pod-b", "forgotten", *drain)
+        until("the standby knows the leader", lambda: standby.document()["leader"] == "pod-a")
+        assert standby.ask("GET", "/readyz").status == 200
+
+        (standby.state / FILE_TERMINATING).touch()
+        reason = until_unready(standby)
+        assert "delete" in reason
+        until("its status has the reason", lambda: standby.document()["reason"] == reason)
+
+        run_stop_hook(holder)
+        assert (holder.is_leader(), holder.ask("GET", "/readyz").status) == (True, 200)
+        assert holder.ask("POST", "/v1/leases/forgotten/release").status == 200
+        assert until_unready(holder) == reason
+
+
+@pytest.mark.slow
+def test_sidecar_that_takes_no_more_shards_is_ready_only_while_it_owns_one(
+    nodes: LocalQuorum, sidecars: Sidecars
+) -> None:
+    with blocking.connect(nodes.endpoints) as client:
+        client.declare("test/leaving", duration=LONG_LEASE, shards=1)
+    sidecar = Sidecar(sidecars.directory, "pod-a", ("--shards", "test/leaving", "--endpoints", sidecars.endpoints))
+    try:
+        sidecar.start()
+        [shard] = until("it owns the shard", lambda: sidecar.ask("GET", "/v1/shards/leaving").json["mine"])
+        run_stop_hook(sidecar)
+        assert sidecar.ask("GET", "/readyz").status == 200
+        assert sidecar.ask("POST", f"/v1/leases/leaving/release?shard=0&term={shard['term']}").status == 200
+        assert until_unready(sidecar) == sidecar.ask("GET", "/v1/shards/leaving").json["reason"]
+    finally:
+        sidecar.kill()
