@@ -1,10 +1,11 @@
-"""Unusual pods: slow to start, relabeled, copied for debugging, or listening on the sidecar's port."""
+"""Unusual pods: slow to start or to end, short of CPU, relabeled, copied for debugging, or on the sidecar's port."""
 
 import pytest
 import yaml
 
 from e2e.harness import kube
-from e2e.harness.work import SERVICE, Caller, Work
+from e2e.harness.work import IMAGE, SERVICE, Caller, Work
+from support.refusals import names
 
 pytestmark = pytest.mark.slow
 
@@ -25,6 +26,41 @@ def test_slow_starting_leader_hands_over_to_ready_pod(work: Work) -> None:
     kube.apply(work.pod("quick", work.template()))
     job = work.next_job()
     assert (job.pod, job.term) == ("quick", 2)
+
+
+def test_sidecar_answers_before_the_application_starts_under_its_lowest_limits(work: Work) -> None:
+    """The startup probe is a process in the sidecar's container, so it shares these limits."""
+    work.declare("20s")
+    limits = {"resources-limits-cpu": "50m", "resources-limits-memory": "48Mi"}
+    template = work.template(annotations=limits)
+    ask = "import urllib.request; urllib.request.urlopen('http://127.0.0.1:4040/livez')"
+    template["spec"]["initContainers"] = [{"name": "first", **IMAGE, "command": ["python3", "-c", ask]}]
+    work.start(template, replicas=1)
+    [pod] = work.pods()
+    assert [one["restartCount"] for one in pod["status"]["initContainerStatuses"]] == [0, 0]
+
+
+@pytest.mark.parametrize("cause", ["init container", "preStop"])
+def test_rollout_with_a_long_lease_is_quick_with_the_remedy_that_the_warning_names(work: Work, cause: str) -> None:
+    """Without the remedy, the lease or the hook would outlast the test."""
+    if cause == "preStop":
+        wait = ["sh", "-c", "until [ -e /journal/over ]; do sleep 1; done"]
+        template = work.template(lifecycle={"preStop": {"exec": {"command": wait}}})
+        template["spec"]["terminationGracePeriodSeconds"] = 600
+    else:
+        template = work.template({"PORT": 0}, readinessProbe=None)
+        template["spec"]["initContainers"] = [{"name": "migrate", **IMAGE, "command": ["true"]}]
+    work.declare("10m")
+    plain = yaml.safe_dump(work.pod("plain", template))
+    template["metadata"]["annotations"] = {"leaderlease.dev/max-remaining-seconds": "3"}
+    try:
+        job = work.start(template, replicas=1)
+        dry_run = ("create", "--dry-run=server", "-o=jsonpath={.metadata.annotations}", "-f", "-")
+        names(kube.kubectl(*dry_run, stdin=plain), cause, "max-remaining-seconds")
+        work.kubectl("rollout", "restart", "deploy/app")
+        assert work.next_job(after=job).pod != job.pod
+    finally:
+        (work.folder / "over").touch()
 
 
 def test_leader_loses_the_lease_when_its_pod_labels_no_longer_match(work: Work) -> None:

@@ -133,19 +133,24 @@ def test_five_owners_are_even_after_a_rolling_update_and_a_force_deletion(exampl
 
 
 @pytest.mark.slow
-def test_recreated_set_is_refused_with_another_count_and_works_with_the_same(examples: Examples) -> None:
+def test_rollout_stops_while_a_recreated_set_has_another_count(examples: Examples) -> None:
     examples.wait_for_shares(5, 5, 6)
     lease = example("shards.yaml", examples.space)[0]
     examples.kubectl("delete", "ll", "queues")
     kube.apply(lease | {"spec": {"shards": 2 * SHARDS}})
+    old = examples.pods()
+    examples.kubectl("rollout", "restart", "deploy/workers")
+    refusals = ("get", "events", "--field-selector=reason=FailedCreate", "-o=jsonpath={.items[*].message}")
+    kube.until("the rollout stops", lambda: f"shards: {SHARDS}" in examples.kubectl(*refusals), poll_s=POLL_S)
     examples.wait_for_condition("Ready", "SetMismatch")
-    examples.kubectl("scale", "deploy/workers", "--replicas=4")
-    examples.kubectl("rollout", "status", "deploy/workers", "--timeout=120s")
     assert examples.why("queues") == (77, "SetMismatch")
+    assert examples.pods() == old
+    examples.wait_for_shares(5, 5, 6)
 
     examples.kubectl("delete", "ll", "queues")
     kube.apply(lease)
-    examples.wait_for_shares(4, 4, 4, 4)
+    kube.until("the old pods are gone", lambda: not old.keys() & examples.pods().keys(), poll_s=POLL_S)
+    examples.wait_for_shares(5, 5, 6)
     examples.wait_for_status()
     assert {int(one.lease) for one in examples.reigns()} == set(range(SHARDS))
 

@@ -17,14 +17,17 @@ import pytest
 import trustme
 import yaml
 
+from leaderlease import blocking
 from leaderlease.controller.injection.inject import inject
+from leaderlease.controller.injection.sizing import quantity
 from leaderlease.local.quorum import LocalQuorum
 from support.apiserver import ApiError, ApiServer
 from support.mirror import announce
 from support.operators import Replica
 from support.pods import INJECTION, variables
 from support.program import free_ports
-from support.refusals import refused
+from support.refusals import names, refused
+from support.tables import first_in_ci
 from support.waiting import until
 
 GROUP = "/apis/leaderlease.dev/v1alpha1"
@@ -48,6 +51,7 @@ class Injector:
         self.authority = trustme.CA()
         (self.port,) = free_ports(1)
         self.replica: Replica | None = None
+        self.endpoints: list[str] = []
         self._starts = 0
 
     def start(self) -> Replica:
@@ -123,6 +127,7 @@ def injector(api: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     nodes = LocalQuorum(tmp_path_factory.mktemp("quorum"), auto_declare=False)
     try:
         nodes.start()
+        found.endpoints = list(nodes.endpoints)
         announce(nodes, api, QUORUM)
         found.start()
         found.register()
@@ -425,14 +430,43 @@ def test_pod_with_pod_level_resources_keeps_guaranteed_qos_class(
     assert ("spec.resources" in warning) == (resources["requests"]["cpu"] == "0")
 
 
-def test_pod_with_only_pod_level_limits_does_not_silently_lose_its_qos_class(api: ApiServer, shop: str) -> None:
-    """Only some Kubernetes versions default the pod-level requests before calling the webhook."""
-    found = create(api, shop, sized({}, {"limits": SIZE}))
-    if api.version < POD_RESOURCES_SINCE:
-        assert ("resources" in found["spec"], outcome(found)[0]) == (False, DEFAULT)
-        return
-    _, quality, warning = outcome(found)
-    assert (quality == "Guaranteed") != ("spec.resources.requests" in warning)
+POD_LIMITS = {"cpu": "2", "memory": "4Gi"}
+POD_LEVEL = {
+    "limits": ({}, {"limits": POD_LIMITS}),
+    "a CPU limit": ({}, {"limits": {"cpu": "2"}}),
+    "a memory limit": ({}, {"limits": {"memory": "4Gi"}}),
+    "one request": ({}, {"limits": POD_LIMITS, "requests": {"cpu": "1"}}),
+    "requests": ({}, {"requests": POD_LIMITS}),
+    "a container's request": ({"requests": {"memory": "1Gi"}}, {"limits": POD_LIMITS}),
+    "a container's limits": ({"limits": POD_LIMITS}, {"requests": POD_LIMITS}),
+}
+"""The resources of the container and of the pod."""
+
+
+@pytest.mark.parametrize("defaults", first_in_ci([None, {"cpu": "100m"}]), ids=["no LimitRange", "LimitRange"])
+def test_injection_lowers_no_pod_level_request_and_warns_if_the_pod_becomes_burstable(
+    api: ApiServer, shop: str, defaults: Any
+) -> None:
+    """Kubernetes derives missing pod-level values before the webhooks up to 1.36, and after them since 1.37."""
+    if defaults:
+        limit_range(api, shop, {"defaultRequest": defaults, "min": {"cpu": "5m"}})
+    for case, (app, whole) in POD_LEVEL.items():
+        unlabelled = sized(app, whole)
+        del unlabelled["metadata"]["labels"]
+        before = create(api, shop, unlabelled, "?dryRun=All")
+        endpoint = sized(app, whole, lease_endpoint=f"{shop}/lock", pass_through="false")
+        # ``leaderlease inject`` cannot fit the sidecar to a LimitRange.
+        manifests = [] if defaults else [inject(sized(app, whole), INJECTION)]
+        for body in (sized(app, whole), endpoint, *manifests):
+            after = create(api, shop, body, "?dryRun=All")
+            _, quality, warning = outcome(after)
+            if api.version < POD_RESOURCES_SINCE:
+                assert "resources" not in after["spec"]
+                continue
+            wanted, found = (one["spec"]["resources"]["requests"] for one in (before, after))
+            assert [name for name in wanted if quantity(found[name]) < quantity(wanted[name])] == [], case
+            if before["status"]["qosClass"] == "Guaranteed":
+                assert (quality == "Guaranteed") != ("spec.resources.limits" in warning), case
 
 
 @pytest.mark.parametrize(
@@ -613,3 +647,29 @@ def test_label_suffices_for_an_existing_set_and_an_earlier_pod_gets_a_hint(api: 
 
     until("the set is known", lambda: arguments()[1:5] == ["--shards", "billing", "--locks", "jobs"])
     until("the hint", lambda: "leaderlease.dev/shards" in reasons(api, shop).get("InjectionWarning", ""))
+
+
+def test_p12_workload_gets_no_pod_while_its_leaderlease_has_another_count_than_the_quorum(
+    api: ApiServer, shop: str
+) -> None:
+    """Nothing waits for the operator after a change: the webhook must follow at once, in both directions."""
+    path = f"{GROUP}/namespaces/{shop}/leaderleases/billing"
+
+    def replica(label: str = "billing", **annotations: str) -> dict[str, Any]:
+        body = pod(label, **annotations)
+        owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "billing", "uid": "1", "controller": True}
+        body["metadata"]["ownerReferences"] = [owner]
+        return body
+
+    declare(api, shop, shards=16)
+    until("declared", lambda: (api.get(path).get("status") or {}).get("observedGeneration"))
+    api.request("DELETE", path)
+    assert refusal_of(api, shop, replica(shards="billing")) == ""
+    declare(api, shop, shards=32)
+    for body in (replica(shards="billing"), replica(sidecar="false")):
+        names(refusal_of(api, shop, body), f"{shop}/billing", "shards: 16")
+    for body in (pod(shards="billing"), replica("other", shards="billing")):
+        names(outcome(create(api, shop, body, "?dryRun=All"))[2], f"{shop}/billing", "shards: 16")
+    api.request("DELETE", path)
+    declare(api, shop, shards=16)
+    assert refusal_of(api, shop, replica(shards="billing")) == ""

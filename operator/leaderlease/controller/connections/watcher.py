@@ -220,6 +220,16 @@ class QuorumWatcher:
         await declare_spec(client, name, spec, after=after)
         self._note_declared(name, spec)
 
+    async def look_up(self, name: str) -> Spec | None:
+        """Read a declaration from a majority, without a change of ``declared``.
+
+        Raises:
+            LeaderLeaseError: The quorum is unavailable, or did not respond.
+        """
+        if not self.view.is_available:
+            raise LeaderLeaseError(f"quorum {self.name!r} is unavailable")
+        return (await self._require_client().declaration(name)).spec
+
     async def read_declaration(self, name: str) -> tuple[Spec | None, int, str]:
         """Read a declaration from a majority, and return it with its generation and that generation's origin.
 

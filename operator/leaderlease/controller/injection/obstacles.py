@@ -22,6 +22,7 @@ from leaderlease.controller.kube.specs import is_gone, lease_spec
 from leaderlease.controller.seals.steps import why_refused, why_too_short
 from leaderlease.controller.seals.values import LeaseRecord, View
 from leaderlease.controller.seals.views import view_of
+from leaderlease.diagnosis.causes import SET_MISMATCH
 
 _UNSEALED: Final = (
     None,
@@ -71,6 +72,8 @@ def obstacle(found: Found, allowed: Container[tuple[str, str]]) -> str:
 
 
 def _why_not_taking_over(view: View, status: Json, lease: LeaseRecord | None) -> str:
+    if (stalled := conditions.find(status, conditions.STALLED)).get("reason") == SET_MISMATCH:
+        return str(stalled.get("message"))
     sealed = conditions.find(status, conditions.SEALED)
     is_quorum_away = conditions.find(status, conditions.QUORUM_AVAILABLE).get("status") == conditions.FALSE
     if view.has_finalizer or is_quorum_away or sealed.get("reason") not in _UNSEALED:

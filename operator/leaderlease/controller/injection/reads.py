@@ -1,4 +1,4 @@
-"""What the webhook reads from the API server: a namespace's policies, and the LeaderLease and Lease of an endpoint.
+"""What the webhook reads for a pod: its namespace's policies, its LeaderLeases, their Lease and their declarations.
 
 The cache would not do: it has no replaced Lease, and may lack a LeaderLease that was created a moment ago. These reads
 also let every replica of the operator decide the same.
@@ -14,11 +14,15 @@ import msgspec
 from leaderlease.controller.injection.obstacles import Found, obstacle
 from leaderlease.controller.injection.parameters import Parameters
 from leaderlease.controller.injection.sizing import Policies
+from leaderlease.controller.injection.targets import PodQuorum
 from leaderlease.controller.kube.apiserver import FORBIDDEN, Api, ApiError
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEASE, Kind
+from leaderlease.controller.kube.specs import LeaseSpec, is_gone, lease_spec
 from leaderlease.controller.seals.lease_object import record_of
 from leaderlease.controller.seals.values import LeaseRecord
+from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
+from leaderlease.wire.session import Spec
 
 LIMIT_RANGE: Final = Kind(name="LimitRange", group="", version="v1", plural="limitranges")
 RESOURCE_QUOTA: Final = Kind(name="ResourceQuota", group="", version="v1", plural="resourcequotas")
@@ -46,6 +50,29 @@ async def read_obstacle(
             "%s: could not check that a new pod can lead, so it is admitted: %s", name, why, extra=about(name)
         )
         return ""
+
+
+async def read_declared(
+    api: Api, target: PodQuorum, namespace: str, timeout_s: float
+) -> dict[str, tuple[Spec, LeaseSpec | None]]:
+    """Return the declaration and the LeaderLease of each doubtful name that is declared, and can be read in time."""
+    found = {}
+    try:
+        async with asyncio.timeout(timeout_s):
+            for name in () if api.pause_s else target.doubtful:
+                if (declared := await target.watcher.look_up(f"{namespace}/{name}")) is None:
+                    continue
+                body = await api.get(LEADER_LEASE, namespace, name)
+                spec = None if body is None or is_gone(body) else lease_spec(body)
+                if spec is None or spec.quorum == target.watcher.name:
+                    found[name] = (declared, spec)
+    except (LeaderLeaseError, TimeoutError, msgspec.ValidationError) as error:
+        why = str(error) or f"timed out after {timeout_s:g} s"
+        lease = f"{namespace}/{name}"
+        logger.warning(
+            "%s: could not read the declaration for a new pod, so it is admitted: %s", lease, why, extra=about(lease)
+        )
+    return found
 
 
 async def _read_lease(api: Api, lease: str) -> LeaseRecord | None:

@@ -152,6 +152,11 @@ def containers_of(spec: Mapping[str, Any]) -> list[Json]:
     return [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
 
 
+def has_init_containers(spec: Mapping[str, Any]) -> bool:
+    """Return whether a pod has ordinary init containers, for which the kubelet does not wait when it stops sidecars."""
+    return any(one.get("restartPolicy") != "Always" for one in spec.get("initContainers") or ())
+
+
 def sidecar_state(pod: Mapping[str, Any]) -> str:
     """Return a pod's sidecar injection state.
 

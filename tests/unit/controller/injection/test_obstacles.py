@@ -34,7 +34,13 @@ def in_mode(mode: str) -> Found:
     return replace(given, body={**given.body, "spec": {**given.body["spec"], "mode": mode}})
 
 
+def under_the_name_of_a_set() -> Found:
+    stalled = {"type": "Stalled", "reason": "SetMismatch", "message": "the operator's words"}
+    return replace(found(), body={**found().body, "status": {"conditions": [stalled]}})
+
+
 OBSTACLES = {
+    "former set": (under_the_name_of_a_set(), "the operator's words"),
     "paused": (in_mode("Paused"), "set spec.mode to Active"),
     "observing": (in_mode("ObserveOnly"), "set spec.mode to Active"),
     "no LeaderLease": (replace(found(), body=None), "create it with spec.replaces: shop/lock"),

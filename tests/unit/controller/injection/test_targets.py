@@ -12,6 +12,7 @@ from leaderlease.controller.kube.lists import Lists
 from leaderlease.controller.kube.queue import Queue
 from leaderlease.controller.kube.resource import LEADER_LEASE, LEADER_QUORUM
 from leaderlease.errors import ConfigError
+from leaderlease.wire.session import Spec
 from support.controller import Listener, empty_cache
 from support.refusals import refused
 
@@ -33,7 +34,7 @@ def targets() -> Targets:
         put(cache, LEADER_QUORUM, quorum, labels={"leaderlease.dev/operator": namespace})
         put(cache, LEADER_LEASE, f"of-{quorum}", "shop", quorum=quorum)
     settings = SimpleNamespace(namespace="first", watch_namespaces=(), lease_quorum="default")
-    watchers = {"default": SimpleNamespace(member_endpoints=("a:7400",))}
+    watchers = {"default": SimpleNamespace(member_endpoints=("a:7400",), declared=None)}
     lists = Lists(settings, cast(Any, None), cache, Queue(), Listener())
     lists.synced.set()
     return Targets(settings, cache, watchers, lists)
@@ -127,3 +128,12 @@ def test_existing_set_needs_no_annotation_but_a_wrong_one_is_refused(targets: Ta
         with pytest.raises(ConfigError) as error:
             find(targets, name, shards=name)
         refused(error.value, "invalid", (repr(name), f"leaderlease.dev/{right}", "leaderlease.dev/shards"))
+
+
+def test_quorum_is_asked_only_about_names_that_may_be_sets_or_have_no_leaderlease(targets: Targets) -> None:
+    put(targets.cache, LEADER_LEASE, "queues", "shop", shards=4)
+    put(targets.cache, LEADER_LEASE, "former", "shop")
+    targets.watchers["default"].declared = {"shop/former": Spec(3_000, shards=4), "shop/of-default": Spec(3_000)}
+    metadata = {"name": "stalled", "namespace": "shop", "uid": "1", "resourceVersion": "1"}
+    targets.cache.put(LEADER_LEASE, {"metadata": metadata, "spec": {}, "status": {"cause": "SetMismatch"}})
+    assert find(targets, "of-default.queues.former.stalled.none").doubtful == ("queues", "former", "stalled", "none")
