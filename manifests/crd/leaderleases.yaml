@@ -24,7 +24,7 @@ spec:
       additionalPrinterColumns:
         - {name: Holder, type: string, jsonPath: .status.holder.identity, description: 'The current leader.'}
         - {name: Term, type: integer, jsonPath: .status.term, description: 'The fencing token of the latest grant.'}
-        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status', description: 'True if the lease is declared, its quorum is available, and it has a leader; see spec.readyWhen.'}
+        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status', description: 'True if the lease is declared, its quorum is available, and it has a leader whose application has not failed; see spec.readyWhen.'}
         - {name: Since, type: date, jsonPath: .status.acquireTime, description: 'Time of the grant.'}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp, description: 'When this object was created.'}
         - {name: Reason, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Ready")].reason', description: 'Why it is ready or not.'}
@@ -382,7 +382,7 @@ spec:
                     podName: {type: string, description: 'Name of the leader''s pod.'}
                     podUID: {type: string, description: 'UID of the leader''s pod.'}
                     nodeName: {type: string, description: 'Kubernetes node of the leader''s pod.'}
-                cause: {type: string, description: 'Why nobody leads, or why the leader is unknown, such as LabelTypo or NoMajority. The conditions have the details. Absent while there is a leader.'}
+                cause: {type: string, description: 'Why nobody leads, or why the leader is unknown, such as LabelTypo or NoMajority. The conditions have the details. Absent while there is a leader, unless its application has exited or cannot start.'}
                 term: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Term of the latest grant, which is the fencing token. It never falls.'}
                 acquireTime: {type: string, format: date-time, description: 'Time of the grant. Absent while there is no holder.'}
                 transitions: {type: integer, format: int64, minimum: 0, description: 'Number of grants since this object was created.'}

@@ -79,7 +79,7 @@ class Replica:
 
         # The reconcilers, which the workers call.
         self.leases = LeaseReconciler(settings, api, cache, queue, watchers, leadership, writer, self.seals)
-        self.pods = PodReconciler(settings, api, cache, self.ca_bundle)
+        self.pods = PodReconciler(settings, api, cache, watchers, self.ca_bundle)
         own_checks = (self.expiry, self.lists, self.watches)
         self.quorums = QuorumReconciler(
             settings, api, cache, watchers, leadership, writer, self.installation, self.jwks, own_checks

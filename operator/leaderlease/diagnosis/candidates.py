@@ -185,6 +185,10 @@ def _pod_cause(facts: Facts, pod: PodFacts) -> Cause | None:
         return Cause(causes.NOT_DECLARED, "waits until the lease is declared")
     if spec is not None and spec.mode != "Active":
         return Cause(spec.mode, "waits until the mode is Active")
+    if pod.failure and not pod.serves:
+        describe = commands.kubectl(facts, "describe", "pod", pod.name)
+        message = f"has an application that is not running ({pod.failure})"
+        return Cause(causes.PROGRAM_NOT_RUNNING, message, "Read the state of that container", describe)
     return endpoints.standby(facts, pod) or _without_obstacle(facts, pod)
 
 

@@ -134,6 +134,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
         sidecar_leases: The leases in the arguments of its sidecar, which a later change of the label does not reach.
         is_selected: Whether ``candidates.podSelector`` matches it. None if the lease has no selector.
         not_running: Why its sidecar does not run, or an empty string.
+        failure: Why its application has exited or cannot start, or an empty string.
         endpoints: The nodes that its sidecar connects to, if they are known.
         report: What its sidecar says, or None if that is unknown.
         serves: If its sidecar is a Lease endpoint, the Lease that it serves.
@@ -154,6 +155,7 @@ class PodFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_selected: bool | None = None
     is_ready: bool = True
     not_running: str = ""
+    failure: str = ""
     endpoints: tuple[str, ...] = ()
     report: SidecarReport | None = None
     serves: str = ""

@@ -539,6 +539,28 @@ def test_pod_with_unknown_lease_gets_lease_not_found_event(api: ApiServer, shop:
     assert "billing," not in note
 
 
+def test_pod_with_a_permanent_lock_gets_no_lease_not_found_event(api: ApiServer, shop: str, injector: Injector) -> None:
+    with blocking.connect(injector.endpoints) as client:
+        client.declare(f"{shop}/lock", duration="never")
+    create(api, shop, pod("lock.carts"))
+    note = until("LeaseNotFound", lambda: reasons(api, shop).get("LeaseNotFound"))
+    assert (f"{shop}/carts" in note, f"{shop}/lock" in note) == (True, False)
+
+
+def test_pod_whose_rollout_would_be_slow_gets_the_remedy(api: ApiServer, shop: str, injector: Injector) -> None:
+    def warning(lease: str, **annotations: str) -> str:
+        body = pod(lease, **annotations)
+        body["spec"]["initContainers"] = [{**body["spec"]["containers"][0], "name": "migrate", "ports": []}]
+        return outcome(create(api, shop, body, "?dryRun=All"))[2]
+
+    declare(api, shop, leaseDuration="20s")
+    names(until("the webhook knows the duration", lambda: warning("billing")), "20s", "max-remaining-seconds")
+    assert warning("billing", max_remaining_seconds="3") == ""
+    with blocking.connect(injector.endpoints) as client:
+        client.declare(f"{shop}/lock", duration="never")
+    names(warning("lock"), "permanent", "release")
+
+
 def test_pod_gets_lease_not_found_event_when_its_lease_is_deleted(api: ApiServer, shop: str) -> None:
     declare(api, shop)
     create(api, shop, pod())

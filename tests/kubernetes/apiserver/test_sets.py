@@ -61,6 +61,33 @@ def test_p5_shards_are_reported_and_keep_their_count(world: World, own_operator:
 
 
 @pytest.mark.slow
+def test_cause_follows_the_application_of_a_pod_that_holds_a_lease_and_shards(
+    world: World, own_operator: Replica, quorum: LocalQuorum
+) -> None:
+    def set_state(**state: Any) -> None:
+        app = {"name": "app", "image": "app", "imageID": "", "ready": False, "restartCount": 0, "state": state}
+        path = f"/api/v1/namespaces/{world.namespace}/pods/a/status"
+        world.api.request("PATCH", path, {"status": {"containerStatuses": [app]}}, content=MERGE)
+
+    def causes() -> set[str | None]:
+        return {world.status(short).get("cause") for short in ("billing", "web")}
+
+    uid = world.pod("a", "10.0.0.1", **{"leaderlease.dev/inject": "web.billing"})
+    name = create(world, shards=1)
+    world.apply("web")
+    until("declared", lambda: declared(world, "web"))
+    with connect(quorum.endpoints, pod_uid=uid) as holder:
+        for lease in (f"{name}/0", f"{world.namespace}/web"):
+            holder.acquire(lease, "a")
+        set_state(waiting={"reason": "CrashLoopBackOff"})
+        until("both have the cause", lambda: causes() == {"ProgramNotRunning"})
+        assert condition(world.lease("web"), "Ready") == ("False", "ProgramNotRunning")
+        set_state(running={})
+        until("neither has a cause", lambda: causes() == {None})
+        assert condition(world.lease("web"), "Ready") == ("True", "LeaderElected")
+
+
+@pytest.mark.slow
 def test_p5_keys_cause_no_writes_and_leave_the_role_to_another_lease(
     world: World, own_operator: Replica, client: Client
 ) -> None:

@@ -2,7 +2,7 @@
 
 - A pod that requests a sidecar but has none is reported, because it can never become the leader. Either the webhook was
   unavailable when the pod was created, or the pod is excluded from injection.
-- A pod that refers to a nonexistent LeaderLease is also reported, because it runs but never becomes the leader.
+- A pod that refers to a nonexistent LeaderLease is also reported, unless an administrator has declared the lease.
 - Each Event is posted once per pod. It is delayed by ``GRACE_S``, because a pod may be created just before its
   LeaderLease.
 - Warnings that the webhook stored in the pod's annotation are posted as an Event.
@@ -30,7 +30,7 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: st
 
     Args:
         pod: A pod that has not finished and is not terminating.
-        existing: The names of the LeaderLeases in the pod's namespace.
+        existing: Those of the pod's leases that have a LeaderLease, or are declared without one.
         is_injecting: Whether this operator serves the webhook. If False, a missing sidecar is not reported.
         now: The current timestamp, with millisecond precision.
     """
@@ -60,8 +60,8 @@ def plan_pod(pod: Pod, existing: Collection[str], *, is_injecting: bool, now: st
     if missing:
         names = ", ".join(f"{pod.namespace}/{name}" for name in missing)
         note = (
-            f"the pod asks for {names}: this LeaderLease does not exist, so the pod cannot lead; create it, or correct "
-            "the label"
+            f"the pod asks for {names}: this LeaderLease does not exist, and the nodes grant no new term unless the "
+            "lease is declared in another way; create it, or correct the label"
         )
         found.append(
             pod_event(

@@ -40,6 +40,8 @@ MESH_PROXIES: Final = frozenset(
 """Names of proxy containers added by service meshes and similar tools. Some are listed before the application."""
 PROBE_PERIOD_S: Final = 10
 """The Kubernetes default for a probe's periodSeconds."""
+STARTING: Final = ("ContainerCreating", "PodInitializing")
+"""The reasons for which a container waits during an ordinary start."""
 _DRAIN: Final = re.compile(r"""(?:^|\s)--drain[=\s]+["']?([^\s"']*)""")
 
 
@@ -67,6 +69,8 @@ class Pod(msgspec.Struct, frozen=True):
         annotated_lease: The Lease that its annotation asks an endpoint for.
         running_since: The latest start of its sidecar or application, or empty while the application is not running.
         is_direct: Whether it asks for credentials instead of a sidecar.
+        failure: Why its application is not running, such as ``container app: CrashLoopBackOff``. Empty during an
+            ordinary start, and once the pod is being deleted.
     """
 
     namespace: str
@@ -97,6 +101,7 @@ class Pod(msgspec.Struct, frozen=True):
     annotated_lease: str = ""
     running_since: str = ""
     is_direct: bool = False
+    failure: str = ""
 
     def address(self, family: str) -> str:
         """Return the pod's address for ``family`` (``IPv4`` or ``IPv6``), or an empty string if it has none."""
@@ -242,7 +247,22 @@ def pod_of(body: Mapping[str, Any]) -> Pod:
         annotated_lease=(metadata.get("annotations") or {}).get(ANNOTATION_ENDPOINT, ""),
         running_since=_running_since(status, name),
         is_direct=_declines_sidecar(metadata),
+        failure="" if "deletionTimestamp" in metadata else _failure(status, application),
     )
+
+
+def _failure(status: Json, application: Json) -> str:
+    """Return the state of the application's container if it has exited or cannot start, or of what holds it up."""
+    if "running" in (application.get("state") or {}):
+        return ""
+    for one in (application, *(status.get("initContainerStatuses") or ())):
+        state = one.get("state") or {}
+        reason = (state.get("waiting") or {}).get("reason", "")
+        if "terminated" in state and (one is application or state["terminated"].get("exitCode")):
+            reason = state["terminated"].get("reason") or "Terminated"
+        if reason and reason not in STARTING and one["name"] != SIDECAR:
+            return f"container {one['name']}: {reason}"
+    return ""
 
 
 def _running_since(status: Json, application: str) -> str:

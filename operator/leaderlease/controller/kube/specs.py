@@ -181,6 +181,11 @@ def declaration(spec: LeaseSpec, pods: Sequence[Pod]) -> Spec:
     )
 
 
+def is_declared_by_hand(declared: Spec) -> bool:
+    """Return whether a declaration needs no LeaderLease. Paused shards may be the remains of a deleted one (P12)."""
+    return declared.source != SOURCE and not (declared.shards and declared.mode == "Paused")
+
+
 def set_conflict(name: str, declared: Spec | None, wanted: LeaseSpec | Spec) -> str:
     """Return why a declared set cannot be replaced by ``wanted``, or an empty string if there is no such set (P12).
 

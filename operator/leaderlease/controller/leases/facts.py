@@ -73,6 +73,7 @@ def pod_facts(
             is_selected=selector.matches(pod.labels) if selector is not None else None,
             is_ready=pod.is_ready,
             not_running=pod.container.not_running,
+            failure=pod.failure,
             endpoints=tuple(split_list(pod.container.endpoints)),
             report=reports.get(pod.uid),
             serves=served_lease(pod),

@@ -33,7 +33,7 @@ from leaderlease.controller.kube.resource import (
     Kind,
     controllers_of,
 )
-from leaderlease.controller.kube.specs import LeaseSpec, declaration
+from leaderlease.controller.kube.specs import LeaseSpec, declaration, is_declared_by_hand
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.leases.observed import Child, Foreign, Observed, slice_name
 from leaderlease.controller.seals.values import is_unsealing
@@ -82,7 +82,8 @@ class Observer:
             seen = without_migration(seen)
         if spec.is_set:
             # A single lease may have had this name before. A set has no history and no other objects (P5).
-            return msgspec.structs.replace(seen, history=EMPTY)
+            failing = sorted((pod for pod in pods if name in pod.injected and pod.failure), key=lambda pod: pod.name)
+            return msgspec.structs.replace(seen, history=EMPTY, failing_pods=tuple(failing))
         if seen.must_declare:
             return seen  # the plan will only declare, so it needs no other objects
         failures: list[Failure] = []
@@ -114,10 +115,13 @@ class Observer:
             or (selector is not None and selector.matches(pod.labels))
         )
         watcher = self._watchers.get(seen.spec.quorum)
+        declared = (watcher.declared or {}) if watcher is not None else {}
+        asked = {f"{namespace}/{other}" for pod in related for other in pod.injected}
+        by_hand = {one for one in asked if one in declared and is_declared_by_hand(declared[one])}
         return msgspec.structs.replace(
             seen,
             related_pods=related,
-            lease_names=frozenset(f"{namespace}/{other}" for other in existing) if related else frozenset(),
+            lease_names=frozenset(f"{namespace}/{other}" for other in existing) | by_hand if related else frozenset(),
             node_endpoints=tuple(watcher.endpoints) if watcher is not None else (),
         )
 

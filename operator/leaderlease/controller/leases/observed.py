@@ -79,6 +79,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         reports: What the sidecars say, by the UID of the pod. None until they have been asked.
         seal: What the condition ``Sealed`` should say. None without ``replaces``, and until that is known.
         own_terms: The terms that the operator has won in order to unseal a Lease. ``history`` omits them.
+        failing_pods: The pods of a set whose application has exited or cannot start.
         ownership: Who owns the shards of a set. None until they have been listed.
     """
 
@@ -106,6 +107,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     reports: dict[str, SidecarReport] | None = None
     seal: Verdict | None = None
     own_terms: tuple[int, ...] = ()
+    failing_pods: tuple[Pod, ...] = ()
     ownership: Ownership | None = None
 
     @property

@@ -7,6 +7,8 @@
   reaching the leader.
 - While the API server elects for a LeaderLease with ``replaces``, it is ready, and its leader is unknown. Tools that
   wait for readiness would otherwise never start the rollout that moves the election.
+- A sidecar can hold the lease for an application that is not running. Nobody leads then, so the LeaderLease is not
+  ready, and has a cause.
 - A set is ready once it is declared. Shards are vacant during every move, which only ``FullyOwned`` shows.
 """
 
@@ -36,6 +38,7 @@ from leaderlease.controller.kube.conditions import (
     merge,
 )
 from leaderlease.controller.kube.endpoint_names import SEAL_REFUSALS, SealReason
+from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import LEADER_LEASE, Json
 from leaderlease.controller.leases.facts import cause_in
 from leaderlease.controller.leases.failures import failed_condition, failed_event, stops_traffic
@@ -43,7 +46,7 @@ from leaderlease.controller.leases.history import events, holder_of, latest_term
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import keys_cause, unowned_condition, vacant_condition
 from leaderlease.controller.seals.views import served_lease
-from leaderlease.diagnosis.causes import NOT_DECLARED, SET_MISMATCH
+from leaderlease.diagnosis.causes import NOT_DECLARED, PROGRAM_NOT_RUNNING, SET_MISMATCH
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
@@ -127,11 +130,13 @@ def _shard_fields(seen: Observed, old: Json) -> Json:
 
 
 def _cause(seen: Observed, status: Json, conditions: list[Condition]) -> str:
-    """Return in one word why the status shows no leader, or an empty string if it shows one."""
+    """Return in one word why nobody leads, or an empty string if somebody does."""
     if seen.spec.is_set:
         return _set_cause(seen, conditions)
     elected = next(one for one in conditions if one.type == LEADER_ELECTED)
-    if elected.status == TRUE or ("holder" in status and not seen.is_quorum_available):
+    if elected.status == TRUE:
+        return elected.cause
+    if "holder" in status and not seen.is_quorum_available:
         return ""
     if seen.declared is None and find(status, READY)["reason"] == NOT_DECLARED:
         return NOT_DECLARED
@@ -143,7 +148,7 @@ def _set_cause(seen: Observed, conditions: list[Condition]) -> str:
     failed = next((one for one in conditions if one.type in (READY, FULLY_OWNED) and one.status == FALSE), None)
     if failed is not None:
         return failed.cause or failed.reason
-    return keys_cause(seen) if seen.spec.keys else ""
+    return keys_cause(seen) if seen.spec.keys else next(one.cause for one in conditions if one.type == FULLY_OWNED)
 
 
 def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
@@ -167,6 +172,8 @@ def _build_conditions(seen: Observed, is_declared: bool) -> list[Condition]:
         ready = Condition(READY, TRUE, SealReason.API_SERVER_ELECTS.value, elected.message)
     elif elected.status == FALSE and seen.spec.ready_when == "Declared":
         ready = Condition(READY, TRUE, "Declared", f"the quorum has stored this spec; {elected.message}")
+    elif elected.status == TRUE and elected.cause and seen.spec.ready_when != "Declared":
+        ready = Condition(READY, FALSE, elected.cause, elected.message)
     else:
         ready = Condition(READY, elected.status, elected.reason, elected.message)
     owned = _owned_condition(seen, ready) if seen.spec.shards else None
@@ -201,7 +208,8 @@ def _owned_condition(seen: Observed, ready: Condition) -> Condition:
         return Condition(FULLY_OWNED, UNKNOWN, "NotReadYet", "the operator has no current list of the shards")
     message = f"{found.held} of {total} shards have an owner"
     if found.held == total:
-        return Condition(FULLY_OWNED, TRUE, "AllShardsHeld", message)
+        owner = next((pod for pod in seen.failing_pods if pod.name in found.counts), None)
+        return _despite_failure(Condition(FULLY_OWNED, TRUE, "AllShardsHeld", message), owner)
     if ready.status != TRUE:
         return Condition(FULLY_OWNED, FALSE, ready.reason, ready.message)
     if seen.spec.mode != "Active":
@@ -258,7 +266,15 @@ def _elected_condition(seen: Observed, sealed: Condition | None) -> Condition:
         return vacant_condition(seen, sealed)
     serves = served_lease(seen.holder_pod) if seen.holder_pod is not None else ""
     message = f"{history.holder.name} leads, term {history.term}{serving(serves) if serves else ''}"
-    return Condition(LEADER_ELECTED, TRUE, "LeaderElected", message)
+    return _despite_failure(Condition(LEADER_ELECTED, TRUE, "LeaderElected", message), seen.holder_pod)
+
+
+def _despite_failure(held: Condition, pod: Pod | None) -> Condition:
+    """Add the cause to a condition about a holder, if the application in its pod is not running."""
+    if pod is None or not pod.failure:
+        return held
+    message = f"{held.message}, but the application of {pod.name} is not running ({pod.failure})"
+    return replace(held, message=message, cause=PROGRAM_NOT_RUNNING)
 
 
 def _stalled_condition(seen: Observed, sealed: Condition | None) -> Condition | None:

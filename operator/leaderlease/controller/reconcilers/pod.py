@@ -1,11 +1,13 @@
 """Reconciles a pod: its warning Events, its CA bundle, and a role label that has lost its LeaderLease."""
 
+import asyncio
 import contextlib
 import logging
 from dataclasses import dataclass
 from typing import Final
 
 from leaderlease.controller.actions import Evict, Label
+from leaderlease.controller.connections.watcher import Watchers
 from leaderlease.controller.injection.eviction_plan import is_missed
 from leaderlease.controller.injection.warnings import GRACE_S, plan_pod, plan_wrong_options
 from leaderlease.controller.kube.apiserver import Api
@@ -14,13 +16,16 @@ from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.queue import Queue, QueueKey, Subject
 from leaderlease.controller.kube.resource import LEADER_QUORUM, POD
 from leaderlease.controller.kube.settings import Settings
-from leaderlease.controller.kube.specs import is_of_another
+from leaderlease.controller.kube.specs import is_declared_by_hand, is_of_another
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.pki.ca_bundle import CaBundle
 from leaderlease.controller.writer import WriteFailed, Writes
+from leaderlease.errors import LeaderLeaseError
 
 TOLD_MAX: Final = 4_096
 """Maximum number of posted Events remembered to avoid duplicates."""
+LOOK_UP_TIMEOUT_S: Final = 1.0
+"""How long a worker waits for a declaration that the operator has not read yet."""
 
 ca_logger = logging.getLogger("leaderlease.operator.ca")
 
@@ -38,6 +43,7 @@ class PodReconciler:
     settings: Settings
     api: Api
     cache: Cache
+    watchers: Watchers
     ca_bundle: CaBundle | None
 
     def __post_init__(self) -> None:
@@ -77,7 +83,8 @@ class PodReconciler:
     async def _warn(self, pod: Pod, writes: Writes) -> None:
         existing = pod.injected & self.cache.lease_names(pod.namespace)
         specs = {name: spec for name in existing if (spec := self.cache.spec((pod.namespace, name))) is not None}
-        posts = plan_pod(pod, existing, is_injecting=self.settings.is_injecting, now=now_text())
+        declared = {name for name in pod.injected - existing if await self._is_declared(f"{pod.namespace}/{name}")}
+        posts = plan_pod(pod, existing | declared, is_injecting=self.settings.is_injecting, now=now_text())
         for post in (*posts, *plan_wrong_options(pod, specs, now_text())):
             told = post.body["metadata"]["name"]
             if told not in self._told:
@@ -85,3 +92,14 @@ class PodReconciler:
                 if len(self._told) >= TOLD_MAX:
                     self._told.clear()
                 self._told.add(told)
+
+    async def _is_declared(self, lease: str) -> bool:
+        """Return whether an administrator has declared a lease, such as a permanent lock, possibly a moment ago."""
+        for watcher in list(self.watchers.values()):
+            if (spec := (watcher.declared or {}).get(lease)) is None:
+                with contextlib.suppress(LeaderLeaseError, TimeoutError):  # the Event is also true without an answer
+                    async with asyncio.timeout(LOOK_UP_TIMEOUT_S):
+                        spec = await watcher.look_up(lease)
+            if spec is not None and is_declared_by_hand(spec):
+                return True
+        return False

@@ -120,7 +120,7 @@ async def reconciled(trust: CaBundle, name: str) -> list[Action]:
     applier = SimpleNamespace(permits=lambda action: True, carry_out=carry_out)
     writer = Writer(applier, trust.cache, trust.queue, QueueKey.quorum("default"), trust.nodes_due)
     with writer.reconciling(QueueKey(Subject.POD, "shop", name)) as writes:
-        await PodReconciler(SETTINGS, None, trust.cache, trust).reconcile("shop", name, writes)
+        await PodReconciler(SETTINGS, None, trust.cache, {}, trust).reconcile("shop", name, writes)
     return applied
 
 
