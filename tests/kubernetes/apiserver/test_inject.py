@@ -438,7 +438,7 @@ POD_LEVEL = {
     "one request": ({}, {"limits": POD_LIMITS, "requests": {"cpu": "1"}}),
     "requests": ({}, {"requests": POD_LIMITS}),
     "a container's request": ({"requests": {"memory": "1Gi"}}, {"limits": POD_LIMITS}),
-    "a container's limits": ({"limits": POD_LIMITS}, {"requests": POD_LIMITS}),
+    "a container's limits": ({"limits": POD_LIMITS}, {"requests": {"cpu": "3", "memory": "5Gi"}}),
 }
 """The resources of the container and of the pod."""
 
