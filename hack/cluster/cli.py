@@ -75,6 +75,7 @@ def _run_with(options: argparse.Namespace) -> int:
         variables = lifecycle.tools(options.kubernetes, has_servers=options.action == "with-servers")
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and the command would inherit that
         os.execvpe(options.program, command, {**os.environ, **variables})
+    programs.require_kubelet(options.kubernetes)
     lifecycle.require_root()
     with lifecycle.borrowed(options.folder, options.kubernetes, options.nodes) as cluster:
         return _call(command, lifecycle.environment(cluster))
@@ -96,6 +97,7 @@ def _call(command: Sequence[str], variables: Mapping[str, str]) -> int:
 def _act(options: argparse.Namespace) -> None:
     match options.action:
         case "up":
+            programs.require_kubelet(options.kubernetes)
             _up(lifecycle.prepare(options.folder, options.kubernetes, options.nodes))
         case "down":
             ledger.remove_all(options.folder)

@@ -1,4 +1,4 @@
-"""The programs of the cluster: their versions, and their installation from packages into a cache."""
+"""The programs of the cluster: their versions, and their installation into a cache."""
 
 import contextlib
 import fcntl
@@ -17,18 +17,36 @@ CACHE_VARIABLE: Final = "E2E_CACHE"
 
 @dataclass(frozen=True)
 class Versions:
-    """A release of Kubernetes, and the release of Helm that is tested with it."""
+    """A release of Kubernetes, and the release of Helm that is tested with it.
+
+    Attributes:
+        is_packaged: Whether conda-forge has this Kubernetes. If not, only ``GO_PROGRAMS`` are built from source.
+    """
 
     kubernetes: str
     helm: str
+    is_packaged: bool = True
 
 
 VERSIONS: Final = {
+    "1.37": Versions(kubernetes="1.37.2", helm="4.2.0", is_packaged=False),
     "1.34": Versions(kubernetes="1.34.3", helm="4.2.0"),
     "1.29": Versions(kubernetes="1.29.4", helm="3.19.0"),
 }
 DEFAULT_VERSION: Final = "1.34"
 ETCD: Final = "etcd=3.4.16"
+GO: Final = "go-nocgo=1.26.3"
+GO_MODULE: Final = Path(__file__).parents[2] / "bench" / "peers" / "load"
+"""Its go.mod and go.sum pin the source of ``GO_PROGRAMS``. The benchmarks use the same etcd and API server."""
+GO_PROGRAMS: Final = {
+    "etcd": "go.etcd.io/etcd/server/v3",
+    "kube-apiserver": "k8s.io/kubernetes/cmd/kube-apiserver",
+    "kube-scheduler": "k8s.io/kubernetes/cmd/kube-scheduler",
+    "kubectl": "k8s.io/kubernetes/cmd/kubectl",
+}
+"""What the tests in tests/kubernetes run."""
+GO_BUILD_TIMEOUT_S: Final = 3_600.0
+"""For one program, on a busy machine."""
 POD_PACKAGES: Final = ("runc=1.4.1", "cni-plugins=1.3.0", "coredns=1.8.4")
 UNPACKED_PACKAGES: Final = ("containerd", "catatonit")
 """Of the distribution, whose release fixes their versions: containerd is 1.6.20 in Debian 12.
@@ -95,8 +113,40 @@ def helm(version: str) -> Path:
 def kubernetes(version: str) -> Path:
     """Return the folder that holds etcd, kubectl and the daemons of Kubernetes."""
     release = VERSIONS[version].kubernetes
+    if not VERSIONS[version].is_packaged:
+        return _kubernetes_from_source(release)
     packages = (f"kubernetes-{part}={release}" for part in ("server", "node", "client"))
     return from_conda(f"kubernetes-{release}", *packages, ETCD) / "bin"
+
+
+def _kubernetes_from_source(release: str) -> Path:
+    # Without these variables, the programs would report the version v0.0.0.
+    major, minor, _ = release.split(".")
+    stamps = " ".join(
+        f"-X k8s.io/{package}/version.{name}={value}"
+        for package in ("component-base", "client-go/pkg")
+        for name, value in (("gitVersion", f"v{release}"), ("gitMajor", major), ("gitMinor", minor))
+    )
+    options = ("-mod=readonly", "-buildvcs=false", "-trimpath", "-gcflags=all=-dwarf=false", f"-ldflags=-s {stamps}")
+
+    def build(folder: Path) -> None:
+        go = ("env", "--unset=GOROOT", "GOTOOLCHAIN=local", "CGO_ENABLED=0", from_conda("go", GO) / "bin" / "go")
+        for name, package in GO_PROGRAMS.items():
+            say(f"building {name} from source, which can take several minutes")
+            run(*go, "build", *options, "-o", folder / name, package, cwd=GO_MODULE, timeout_s=GO_BUILD_TIMEOUT_S)
+
+    pins = [(GO_MODULE / name).read_text() for name in ("go.mod", "go.sum")]
+    return cached(f"kubernetes-{release}", (GO, GO_PROGRAMS, options, pins), build)
+
+
+def require_kubelet(version: str) -> None:
+    """Refuse a version whose programs cannot run pods."""
+    if not VERSIONS[version].is_packaged:
+        packaged = " or ".join(name for name, versions in VERSIONS.items() if versions.is_packaged)
+        raise ClusterError(
+            f"KUBERNETES: invalid value {version!r}: must be {packaged} for the test cluster, because conda-forge has "
+            f"no kubelet {version}; `make test TESTS=tests/kubernetes KUBERNETES={version}` needs none"
+        )
 
 
 def pod_programs() -> Path:

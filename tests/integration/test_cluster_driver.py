@@ -108,6 +108,19 @@ def test_cluster_with_different_kubernetes_version_is_neither_used_nor_removed(t
     assert Cluster.load(folder).version == "1.34"
 
 
+@pytest.mark.parametrize("action", [("up",), ("with-cluster", "true")])
+def test_cluster_is_refused_for_a_version_without_kubelet(tmp_path: Path, action: tuple[str, ...]) -> None:
+    done = _drive(tmp_path / "cluster", "--kubernetes=1.37", *action)
+    assert done.returncode == 1
+    assert "KUBERNETES: invalid value '1.37': must be 1.34 or 1.29" in done.stderr
+    assert not (tmp_path / "cluster").exists()
+
+
+def test_kubernetes_from_source_reports_the_release_that_the_go_module_pins() -> None:
+    (release,) = (versions.kubernetes for versions in programs.VERSIONS.values() if not versions.is_packaged)
+    assert f"\tk8s.io/kubernetes v{release} " in (programs.GO_MODULE / "go.mod").read_text()
+
+
 def test_tool_installation_is_retried_after_failure_and_cached_after_success(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
