@@ -291,10 +291,16 @@ class World:
                 removed = self.chance.sample(machines.in_service, self.chance.randint(0, 1))
                 added = spares.pop(0)
                 machines.add_learner(added)
-                await self._insist(partial(client.quorum.change, add=[added], remove=removed))
+                await self._insist(partial(_change, client, added, removed))
                 self.referee.note("member replaced" if removed else "member added", added, *removed)
                 for member in removed:
                     machines.retire(member)
+
+
+async def _change(client: Client, added: str, removed: list[str]) -> None:
+    """Change the members. An earlier call with an unknown outcome may have done that, and removed a name."""
+    members = {node.name for node in (await client.quorum.members()).nodes if node.role == "Member"}
+    await client.quorum.change(add=[added], remove=[name for name in removed if name in members])
 
 
 def run_seed(seed: int) -> Referee:
