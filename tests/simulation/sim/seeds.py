@@ -87,5 +87,7 @@ FOUND = {
     71201310: "false alarm: a node was started on a suspended machine, and ran while its clock stood still",
     172: "a holder renewed once more after a release by its nonce was confirmed",
     244: "a read named no holder of a permanent lock whose end only one member had",
+    499: "a client held back the request that could complete a lock, behind a release that this lock blocked "
+    "(rules/test_wrong_no.py::test_s17_release_that_a_half_written_lock_blocks_is_answered_after_one_ballot)",
     969902607032: "false alarm: a disk was restored although a member whose damage never came could not detect that",
 }

@@ -6,7 +6,9 @@ from leaderlease.client.core.events import Failure
 from leaderlease.client.core.leftovers import PAUSE_FIRST_MS, PAUSE_LAST_MS
 from leaderlease.client.core.requests import Watch
 from leaderlease.errors import OutcomeUnknown, RemoteProtocolError
+from leaderlease.node.engine.core.driver import ATTEMPT_MAX_MS
 from leaderlease.node.engine.core.settling import LEASE_MAX_MS
+from leaderlease.node.engine.lease.releases import PENDING_RELEASES_MAX
 from leaderlease.node.engine.views.corrections import CHECK_MS
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Accept, Chosen, Peeked, Promise, Renew
@@ -92,6 +94,28 @@ def test_holder_that_moves_after_a_revocation_is_not_told_of_another_holder() ->
     alice.connect(2)
     run(cluster, 100, alice)
     assert campaign.reason == TERM_ENDED
+
+
+def test_s17_release_that_a_half_written_lock_blocks_is_answered_after_one_ballot() -> None:
+    """Its client may be the one that can complete the lock, and sends that request only after the answer."""
+    cluster = Cluster()
+    cluster.loses = of_kind(Accept)
+    alice = cluster[1].client()
+    alice.acquire(ALICE, duration_ms=None)
+    cluster.run(10)
+    cluster.crash(1)
+    cluster.crash(3)
+    for _ in range(PENDING_RELEASES_MAX):
+        cluster[2].client().release(BOB)
+        cluster.run()
+    cluster.restart(1)
+    cluster.run(100)
+    client = cluster[2].client()
+    client.release(BOB)
+    cluster.run(100)
+    assert client.inbox == []
+    cluster.run(ATTEMPT_MAX_MS)
+    assert [(type(answer), answer.code) for answer in client.inbox] == [(wire.Failed, "unknown")]
 
 
 def test_free_lease_is_not_denied_because_a_former_holder_has_asked_first() -> None:

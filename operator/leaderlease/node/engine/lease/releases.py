@@ -42,6 +42,7 @@ VACATE_RETRIES_MAX: Final = 8
 """Maximum number of retries of a durable release. After that, the node reports that the outcome is unknown."""
 VACATE_PAUSE_MS: Final = 50
 """Maximum random delay between retries of a durable release."""
+BLOCKED: Final = "some members have a permanent lock of another candidate, and too few others answer; try again"
 
 
 def on_release_requested(step: Step, event: events.ReleaseRequested) -> None:
@@ -125,6 +126,9 @@ def on_release_queued(step: Step, event: events.ReleaseQueued) -> None:
 
 def queue_release(step: Step, release: PendingRelease) -> None:
     """Queue a release to be written by a ballot. Reject the release if the queue is full."""
+    if release in step.lease.pending_releases:
+        # A client repeats its release for as long as there is no majority.
+        return
     if len(step.lease.pending_releases) < PENDING_RELEASES_MAX:
         step.lease.pending_releases += (release,)
     else:
@@ -178,6 +182,21 @@ def finish_vacating(step: Step, release: PendingRelease, event: events.BallotFin
         lease.pending_releases = tuple(replace(other, due_ms=due_ms) for other in pending)
     else:
         _fail_release(step, release, code="unknown", text=f"{event.missing}; try again")
+    if lease.blocked_by and seen is not None and seen.is_permanent:
+        _answer_blocked(step)
+
+
+def _answer_blocked(step: Step) -> None:
+    """Fail the releases that a caller waits for, if they wait for a permanent lock that only some members have.
+
+    Only a ballot for the nonce of that lock can end the wait. Its client may be such a caller, which holds back its
+    other calls for the lease until it has an answer (S17).
+    """
+    lease = step.lease
+    blocked = [one for one in lease.pending_releases if one.caller and one.nonce != lease.blocked_by]
+    lease.pending_releases = tuple(one for one in lease.pending_releases if one not in blocked)
+    for release in blocked:
+        _fail_release(step, release, code="unknown", text=BLOCKED)
 
 
 def _fail_release(step: Step, release: PendingRelease, *, code: ErrorCode, text: str) -> None:

@@ -307,11 +307,16 @@ def test_failed_transfer_falls_back_to_ordinary_release() -> None:
 
 
 def test_number_of_queued_releases_is_limited() -> None:
-    full = (PENDING,) * PENDING_RELEASES_MAX
-    assert on(lease(attempt=BUSY, pending_releases=full[1:]), ReleaseQueued(PENDING)) == gives(pending_releases=full)
+    full = tuple(replace(PENDING, caller=CALLER + 1 + number) for number in range(PENDING_RELEASES_MAX))
+    assert on(lease(attempt=BUSY, pending_releases=full[:-1]), ReleaseQueued(full[-1])) == gives(pending_releases=full)
     assert on(lease(attempt=BUSY, pending_releases=full), ReleaseQueued(PENDING)) == gives(
         AnswerRelease(CALLER, 0, "unknown", TEXT)
     )
+
+
+def test_release_that_a_client_repeats_without_a_majority_is_queued_once() -> None:
+    kept = replace(PENDING, caller=0)
+    assert on(lease(attempt=BUSY, pending_releases=(kept,)), ReleaseQueued(kept)) == gives()
 
 
 def test_queued_release_requests_run_in_order_unless_the_first_is_blocked() -> None:
