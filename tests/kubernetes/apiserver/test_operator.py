@@ -258,7 +258,7 @@ def test_standby_replica_takes_over_when_active_replica_is_killed(
     held = client.acquire(f"{world.namespace}/billing", "billing-0")
     until("billing-0 in the status", lambda: holder(world) == "billing-0")
     name = "leaderlease-system/operator"
-    assert (client.declared(name)[name].duration_ms, client.declared(name)[name].lock_delay_ms) == (10_000, 0)
+    assert (client.declared(name)[name].duration_ms, client.declared(name)[name].lock_delay_ms) == (8_000, 0)
     operator.kill()
     held.release()
     until("the end of the term in the status", lambda: not holder(world))

@@ -7,7 +7,7 @@
   stale or comes from an isolated node, so the holder does not update any status.
 - Every standby checks that the operator's lease is still declared, because no other component declares it. If the
   declaration is lost during recovery into a new era, existing candidates keep waiting instead of receiving an error.
-- Before it competes, a replica lengthens the shorter lease that an earlier release has declared. It leaves an
+- Before it competes, a replica corrects the duration that another release has declared. It leaves an
   administrator's declaration alone.
 """
 
@@ -26,10 +26,11 @@ from leaderlease.errors import LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.session import Spec
 
-LEASE_DURATION_MS: Final = 10_000
+LEASE_DURATION_MS: Final = 8_000
 """The duration of the operator's own lease. Another replica takes over at most this long after a crash.
 
 The event loop that renews it also reads the lists of all objects, which takes seconds if it gets little CPU time.
+A longer lease would leave the next replica no time to correct the Services within 10 s of the loss of a host.
 """
 SOURCE: Final = "operator"
 RETRY_S: Final = 0.5
@@ -158,7 +159,7 @@ class Leadership:
                 await self._check_declaration(watcher)
 
     async def _check_declaration(self, watcher: QuorumWatcher) -> None:
-        """Declare the operator's lease if it is missing or too short."""
+        """Declare the operator's lease if it is missing, or has the duration of another release."""
         if watcher.client is None:
             return
         try:
@@ -166,7 +167,7 @@ class Leadership:
         except LeaderLeaseError as error:
             logger.debug("%s: could not read the declaration: %s", self.name, error, extra=about(self.name))
             return
-        if spec is None or (spec.source == SOURCE and (spec.duration_ms or 0) < LEASE_DURATION_MS):
+        if spec is None or (spec.source == SOURCE and spec.duration_ms != LEASE_DURATION_MS):
             await self._declare_lease(watcher)
 
     async def _declare_lease(self, watcher: QuorumWatcher) -> None:

@@ -48,16 +48,19 @@ async def test_operator_redeclares_its_own_lease_after_all_disks_are_lost(three:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("source", "duration_ms"), [(SOURCE, LEASE_DURATION_MS), ("cli", 2_000)])
+@pytest.mark.parametrize(
+    ("source", "declared_ms", "duration_ms"),
+    [(SOURCE, 2_000, LEASE_DURATION_MS), (SOURCE, 10_000, LEASE_DURATION_MS), ("cli", 2_000, 2_000)],
+)
 @running
-async def test_operator_lengthens_the_lease_of_an_earlier_release_but_not_that_of_an_administrator(
-    three: Three, source: str, duration_ms: int
+async def test_operator_corrects_the_lease_of_an_earlier_release_but_not_that_of_an_administrator(
+    three: Three, source: str, declared_ms: int, duration_ms: int
 ) -> None:
     watcher = QuorumWatcher("default", three.endpoints, {}, Listener())
     leadership = Leadership(SETTINGS, {"default": watcher}, NoReporter(), Listener())
     watcher.start()
     await watcher.connected.wait()
-    await watcher.declare(LEASE, Spec(2_000, source=source))
+    await watcher.declare(LEASE, Spec(declared_ms, source=source))
     leading = asyncio.create_task(leadership.run())
     try:
         await until_async(lambda: leadership.is_held)
