@@ -5,6 +5,8 @@ webhook:
   # While no operator answers, a labelled pod is not created, instead of starting without its sidecar.
   # A rollout then keeps the old leader, and continues when the operator is back.
   failurePolicy: Fail
+  # After a host has failed, the API server may call the replica on it. The next attempt can begin only after this time.
+  timeoutSeconds: 2
 
 tls:
   # A Job in the cluster issues the certificates, so rendering the chart again does not replace them.
