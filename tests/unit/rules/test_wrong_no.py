@@ -3,6 +3,7 @@
 import pytest
 
 from leaderlease.client.core.events import Failure
+from leaderlease.client.core.exchange import UNSEEN_RELEASES_MAX
 from leaderlease.client.core.leftovers import PAUSE_FIRST_MS, PAUSE_LAST_MS
 from leaderlease.client.core.requests import Watch
 from leaderlease.errors import OutcomeUnknown, RemoteProtocolError
@@ -267,6 +268,26 @@ def releases_after_giving_up(*, has_moved: bool, is_supplied: bool = False) -> i
 def test_s5_nonce_is_released_again_while_its_former_node_may_still_win_for_it() -> None:
     assert releases_after_giving_up(has_moved=True) == 7
     assert releases_after_giving_up(has_moved=False) == 1
+
+
+def test_s5_releases_of_many_failed_attempts_are_repeated_a_few_at_a_time() -> None:
+    """All at once, they would overload each new node, which then seems to have no majority either."""
+    world = session.World()
+    count = 3 * UNSEEN_RELEASES_MAX
+    for number in range(count):
+        holder = Holder("me", "", f"{number:032x}")
+        campaign = world.core.campaign(f"shop/{number}", holder, 1_000, True, world.now)
+        campaign.left_undecided()
+        world.core.abandon(campaign, world.now)
+    assert len(session.of(world.sent(), wire.ReleaseRequest)) == count
+    world.cut()
+    under_way, released = session.of(world.connect(), wire.ReleaseRequest), set()
+    while under_way:
+        assert len(under_way) <= UNSEEN_RELEASES_MAX
+        release = under_way.pop(0)
+        released.add(release.nonce)
+        under_way += session.of(world.hear(wire.Failed(release.request, "not_holder", "")), wire.ReleaseRequest)
+    assert len(released) == count
 
 
 def test_s5_nonce_that_the_caller_has_chosen_is_never_released_again() -> None:

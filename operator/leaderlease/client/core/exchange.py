@@ -27,6 +27,11 @@ REQUESTS_MAX: Final = 65_536
 """Maximum number of pending requests in one session."""
 RELEASE_PAUSE_MAX_MS: Final = 8_000
 """The maximum delay between retries of a release that has not been confirmed by a majority."""
+UNSEEN_RELEASES_MAX: Final = 8
+"""Maximum number of repeated releases of failed attempts that wait for an answer.
+
+Attempts fail in large numbers when the nodes are overloaded, and each release costs a node more than the attempt did.
+"""
 PASSING: Final = frozenset({"quorum", "unknown"})
 """The codes for transient errors, after which a retry may succeed."""
 
@@ -51,6 +56,9 @@ class Exchange:
         """Releases that no majority has confirmed yet, by nonce."""
         self._behind_release: dict[str, list[Call]] = {}
         """For each lease with a repeated release that has no answer yet, the calls that wait for it."""
+        self._unseen_sent: set[Request] = set()
+        self._unseen_waiting: dict[Request, None] = {}
+        """The releases that ``UNSEEN_RELEASES_MAX`` holds back, oldest first."""
         self._to_send: list[Call] = []
         """The calls that have waited, and may be sent now."""
         self._watches: dict[int, Watch] = {}
@@ -61,11 +69,12 @@ class Exchange:
         """Whether a release is not known to have reached a majority."""
         return bool(self._releases)
 
-    def ask(self, message: Any, now: Instant, repeat: Repeat | None = None) -> Request:
+    def ask(self, message: Any, now: Instant, repeat: Repeat | None = None, *, is_leftover: bool = False) -> Request:
         """Assign a request ID to ``message`` and send it as soon as a connection is available.
 
         Args:
             repeat: Replaces the rule in the table of requests.
+            is_leftover: Whether this is a further release of a nonce that no caller has seen.
 
         Raises:
             ConnectionFailed: ``REQUESTS_MAX`` requests are already pending.
@@ -78,6 +87,7 @@ class Exchange:
             if (earlier := self._releases.get(message.nonce)) is not None and not earlier.is_awaited:
                 self._forget(earlier)
             request.is_kept = True
+            request.is_for_unseen_nonce = is_leftover
             self._releases[message.nonce] = request
         self._send(request, now)
         return request
@@ -142,6 +152,12 @@ class Exchange:
                 return
         if not request.is_kept and self._waits_for_release(request, getattr(message, "name", "")):
             return
+        if request.is_for_unseen_nonce:
+            if len(self._unseen_sent) >= UNSEEN_RELEASES_MAX:
+                self._unseen_waiting[request] = None
+                return
+            self._unseen_waiting.pop(request, None)
+            self._unseen_sent.add(request)
         request.is_sent = True
         self.outgoing.append(message)
         if request.repeat is Repeat.ANYWHERE:
@@ -154,6 +170,7 @@ class Exchange:
                 self.calls.end(watch)
                 self.events.append(Observed(watch, self._error_of(answer, watch.prefix)))
             return
+        self._make_room(request)
         if lacks_majority(answer) and request.repeat is Repeat.ANYWHERE:
             self.calls.lacks_majority()
             if request.is_kept:
@@ -163,6 +180,15 @@ class Exchange:
                 request.is_sent = False
                 return
         self._take_answer(request, answer, now)
+
+    def _make_room(self, request: Request) -> None:
+        """Let the next held-back release follow a request that needs no answer any more."""
+        if not request.is_for_unseen_nonce:
+            return
+        self._unseen_sent.discard(request)
+        self._unseen_waiting.pop(request, None)
+        if self._unseen_waiting and len(self._unseen_sent) < UNSEEN_RELEASES_MAX:
+            self._to_send.append(next(iter(self._unseen_waiting)))
 
     def _take_answer(self, request: Request, answer: Any, now: Instant) -> None:
         if request.has_next(answer):
@@ -214,6 +240,8 @@ class Exchange:
             request.is_sent = request.is_answered = False
         self._behind_release = {request.message.name: [] for request in self._releases.values()}
         self._to_send.clear()
+        self._unseen_sent.clear()
+        self._unseen_waiting.clear()
 
     def _waits_for_release(self, call: Call, name: str) -> bool:
         waiting = self._behind_release.get(name)
@@ -240,16 +268,17 @@ class Exchange:
     def _forget(self, request: Request) -> None:
         self._requests.pop(request.id, None)
         self.calls.end(request)
+        self._make_room(request)
         if request.is_kept and self._releases.get(request.message.nonce) is request:
             del self._releases[request.message.nonce]
 
-    def _release_at_node(self, name: str, nonce: str, now: Instant) -> None:
+    def _release_at_node(self, name: str, nonce: str, now: Instant, *, is_leftover: bool = False) -> None:
         """Release a lease in the background, in case a node granted a request that the client has abandoned.
 
         The release request is retried until a majority of nodes responds.
         """
         if nonce not in self._releases and len(self._requests) < REQUESTS_MAX:
-            self.ask(wire.ReleaseRequest(0, name, nonce), now).is_awaited = False
+            self.ask(wire.ReleaseRequest(0, name, nonce), now, is_leftover=is_leftover).is_awaited = False
 
     def _release_once(self, name: str, nonce: str) -> None:
         if self.is_ready:

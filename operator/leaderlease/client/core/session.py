@@ -308,7 +308,7 @@ class SessionCore(Exchange):
             else:
                 self._carry_out(who, who.woken(now), now)
         for name, nonce in self._leftovers.take(now):
-            self._release_at_node(name, nonce, now)
+            self._release_at_node(name, nonce, now, is_leftover=True)
         for call in [call for call in self.calls.held if self.calls.hold_ms(call, now) <= 0]:
             self.stop_holding(call, now)
         if not self.is_open:
