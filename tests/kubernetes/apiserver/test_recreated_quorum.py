@@ -57,8 +57,10 @@ def test_lease_history_is_reset_when_quorum_is_recreated(
                 assert (status["term"], status["transitions"]) == (1, TERMS + 1)
                 assert world.mirror()["acquireTime"][:19] == status["acquireTime"][:19]
                 lease.release()
-            until("the end is told", lambda: world.status()["history"][0].get("reason") == "Released")
-            assert world.reasons()[told:] == ["LeaderElected", "LeaderStepDown"]
+            reason = until("the end is told", lambda: world.status()["history"][0].get("reason"))
+            # An operator that is moving to another node does not see how the term ends.
+            ended = {"Released": "LeaderStepDown", "Unknown": "LeaderLost"}[reason]
+            assert world.reasons()[told:] == ["LeaderElected", ended]
         finally:
             for one in replicas:
                 one.stop()
