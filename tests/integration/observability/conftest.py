@@ -1,9 +1,11 @@
 """A fixture that runs a quorum, sidecars and a Lease endpoint through a failover while Prometheus scrapes them."""
 
 import contextlib
+import time
 import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 
@@ -41,9 +43,11 @@ def _scrape(port: int) -> str:
         return str(answer.read().decode())
 
 
-def _see(prometheus: Prometheus, count: int, selector: str) -> None:
-    expression = f"min(count_over_time({selector}[5m])) >= {count}"
-    prometheus.until(f"{count} scrapes of {selector}", lambda: prometheus.query(expression))
+def _wait_for_scrapes(prometheus: Prometheus, targets: int) -> None:
+    """Wait for new scrapes of every target. Each has its own schedule, and only one node measures a ballot."""
+    for _ in range(SCRAPES):
+        expression = f"count(timestamp(up) > {time.time()} and up == 1) == {targets}"
+        prometheus.until(f"a new scrape of {targets} targets", partial(prometheus.query, expression))
 
 
 @pytest.fixture(scope="module")
@@ -82,11 +86,10 @@ def plant(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plant]:
         targets[endpoint.pod_port] = {"namespace": "test", "pod": endpoint.identity}
         prometheus = Prometheus(folder, targets, CHART_FILES / "rules.yaml")
         stack.callback(prometheus.stop)
-        _see(prometheus, SCRAPES, "leaderlease_has_leader")
-        _see(prometheus, SCRAPES, "leaderlease_is_leader")
+        _wait_for_scrapes(prometheus, len(targets))
         first.kill()
         second.until_leader()
-        _see(prometheus, 3 * SCRAPES, "leaderlease_has_leader")
+        _wait_for_scrapes(prometheus, len(targets) - 1)
         prometheus.until("the failover is scraped", lambda: prometheus.query(FAILOVER))
         prometheus.until("rules", lambda: prometheus.query("leaderlease:term:max == 2"))
         yield Plant(prometheus, _scrape(quorum.nodes[0].http_port), _scrape(second.port), _scrape(endpoint.pod_port))
