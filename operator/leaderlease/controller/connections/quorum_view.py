@@ -103,7 +103,9 @@ def _record_end(history: LeaseHistory, term: int, reason: str, at_ms: int) -> Le
         ended = Term(term, holder=None, acquired_ms=0, ended_ms=at_ms, reason=reason)
         return _add_term(history, ended, reason="Unknown", at_ms=0)
     latest = history.terms[0]
-    if latest.reason:
+    # A read can find the lease vacant before the watch says why. An expiry may only be that of a node that missed this.
+    is_explained_late = latest.reason == "Unknown" and reason in ("Released", "Revoked")
+    if latest.reason and not is_explained_late:
         return history
     return LeaseHistory((msgspec.structs.replace(latest, ended_ms=at_ms, reason=reason), *history.terms[1:]))
 
