@@ -20,6 +20,7 @@ data:
     import http.server, json, os, signal, threading, time, urllib.request
 
     SIDECAR = os.environ.get("LEADERLEASE_URL", "http://localhost:4040")
+    DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # ignores HTTP_PROXY
     WAIT_S = 1
     running, told, leads, stop_at = True, None, False, 0
 
@@ -32,10 +33,10 @@ data:
 
     def ask(path="/", data=None, timeout=WAIT_S):
         try:
-            with urllib.request.urlopen(SIDECAR + path, data, timeout) as answer:
+            with DIRECT.open(SIDECAR + path, data, timeout) as answer:
                 return json.load(answer)
-        except (OSError, ValueError):
-            return {"name": "", "is_leader": False, "term": 0}
+        except (OSError, ValueError) as error:
+            return {"name": "", "is_leader": False, "term": 0, "failure": f"cannot ask the sidecar: {error}"}
 
     def release(term):  # call it when the work has ended: the next pod then leads at once
         ask(f"/v1/leases/billing/release?term={term}", b"")
@@ -49,9 +50,9 @@ data:
         found = ask(timeout=min(WAIT_S, max(0.01, stop_at - asked_at)) if leads else WAIT_S)
         stop_at = asked_at + (found.get("remaining_ms") or 0) / 1000 - 0.3
         leads = found.get("is_leader") and now() < stop_at
-        says = (leads, found.get("term"), found.get("name"))
+        says = (leads, found.get("term"), found.get("failure") or f"{found.get('name') or 'nobody'} leads")
         if says != told:
-            role = f"I lead, under term {says[1]}" if says[0] else f"I stand by; {says[2] or 'nobody'} leads"
+            role = f"I lead, under term {says[1]}" if leads else f"I stand by; {says[2]}"
             print(time.strftime("%H:%M:%S"), role, flush=True)
             told = says
         if found.get("state") == "stepping_down":

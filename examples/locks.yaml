@@ -17,6 +17,7 @@ data:
     import contextlib, json, os, signal, sys, time, urllib.error, urllib.request
 
     SIDECAR = os.environ.get("LEADERLEASE_URL", "http://localhost:4040")
+    DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # ignores HTTP_PROXY
     KEY = "report-42"
     WORK_S = 0.5
 
@@ -27,7 +28,7 @@ data:
         return time.clock_gettime(time.CLOCK_BOOTTIME)
 
     def post(path, **body):
-        with urllib.request.urlopen(SIDECAR + path, json.dumps(body).encode(), timeout=10) as answer:
+        with DIRECT.open(SIDECAR + path, json.dumps(body).encode(), timeout=10) as answer:
             return json.load(answer)
 
     def report():

@@ -18,8 +18,10 @@ data:
     import http.server, json, os, signal, threading, time, urllib.request
 
     SIDECAR = os.environ.get("LEADERLEASE_URL", "http://localhost:4040")
+    DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # ignores HTTP_PROXY
     WORK_S = 0.3
-    running, mine = True, {}  # the deadline of each (shard, term)
+    running, failure = True, None
+    mine = {}  # the deadline of each (shard, term)
 
     def work(shard, term):
         pass  # Work for at most WORK_S, and send the term with each write.
@@ -32,10 +34,14 @@ data:
         running = False
 
     def ask(path, data=None):
+        global failure
+        told, failure = failure, None
         try:
-            with urllib.request.urlopen(SIDECAR + path, data, timeout=1) as answer:
+            with DIRECT.open(SIDECAR + path, data, timeout=1) as answer:
                 return json.load(answer)
-        except (OSError, ValueError):
+        except (OSError, ValueError) as error:
+            if (failure := f"cannot ask the sidecar: {error}") != told:
+                print(time.strftime("%H:%M:%S"), failure)
             return None
 
     def release(shards):  # call it when their work has ended: other pods then need not wait for the deadline

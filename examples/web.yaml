@@ -1,7 +1,8 @@
 # Three pods behind a Service that routes to the leader. A rollout or a transfer loses almost no request:
 #   kubectl create configmap web --from-file=examples/python/leader_only_server.py
 #   kubectl apply -f examples/web.yaml
-#   kubectl exec deploy/web -c app -- python3 -c "import urllib.request as u; print(u.urlopen('http://web-leader').read())"
+#   kubectl exec deploy/web -c app -- env no_proxy=web-leader \
+#     python3 -c "import urllib.request as u; print(u.urlopen('http://web-leader').read())"
 apiVersion: leaderlease.dev/v1alpha1
 kind: LeaderLease
 metadata:

@@ -3,17 +3,18 @@
 import os
 import signal
 import sys
-from urllib.request import Request, urlopen
+from urllib.request import ProxyHandler, Request, build_opener
 
 from leaderlease import blocking
 
 TILL = os.environ.get("TILL_URL", "http://127.0.0.1:8080")
+DIRECT = build_opener(ProxyHandler({}))  # ignores HTTP_PROXY
 
 
 def write(term: int) -> str:
     """Send an amount and the term to the till."""
     try:
-        with urlopen(Request(TILL, b"10", {"Lease-Term": str(term)}, method="PUT"), timeout=1):
+        with DIRECT.open(Request(TILL, b"10", {"Lease-Term": str(term)}, method="PUT"), timeout=1):
             return "writing"
     except OSError as error:
         return f"cannot write: {error}"

@@ -1,6 +1,6 @@
 """An HTTP service that rejects writes of former leaders: python3 fenced_service.py [HOST:]PORT DATABASE.
 
-The leader sends its term:  curl -X PUT -H "Lease-Term: $LEASE_TERM" --data 10 http://127.0.0.1:8080/
+The leader sends its term:  curl --noproxy '*' -X PUT -H "Lease-Term: $LEASE_TERM" --data 10 http://127.0.0.1:8080/
 """
 
 import sqlite3

@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+import yaml
+
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 
@@ -17,6 +19,12 @@ def block(page: str, language: str, word: str = "") -> str:
     """Return the only code block on ``page`` that is written in ``language`` and contains ``word``."""
     (found,) = blocks(page, language, word)
     return found
+
+
+def example_program(file: str) -> str:
+    """Return the program in the ConfigMap of a manifest in examples/."""
+    bodies = yaml.safe_load_all((ROOT / "examples" / file).read_text())
+    return next(body["data"]["app.py"] for body in bodies if body["kind"] == "ConfigMap")
 
 
 def transcript(page: str) -> list[tuple[str, list[str]]]:

@@ -20,6 +20,7 @@ from support.durations import SHORT_LEASE
 from support.manual import ROOT
 from support.prerequisites import require
 from support.program import Program
+from support.proxies import dead_proxy
 from support.sidecars import Sidecars
 from support.waiting import PATIENCE_S, until
 
@@ -57,7 +58,7 @@ def start(command: list[str], tmp_path: Path) -> Iterator[Start]:
 
         def start_one(port: int) -> Program:
             client = Program("client", tmp_path / "clients.log")
-            client.launch(command, {**os.environ, "LEADERLEASE_URL": f"http://127.0.0.1:{port}"})
+            client.launch(command, {**os.environ, **dead_proxy(), "LEADERLEASE_URL": f"http://127.0.0.1:{port}"})
             stack.callback(lambda: print(client.tail()))
             stack.callback(client.kill)
             return client

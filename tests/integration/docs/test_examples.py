@@ -6,25 +6,23 @@ import socket
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-import yaml
 
+from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support.durations import LONG_LEASE, SHORT_LEASE
-from support.manual import ROOT
+from support.manual import ROOT, block, example_program
 from support.program import Program, free_ports
+from support.proxies import dead_proxy
 from support.sidecars import Sidecar, Sidecars, ask
 from support.tables import first_in_ci
 from support.waiting import until
 
 SERVER = (ROOT / "examples" / "python" / "leader_only_server.py").read_text()
-BILLING = next(
-    body["data"]["app.py"]
-    for body in yaml.safe_load_all((ROOT / "examples" / "billing.yaml").read_text())
-    if body["kind"] == "ConfigMap"
-)
+BILLING = example_program("billing.yaml")
 NO_TIMER = ("--step-down-grace", "600")
 """A grace period so long that, within a test, only the application can release the lease."""
 Start = Callable[..., tuple[Sidecar, Program]]
@@ -41,7 +39,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
             sidecar = sidecars.start(name, "billing", "--duration", duration, *NO_TIMER)
             variables = {"LEADERLEASE_FILE": str(sidecar.file), "LEADERLEASE_URL": f"http://127.0.0.1:{sidecar.port}"}
             program = Program(name, tmp_path / f"{name}.out")
-            program.launch([sys.executable, "-u", "-c", code, *arguments], {**os.environ, **variables})
+            program.launch([sys.executable, "-u", "-c", code, *arguments], os.environ | dead_proxy() | variables)
             programs.append(program)
             until(f"{name} has started", lambda: program.output)
             return sidecar, program
@@ -123,3 +121,37 @@ def test_example_server_has_stopped_when_a_frozen_sidecar_is_replaced(start: Sta
     sidecar.signal(signal.SIGSTOP)
     start("second", SERVER, str(next_port))[0].until_leader()
     assert ask(port, "GET", "/").status == 503
+
+
+@pytest.mark.slow
+def test_job_recipe_says_that_it_waits_and_ends_when_its_pod_leads(start: Start) -> None:
+    sidecar, leader = start("first", BILLING.replace("8080", "0"))
+    until("it leads", lambda: "I lead" in leader.output)
+    _, job = start("second", block("recipes.md", "python", "/leader"))
+    until("it says why it waits", lambda: "503" in job.output)
+    end_term("SIGTERM", sidecar, leader)
+    assert job.exit_code() == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("file", ["billing.yaml", "locks.yaml", "shards.yaml"])
+def test_example_says_that_its_sidecar_is_missing_and_works_once_it_runs(file: str, tmp_path: Path) -> None:
+    options, success = {
+        "billing.yaml": (("--lease", "billing"), "I lead"),
+        "locks.yaml": (("--locks", "jobs"), "I hold report-42"),
+        "shards.yaml": (("--shards", "queues"), "I own [0, 1]"),
+    }[file]
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    program, sidecar = Program("example", tmp_path / "example.log"), Program("sidecar", tmp_path / "sidecar.log")
+    with LocalQuorum(tmp_path / "quorum", 1) as nodes, ExitStack() as stack:
+        stack.callback(program.kill)
+        stack.callback(sidecar.kill)
+        with blocking.connect(nodes.endpoints) as client:
+            client.declare("shop/jobs", keys=True, duration=LONG_LEASE)
+            client.declare("shop/queues", shards=2, duration=LONG_LEASE)
+        variables = os.environ | dead_proxy() | {"LEADERLEASE_URL": f"http://{address}"}
+        program.launch([sys.executable, "-u", "-c", example_program(file).replace("8080", "0")], variables)
+        until("it says why it waits", lambda: "Connection refused" in program.output)
+        command = [sys.executable, "-m", "leaderlease", "sidecar", "--namespace", "shop", "--listen", address]
+        sidecar.launch([*command, "--endpoints", nodes.endpoints[0], *options])
+        until("it works", lambda: success in program.output)

@@ -13,6 +13,7 @@ from pathlib import Path
 from support.manual import ROOT, block, blocks, transcript
 from support.prerequisites import require
 from support.program import Program, free_ports
+from support.proxies import dead_proxy
 from support.waiting import PATIENCE_S, until
 
 PAGE = "tutorial.md"
@@ -57,7 +58,7 @@ def terminal(folder: Path, **variables: str) -> Iterator[Terminal]:
             stdout=output,
             stderr=output,
             cwd=folder,
-            env={**os.environ, "LC_ALL": "C", "no_proxy": "127.0.0.1", **variables},
+            env={**os.environ, "LC_ALL": "C", **dead_proxy(), **variables},
             start_new_session=True,
         ) as shell,
     ):
@@ -113,6 +114,6 @@ def test_tutorial_quotes_the_files_that_it_runs() -> None:
 
 def test_example_tests_of_the_cashier_pass() -> None:
     """They run without the pytest settings of this project."""
-    environment = {**os.environ, "PYTEST_ADDOPTS": "", "TEST_PORT": str(free_ports(1)[0])}
+    environment = {**os.environ, **dead_proxy(), "PYTEST_ADDOPTS": "", "TEST_PORT": str(free_ports(1)[0])}
     command = [sys.executable, "-m", "pytest", "-c", os.devnull, "--rootdir=.", "--noconftest", "-pno:cacheprovider"]
     subprocess.run([*command, "test_cashier.py"], env=environment, cwd=PROGRAMS, check=True, timeout=2 * PATIENCE_S)
