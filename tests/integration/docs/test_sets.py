@@ -10,10 +10,12 @@ from contextlib import contextmanager
 import pytest
 
 from integration.docs.test_commands import LEADERLEASE, output, quorum  # noqa: F401
+from leaderlease import blocking
 from support.documented import printed, shown, type_in
 from support.manual import block
 from support.prerequisites import require
 from support.program import Program, free_ports
+from support.proxies import dead_proxy
 from support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("quorum")
@@ -39,12 +41,17 @@ def sidecar_answer(tmp_path, page, *options, having):
     return json.loads(answer)
 
 
-def test_documented_key_is_locked_by_command_sdk_and_sidecar_in_turn(tmp_path):
+def test_documented_key_is_locked_by_command_sdk_and_sidecar_in_turn(tmp_path, monkeypatch):
+    for name, value in dead_proxy().items():
+        monkeypatch.setenv(name, value)
     (tmp_path / "report").write_text('#!/bin/sh\necho "report of term $LEASE_TERM"\n')
     (tmp_path / "report").chmod(0o755)
     assert "report of term 1\n" in type_in(shown("locks.md", "declare"), tmp_path)
-    with running(tmp_path, sys.executable, "-c", block("locks.md", "python")) as program:
-        assert (program.exit_code(), program.output) == (0, "locked under term 2\n")
+    with blocking.connect() as client:
+        client.declare("shop/jobs", keys=True, duration="7s")
+        with running(tmp_path, sys.executable, "-c", block("locks.md", "python")) as program:
+            assert (program.exit_code(), program.output) == (0, "locked under term 2\n")
+        assert client.declared()["shop/jobs"].duration_ms == 7_000
     answer = sidecar_answer(tmp_path, "locks.md", "--locks", "shop/jobs", having='"id"')
     assert answer.keys() == json.loads(block("locks.md", "json")).keys()
     assert answer["term"] == 3
