@@ -1,4 +1,4 @@
-"""Tests the leader code of cashier.py against a real node: pytest test_cashier.py"""
+"""Tests the leader code of cashier.py against a real node. Put both into one folder: pytest test_cashier.py"""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Tests that hold a lease, with pytest-asyncio: pytest test_with_lease.py
+"""Tests that hold a lease, with pytest-asyncio. Start `leaderlease dev`, then run: pytest test_with_lease.py
 
 A fixture runs in a task that ends before the test begins. `client.lead` could not cancel the test then, and says so:
 use `acquire`, and look at `lease.lost`.
@@ -6,6 +6,7 @@ use `acquire`, and look at `lease.lost`.
 
 from collections.abc import AsyncIterator
 
+import pytest
 import pytest_asyncio
 
 import leaderlease
@@ -20,6 +21,7 @@ async def lease() -> AsyncIterator[leaderlease.Lease]:
             yield held
 
 
+@pytest.mark.asyncio
 async def test_migration(lease: leaderlease.Lease) -> None:
     """The work under test runs alone."""
     lease.check(need=0.2)

@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -19,6 +20,7 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
+from support.brokers import write_celery_settings
 from support.declining import Declining
 from support.fakenode import FakeNode
 from support.program import Program
@@ -29,9 +31,10 @@ RECIPES = ROOT / "examples" / "python"
 PROGRAM = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
 SUBMIT_REPORTS = """
 import time
-from celery_app import client, report
+from celery_app import report
+from leaderlease import blocking
 
-with client, client.acquire("shop/report", "other", duration="never"):
+with blocking.connect() as client, client.acquire("shop/report", "other", duration="never"):
     first = report.delay("first")
     while (state := first.state) == "PENDING":
         time.sleep(0.02)
@@ -176,40 +179,38 @@ def test_another_gunicorn_worker_takes_over_when_leader_is_killed(environment: d
 
 
 @pytest.mark.slow
-def test_celery_example_runs_each_task_under_a_new_term(environment: dict[str, str], tmp_path: Path) -> None:
-    """Each Celery worker process has its own client."""
-    for name in ("queue", "control", "results"):
-        (tmp_path / name).mkdir()
-    settings = {
-        "broker_url": "filesystem://",
-        "broker_transport_options": {
-            "data_folder_in": str(tmp_path / "queue"),
-            "data_folder_out": str(tmp_path / "queue"),
-            "control_folder": str(tmp_path / "control"),
-        },
-        "result_backend": f"file://{tmp_path / 'results'}",
-    }
-    (tmp_path / "celeryconfig.py").write_text("".join(f"{key} = {value!r}\n" for key, value in settings.items()))
-    environment["PYTHONPATH"] += f":{tmp_path}"
-    worker = Program("celery", tmp_path / "log")
-    command = [sys.executable, "-m", "celery", "--app", "celery_app", "worker", "--concurrency", "2"]
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
+def test_celery_example_waits_for_a_late_quorum_and_runs_each_task_under_a_new_term(pool: str, tmp_path: Path) -> None:
+    shutil.copy(RECIPES / "celery_app.py", tmp_path)
+    write_celery_settings(tmp_path)
+    quorum = LocalQuorum(tmp_path / "quorum", 1)
+    environment = {**os.environ, "LEADERLEASE_ENDPOINTS": quorum.endpoints[0], "PYTHONPATH": str(tmp_path)}
+    worker, early = Program("celery", tmp_path / "log"), Program("early", tmp_path / "early.log")
+    command = [sys.executable, "-m", "celery", "--app", "celery_app", "worker", "--concurrency", "2", "--pool", pool]
     worker.launch(command, environment, tmp_path)
     try:
-        asked = [sys.executable, "-c", SUBMIT_REPORTS]
-        done = subprocess.run(asked, env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=120)
-        assert done.stdout == "RETRY [2, 3, 4, 5]\n", done.stderr + worker.tail()
+        submit = "from celery_app import report; print(report.delay('early').get())"
+        early.launch([sys.executable, "-c", submit], environment, tmp_path)
+        until("the worker says why the task waits", lambda: quorum.endpoints[0] in worker.output)
+        with quorum:
+            assert until("the task has run", lambda: early.output.strip()) == "1", worker.tail()
+            asked = [sys.executable, "-c", SUBMIT_REPORTS]
+            done = subprocess.run(asked, env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+            assert done.stdout == "RETRY [3, 4, 5, 6]\n", done.stderr + worker.tail()
     finally:
+        early.kill()
         assert worker.stop() == 0, worker.tail()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("program", ["threads.py", "test_with_lease.py"])
-def test_example_program_exits_successfully(program: str, environment: dict[str, str]) -> None:
-    """Examples named ``test_*`` run under pytest-asyncio. The others run as scripts."""
-    pytest_options = ["-m", "pytest", "-p", "no:cacheprovider", "--asyncio-mode=auto"]
-    environment.pop("PYTEST_ADDOPTS", None)  # the options of this test run, such as its profile of Hypothesis
-    asked = [sys.executable, *(pytest_options if program.startswith("test_") else []), program]
-    done = subprocess.run(asked, env=environment, cwd=RECIPES, capture_output=True, text=True, timeout=2 * PATIENCE_S)
+def test_example_program_succeeds_in_a_new_project(program: str, endpoints: str, tmp_path: Path) -> None:
+    """Examples named ``test_*`` run under pytest. The others run as scripts."""
+    shutil.copy(RECIPES / program, tmp_path)
+    (tmp_path / "pytest.ini").touch()  # Otherwise pytest finds our settings in a parent folder.
+    environment = {**os.environ, "LEADERLEASE_ENDPOINTS": endpoints, "PYTEST_ADDOPTS": ""}
+    asked = [sys.executable, *(["-m", "pytest"] if program.startswith("test_") else []), program]
+    done = subprocess.run(asked, env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=2 * PATIENCE_S)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
