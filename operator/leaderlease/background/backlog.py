@@ -6,11 +6,11 @@
 
 import atexit
 import os
-import threading
 import time
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.background.greenlets import shared_lock
 from leaderlease.background.worker import Job, Worker
 
 LINES_MAX: Final = 1_000
@@ -45,7 +45,7 @@ class Backlog:
 
     def _reset(self) -> None:
         self._process = os.getpid()
-        self._counting = threading.RLock()
+        self._counting = shared_lock()
         self._weight = 0
         self._gap = 0
         """The number of lines dropped since the queue filled up. New lines are dropped until the queue has drained."""

@@ -22,6 +22,7 @@ from functools import partial
 from itertools import islice
 from typing import Final, TypeVar
 
+from leaderlease.background.greenlets import is_apart, shared_lock, start_thread
 from leaderlease.background.threads import OwnThread, call_on_loop, name_thread
 
 BRIEF_S: Final = 0.1
@@ -63,7 +64,7 @@ class Worker:
     def _reset(self) -> None:
         self._process = os.getpid()
         # The lock is reentrant: a signal handler or a finalizer can log while this thread holds it.
-        self._changed = threading.Condition()
+        self._changed = threading.Condition(shared_lock())
         self._jobs: OrderedDict[Hashable, tuple[int, Job]] = OrderedDict()
         """The pending jobs, each with its sequence number."""
         self._places = 0
@@ -104,17 +105,20 @@ class Worker:
             key = object() if key is None else key
             self._jobs[key] = (self._jobs[key][0] if key in self._jobs else self._places, job)
             self._changed.notify_all()
-            if self._thread is None:
-                self._thread = OwnThread(target=self._serve, name=self._name, daemon=True)
-                try:
-                    self._thread.start()
-                except RuntimeError:
-                    # No thread is available. The next job tries again.
-                    self._thread = None
+            self._start()
+
+    def _start(self) -> None:
+        if self._thread is None and self._jobs:
+            self._thread = OwnThread(target=self._serve, name=self._name, daemon=True)
+            try:
+                start_thread(self._thread)
+            except RuntimeError:
+                # No thread is available. The next job or ``join`` tries again.
+                self._thread = None
 
     def wait_briefly(self) -> None:
         """Wait for all jobs to finish, but only until the process-wide wait budget is used up."""
-        if not self.backlog or self._is_behind or self.is_this_thread:
+        if not self.backlog or self._is_behind or self.is_this_thread or is_apart():
             return
         began_s = time.monotonic()
         with self._lock:
@@ -124,6 +128,7 @@ class Worker:
     def join(self, timeout_s: float) -> bool:
         """Block until all jobs have finished. Return False on timeout."""
         with self._lock:
+            self._start()
             return self._changed.wait_for(lambda: not self.backlog, timeout_s)
 
     async def catch_up(self, timeout_s: float = math.inf) -> bool:

@@ -15,14 +15,13 @@ from concurrent.futures import CancelledError
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
+from typing import Any, Self, TypedDict, TypeVar, Unpack
 
-from leaderlease.background.relay import log_later
-from leaderlease.background.threads import OwnThread
 from leaderlease.background.worker import Worker
 from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.lease import Lead, Lease
+from leaderlease.client.blocking.loop_thread import STOP_TIMEOUT_S, LoopThread
 from leaderlease.client.blocking.quorum import Quorum
 from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.blocking.workers import find_worker
@@ -36,8 +35,6 @@ from leaderlease.wire import session as wire
 from leaderlease.wire.spec import MODE, PREFERENCE
 
 T = TypeVar("T")
-STOP_TIMEOUT_S: Final = 5.0
-"""How long ``close`` waits for the background thread to exit. As a daemon, that thread never blocks process exit."""
 
 
 class ClientOptions(TypedDict, total=False):
@@ -60,7 +57,7 @@ class Client:
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
         self._inner = sdk.Client(endpoints, **options)
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._thread: threading.Thread | None = None
+        self._thread: LoopThread | None = None
         self._process = os.getpid()
         self._is_closing = False
 
@@ -73,9 +70,8 @@ class Client:
         self._process = os.getpid()
         self._is_closing = False
         try:
-            self._loop = asyncio.new_event_loop()
-            self._thread = OwnThread(target=_run_loop, args=(self._loop,), name="leaderlease", daemon=True)
-            self._thread.start()
+            self._thread = LoopThread()
+            self._loop = self._thread.open()
             self._call(self._inner.__aenter__())
         except BaseException:
             self._stop()
@@ -456,39 +452,21 @@ class Client:
             raise
 
     def _check_caller(self) -> asyncio.AbstractEventLoop:
-        if self._loop is None:
+        if self._loop is None or self._thread is None:
             raise ConnectionFailed("the client is not connected; use it inside its `with` block")
         if text := elsewhere(self._process):
             raise ConnectionFailed(text)
         token = self._inner._token
-        if threading.current_thread() is self._thread or (callable(token) and token.is_caller):
+        if self._thread.is_caller or (callable(token) and token.is_caller):
             raise ConnectionFailed(
                 "this call would deadlock, because it runs in the client's own thread; call it from another thread"
             )
         return self._loop
 
     def _stop(self) -> None:
-        loop, self._loop = self._loop, None
-        if loop is None or self._thread is None:
-            return
-        with suppress(RuntimeError):  # closed already
-            loop.call_soon_threadsafe(loop.stop)
-        self._thread.join(STOP_TIMEOUT_S)
-
-
-def _run_loop(loop: asyncio.AbstractEventLoop) -> None:
-    asyncio.set_event_loop(loop)
-    loop.set_exception_handler(lambda _, context: log_later(partial(loop.default_exception_handler, context)))
-    try:
-        loop.run_forever()
-        if left := asyncio.all_tasks(loop):
-            for task in left:
-                task.cancel()
-            loop.run_until_complete(asyncio.wait(left))
-        loop.run_until_complete(loop.shutdown_asyncgens())
-    finally:
-        asyncio.set_event_loop(None)
-        loop.close()
+        self._loop = None
+        if self._thread is not None:
+            self._thread.stop()
 
 
 async def _next_item(stream: Any) -> Any:

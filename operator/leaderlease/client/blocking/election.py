@@ -2,12 +2,14 @@
 
 import asyncio
 import contextvars
+import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 
+from leaderlease.background.greenlets import start_thread
+from leaderlease.background.threads import call_on_loop
 from leaderlease.client import callbacks
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lead, Lease
@@ -76,11 +78,16 @@ def _observe_leaders(client: Client, name: str, on_new_leader: Callable[[str, in
 
     async def tell_in_thread(identity: str, term: int) -> None:
         # The thread of ``asyncio.to_thread`` would stay, and delay the release after an exception.
-        pool = ThreadPoolExecutor(1, "leaderlease on_new_leader")
-        try:
-            await asyncio.wrap_future(pool.submit(contextvars.copy_context().run, tell, identity, term))
-        finally:
-            pool.shutdown(wait=False)
+        loop = asyncio.get_running_loop()
+        context = contextvars.copy_context()
+        told = asyncio.Event()
+
+        def run() -> None:
+            context.run(tell, identity, term)
+            call_on_loop(loop, told.set)
+
+        start_thread(threading.Thread(target=run, name="leaderlease on_new_leader", daemon=False))
+        await told.wait()
 
     stop = client._start(lambda inner: observe(inner, name, tell_in_thread))
     try:

@@ -10,6 +10,7 @@ from functools import wraps
 from types import TracebackType
 from typing import Any, Final, Protocol, Self, TypeVar, cast
 
+from leaderlease.background.greenlets import start_thread
 from leaderlease.client import callbacks
 from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Lease as AsyncLease
@@ -190,7 +191,7 @@ class Lease:
             callbacks.finished("on_lost", on_lost())
 
         try:
-            threading.Thread(target=run, name="leaderlease on_lost", daemon=True).start()
+            start_thread(threading.Thread(target=run, name="leaderlease on_lost", daemon=True))
         except RuntimeError as error:  # The pod has no process IDs left.
             if not is_retry:
                 logger.warning(

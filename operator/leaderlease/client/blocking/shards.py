@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable
 from functools import partial
 
+from leaderlease.background.greenlets import start_thread
 from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
 from leaderlease.client.blocking.lease import Lease, LeaseClient
@@ -68,7 +69,7 @@ class ShardThreads:
                 loop.call_soon_threadsafe(outcome.set_result, failure)
 
         self._threads[shard] = threading.Thread(target=work, name=f"leaderlease {inner.name}", daemon=True)
-        self._threads[shard].start()
+        start_thread(self._threads[shard])
         try:
             failure = await asyncio.shield(outcome)
         except asyncio.CancelledError:

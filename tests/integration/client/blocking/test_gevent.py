@@ -1,0 +1,163 @@
+"""The blocking client in a process that gevent has patched. Each case needs a process of its own."""
+
+import sys
+import uuid
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from leaderlease import blocking
+from leaderlease.local.quorum import LocalQuorum
+from support.program import Program
+from support.waiting import until
+
+PATCHES = {
+    "first": "from gevent import monkey; monkey.patch_all()",
+    "after the import": "from leaderlease import blocking; from gevent import monkey; monkey.patch_all()",
+    "without threads": "from gevent import monkey; monkey.patch_all(thread=False)",
+}
+PRELUDE = """
+import logging, os, sys, threading, time
+import gevent
+from leaderlease import blocking
+
+endpoint, name = sys.argv[1:]
+"""
+CALLBACKS = """
+from django.utils.asyncio import async_unsafe
+
+places = {}
+
+@async_unsafe  # as Django's database calls are
+def note(what):
+    places[what] = threading.get_native_id()
+
+def expect(what):
+    while what not in places:
+        time.sleep(0.01)
+    assert places[what] == os.getpid() or not monkey.is_module_patched("threading"), what
+
+class Handler(logging.Handler):
+    def emit(self, record):
+        note("log")
+
+def work(shard, lease):
+    note("work")
+
+logging.getLogger("leaderlease.lease").addHandler(Handler())
+by_name = endpoint.replace("127.0.0.1", "localhost")
+with blocking.connect(by_name, token=lambda: note("token"), wait=30) as client:
+    expect("token")
+    with blocking.connect(endpoint, wait=30) as other:
+        note("view")
+        lease = client.acquire(name, "alice", duration="1h", on_lost=lambda: note("on_lost"))
+        asking = threading.Thread(target=other.step_down, args=(name,))
+        asking.start()
+        lease.ending.wait()
+        asking.join()
+    client.let_expire(lease)
+    expect("on_lost")
+    client.acquire(f"{name}-b", "alice", duration="1h").release(successor=5)
+    expect("log")
+    blocking.elect(
+        client, f"{name}-c", "alice", duration="1h",
+        on_started=lambda lease: expect("on_new_leader"), on_new_leader=lambda *_: note("on_new_leader"),
+    )
+    client.declare(f"{name}-d", shards=1, duration="1h")
+    client.shards(f"{name}-d", "alice", work)
+    expect("work")
+assert not client._thread._thread.is_alive()
+"""
+BUSY = """
+def compute(lease):
+    least = lease.remaining()
+    while 0 < (left := lease.remaining()) <= least:
+        least = left
+    print("renewed" if left else "lost", flush=True)
+    while not lease.ending.is_set():
+        pass
+    assert lease.step_down_requested.is_set(), lease.reason
+
+with blocking.connect(endpoint, wait=30) as client, client.lead(name, "alice", duration="10s") as lease:
+    gevent.spawn(compute, lease).get()
+"""
+FORK_AND_EXIT = """
+client = blocking.connect(endpoint, wait=30).__enter__()
+lease = client.acquire(name, "alice", duration="1h")
+if (child := os.fork()) == 0:
+    with blocking.connect(endpoint, wait=30) as own:
+        assert own.verify(name, lease.term) and lease.lost.is_set()
+    sys.exit()
+assert (status := os.waitpid(child, 0)[1]) == 0, status
+assert lease.renew()
+"""
+EXIT_AT_WORK = """
+def ask():
+    while True:
+        client.get(name)
+
+client = blocking.connect(endpoint, wait=30).__enter__()
+for _ in range(8):
+    gevent.spawn(ask)
+client.acquire(name, "alice", duration="1h")
+"""
+REOPENED = """
+def descriptors_after_use():
+    with blocking.connect(endpoint, wait=30) as client:
+        client.get(name)
+    while len(os.listdir("/proc/self/task")) > 1:
+        time.sleep(0.01)
+    return len(os.listdir("/proc/self/fd"))
+
+assert descriptors_after_use() == descriptors_after_use()
+"""
+
+Start = Callable[..., tuple[Program, str]]
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
+    with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as made:
+        yield made
+
+
+@pytest.fixture
+def start(nodes: LocalQuorum, tmp_path: Path) -> Iterator[Start]:
+    program = Program("application", tmp_path / "log")
+
+    def launch(source: str, patch: str = "first") -> tuple[Program, str]:
+        name = f"shop/{uuid.uuid4().hex}"
+        program.launch([sys.executable, "-P", "-c", PATCHES[patch] + PRELUDE + source, nodes.endpoints[0], name])
+        return program, name
+
+    yield launch
+    program.kill()
+
+
+@pytest.mark.parametrize(
+    "patch", ["first", "after the import", pytest.param("without threads", marks=pytest.mark.slow)]
+)
+def test_no_greenlet_of_the_application_sees_the_event_loop(start: Start, patch: str) -> None:
+    program, _ = start(CALLBACKS, patch)
+    assert (program.exit_code(), program.output) == (0, "")
+
+
+@pytest.mark.slow
+def test_busy_greenlet_stops_neither_renewals_nor_events(start: Start, nodes: LocalQuorum) -> None:
+    program, name = start(BUSY)
+    until("the lease is renewed", lambda: program.output)
+    with blocking.connect(nodes.endpoints) as client:
+        client.step_down(name)
+    assert (program.exit_code(), program.output) == (0, "renewed\n")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "source",
+    [FORK_AND_EXIT, EXIT_AT_WORK, REOPENED],
+    ids=["fork", "exit while the client works", "no thread or descriptor stays"],
+)
+def test_process_ends_cleanly(start: Start, source: str) -> None:
+    program, _ = start(source)
+    assert (program.exit_code(), program.output) == (0, "")
