@@ -31,8 +31,8 @@ KEPT = {
 """What an uninstallation keeps, and why."""
 ELSEWHERE = re.compile(r"^kubectl top |podmonitor")
 """This cluster has neither a metrics server nor the Prometheus operator."""
-OTHER_CODES = {"grep -i certificate": 1, "verify": 76}
-"""Commands with a nonzero exit code here, because no certificate was rejected and the term is not current."""
+OTHER_CODES = {"grep -i certificate": 1, "verify": 76, "why queues": 77}
+"""Commands with a nonzero exit code here: no certificate was rejected, the term is not current, and no set exists."""
 MAY_FIND_NOTHING = ('grep " [WE] "', "grep -i refuse")
 OR_NO_MATCH = ' || [ "${PIPESTATUS[*]}" = "0 1" ]'
 """Whether a warning or a refused connection was logged depends on how quickly the nodes started."""
