@@ -6,7 +6,7 @@ that calls ``asyncio.run`` or ``list`` is correct. A task or future is accepted:
 """
 
 import inspect
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
 from contextlib import AsyncContextDecorator, ContextDecorator
 from functools import partial
 from typing import Final, TypeVar
@@ -24,7 +24,7 @@ _FOR_GENERATOR: Final = "consume the generator inside the function, for example 
 def check_blocking(**functions: object) -> None:
     """Raise ``ConfigError`` unless each argument is None, or a function that the blocking client can run."""
     for field, function in _given(functions):
-        if _is_kind(function, inspect.iscoroutinefunction) or _is_kind(function, inspect.isasyncgenfunction):
+        if is_async(function) or _is_kind(function, inspect.isasyncgenfunction):
             refuse(field, function, f"{_PLAIN}; {_FOR_COROUTINE}")
         if _is_kind(function, inspect.isgeneratorfunction):
             refuse(field, function, f"{_PLAIN}; pass one that consumes the generator, for example with list()")
@@ -35,6 +35,27 @@ def check_async(**functions: object) -> None:
     for field, function in _given(functions):
         if _is_kind(function, inspect.isasyncgenfunction) or _is_kind(function, _is_plain_generator_function):
             refuse(field, function, "a function that is not a generator; use an `async def` without `yield`")
+
+
+def check_job(function: object) -> None:
+    """Raise ``ConfigError`` unless an ``Elector`` can run this function, which may be plain or async."""
+    is_generator = _is_kind(function, inspect.isgeneratorfunction) or _is_kind(function, inspect.isasyncgenfunction)
+    if is_generator or not callable(function):
+        refuse("function", function, "a plain or async function without `yield`")
+
+
+def is_async(function: object) -> bool:
+    """Return whether a call of this function reaches an ``async def``."""
+    return _is_kind(function, inspect.iscoroutinefunction)
+
+
+def finished_job(name: str, result: T) -> T:
+    """Return what a job of an ``Elector`` has returned. Even a task is refused: no handover would wait for it."""
+    remedy = "finish the work inside the function, and put `only` directly above its `def`"
+    _refuse_unfinished(name, result, for_coroutine=remedy)
+    if issubclass(type(result), Awaitable):
+        raise ConfigError(f"{name}: returned {shown(result)}, whose code would run too late or never; {remedy}")
+    return result
 
 
 def finished(field: str, result: T) -> T:

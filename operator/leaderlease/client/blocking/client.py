@@ -37,18 +37,23 @@ from leaderlease.wire.spec import MODE, PREFERENCE
 T = TypeVar("T")
 
 
-class ClientOptions(TypedDict, total=False):
-    """The keyword arguments of :class:`leaderlease.Client`, which defines their defaults."""
+class ConnectOptions(TypedDict, total=False):
+    """The keyword arguments of :class:`leaderlease.Client` that an ``Elector`` passes on."""
 
     tls: sdk.Tls
     token: sdk.Token
-    name: str | None
     spread: bool
     wait: float
     timeout: float | None
     pod_uid: str | None
     priority: int
     since: float
+
+
+class ClientOptions(ConnectOptions, total=False):
+    """The keyword arguments of :class:`leaderlease.Client`, which defines their defaults."""
+
+    name: str | None
 
 
 class Client:

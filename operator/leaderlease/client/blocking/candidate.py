@@ -1,0 +1,279 @@
+"""The part of an ``Elector`` that competes: the campaigns of one process, and the calls that delay its releases.
+
+The campaigns run in the client's thread, and the calls in any other. They share no lock, because a signal handler or a
+fork could leave it held. Instead, a call first registers and then looks at the lease, and a handover first ends the
+lease for new calls and then looks for registered ones. So at least one of them sees the other (H23).
+"""
+
+import asyncio
+import atexit
+import contextlib
+import logging
+import os
+import threading
+from collections.abc import Callable, Coroutine, Iterator
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from leaderlease.background.threads import call_on_loop
+from leaderlease.client.blocking.call import Call
+from leaderlease.client.blocking.client import Client
+from leaderlease.client.blocking.lease import Lease
+from leaderlease.client.blocking.loop_thread import LoopThread
+from leaderlease.client.election import LOST_PAUSE_S, Retries, _is_temporary, campaign
+from leaderlease.client.lease import Lease as AsyncLease
+from leaderlease.client.queries import Duration
+from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
+from leaderlease.log_fields import about
+
+T = TypeVar("T")
+FIRST_ANSWER_S: Final = 10.0
+"""How long after ``start`` a call waits to learn whether this process leads."""
+LOOP_CHECK_S: Final = 1.0
+"""How soon a handover notices that the event loop of a running call has stopped for good."""
+PERMANENT: Final = "is a permanent lock, which would stay held after a crash; declare it with a duration, such as 3s"
+
+logger = logging.getLogger("leaderlease.lease")
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class _Job:
+    """A running call, with the event loop that it needs if it is async."""
+
+    name: str
+    thread: int
+    loop: asyncio.AbstractEventLoop | None
+
+
+class CandidateClient(Client):
+    """A client that its candidate connects in the background."""
+
+    def _start_loop(self, on_released: Callable[[], None]) -> asyncio.AbstractEventLoop:
+        """Start the client's thread. ``on_released`` is called when the application has released a lease itself."""
+        self._on_released = on_released
+        self._thread = LoopThread()
+        self._loop = self._thread.open()
+        return self._loop
+
+    def _end_lease(self, lease: Lease, work: Coroutine[Any, Any, T], *, is_kept: bool) -> T | None:
+        try:
+            return super()._end_lease(lease, work, is_kept=is_kept)
+        finally:
+            self._on_released()
+
+
+class Candidate:
+    """Competes from its creation until ``close``.
+
+    Attributes:
+        lease: The lease of the latest term. It never changes while a call runs.
+        has_ended: Whether the last release is over, and the client has disconnected.
+    """
+
+    def __init__(self, client: CandidateClient, name: str, identity: str, duration: Duration) -> None:
+        self._client = client
+        self._name = name
+        self._identity = identity
+        self._duration = duration
+        self.process = os.getpid()
+        self.lease: Lease | None = None
+        self.is_closing = self.has_ended = self._is_exiting = self._is_leading = False
+        self._refusal: LeaseRefused | ConfigError | None = None
+        self._jobs: set[_Job] = set()
+        self._caller: ContextVar[_Job | None] = ContextVar(name, default=None)
+        self._changed, self._closed, self._answered = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._answer_waiters: set[Callable[[], None]] = set()
+        self._loop = client._start_loop(self._wake)
+        self._first_answer = Call(self._loop, self._await_answer())
+        self._running = Call(self._loop, self._run())
+        atexit.register(self.close, is_exiting=True)
+
+    # --- in the application's threads ------------------------------------------------------------------------
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether a new call would run."""
+        lease = self.lease
+        if lease is None or not self._is_leading or self.is_closing:
+            return False
+        return lease.remaining() > 0 and not lease._inner.ending.is_set()
+
+    def wait_for_answer(self) -> None:
+        """Wait until it is known whether this process leads, or ``FIRST_ANSWER_S`` has passed since the start."""
+        if not self._answered.is_set():
+            self._first_answer.wait()
+
+    async def await_answer(self) -> None:
+        """Like ``wait_for_answer``, in any event loop."""
+        answered = asyncio.Event()
+        wake = partial(call_on_loop, asyncio.get_running_loop(), answered.set)
+        self._answer_waiters.add(wake)
+        try:
+            if not self._answered.is_set():
+                await answered.wait()
+        finally:
+            self._answer_waiters.remove(wake)
+
+    @contextlib.contextmanager
+    def admit(self, name: str, loop: asyncio.AbstractEventLoop | None) -> Iterator[bool]:
+        """Yield whether a call may run. If so, the lease is not released before the block ends."""
+        if (refusal := self._refusal) is not None:
+            raise type(refusal)(str(refusal))
+        job, outer = _Job(name, threading.get_ident(), loop), self._caller.get()
+        if outer not in self._jobs and not self.is_leader:
+            yield False
+            return
+        token = self._caller.set(job)
+        try:
+            self._jobs.add(job)
+            is_nested = outer in self._jobs
+            if is_nested and self.lease is not None:
+                self.lease.check()  # A part of a running job runs or raises. Skipping it would go unnoticed.
+            yield is_nested or self.is_leader
+        finally:
+            self._jobs.discard(job)
+            self._wake()
+            with contextlib.suppress(ValueError):  # An abandoned coroutine is collected in another context.
+                self._caller.reset(token)
+
+    def close(self, *, is_exiting: bool = False) -> None:
+        """Admit no new call, and wait for the release, unless that would wait for this thread."""
+        if os.getpid() != self.process:
+            return
+        self.is_closing = True
+        self._is_exiting |= is_exiting
+        call_on_loop(self._loop, self._closed.set)
+        self._wake()
+        here = threading.get_ident()
+        if not any(job.thread == here or job is self._caller.get() for job in self._running_jobs()):
+            self._running.wait()
+            self._client._stop()
+            if not is_exiting:
+                atexit.unregister(self.close)
+
+    def _wake(self) -> None:
+        if os.getpid() == self.process:  # A child shares the socket that wakes the parent's loop.
+            call_on_loop(self._loop, self._changed.set)
+
+    def _running_jobs(self) -> set[_Job]:
+        """Forget the coroutines whose loop is closed, or has stopped at exit, and return the other calls."""
+        for job in self._jobs.copy():
+            if job.loop is not None and not job.loop.is_running() and (self._is_exiting or job.loop.is_closed()):
+                self._jobs.discard(job)
+        return self._jobs.copy()
+
+    # --- in the client's thread ------------------------------------------------------------------------------
+
+    async def _run(self) -> None:
+        competing = asyncio.create_task(self._compete(), name=f"candidate for {self._name}")
+        try:
+            await self._closed.wait()
+            competing.cancel()
+            await asyncio.wait({competing})
+            self._answered.set()
+            await self._hand_over()
+        finally:
+            await self._client._inner.close()
+            self.has_ended = True
+
+    async def _await_answer(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(FIRST_ANSWER_S):
+                await self._answered.wait()
+        self._answered.set()
+        for wake in self._answer_waiters.copy():
+            wake()
+
+    async def _compete(self) -> None:
+        retries = Retries(self._name, action="no job runs here, and the candidate keeps trying")
+        while True:
+            retries.begin()
+            try:
+                await self._lead(await self._win())
+            except Exception as error:  # noqa: BLE001  (nothing else would report it, or compete again)
+                if isinstance(error, LeaseRefused | ConfigError):
+                    self._refusal = error
+                    self._answered.set()
+                known = error if isinstance(error, LeaderLeaseError) else LeaderLeaseError(repr(error))
+                await asyncio.sleep(retries.failed(known))
+            else:
+                retries.reset()
+                await asyncio.sleep(LOST_PAUSE_S)
+
+    async def _win(self) -> AsyncLease:
+        client = self._client._inner
+        if client._origin is None:
+            await client.__aenter__()
+        lease = await self._try_once() if self._refusal or not self._answered.is_set() else None
+        self._refusal = None
+        lease = lease or await campaign(client, self._name, self._identity, self._duration)
+        if lease.duration is None:
+            client._abandon(lease)
+            raise ConfigError(f"{self._name} {PERMANENT}")
+        return lease
+
+    async def _try_once(self) -> AsyncLease | None:
+        """Ask without waiting, because a candidate in the queue is never told that it is an admitted standby."""
+        client = self._client._inner
+        try:
+            if isinstance(self._refusal, ConfigError):  # Do not take a permanent lock again to find out.
+                spec = (await client.declaration(self._name)).spec
+                if spec is not None and spec.duration_ms is None:
+                    raise self._refusal.with_traceback(None)
+            if lease := await client.try_acquire(self._name, self._identity, duration=self._duration):
+                return lease
+        except LeaseRefused as error:
+            if not await _is_temporary(client, self._name, str(error)):
+                raise
+        except ConfigError:
+            raise
+        except LeaderLeaseError:
+            return None  # This is no answer. The client logs why it waits.
+        self._answered.set()
+        return None
+
+    async def _lead(self, inner: AsyncLease) -> None:
+        lease = Lease(inner, self._client)
+
+        def changed() -> None:
+            lease._copy_events()
+            self._changed.set()
+
+        inner.on_change = changed
+        changed()
+        self.lease = lease
+        self._is_leading = True
+        self._answered.set()
+        logger.info("%s: leading under term %d", self._name, lease.term, extra=about(self._name, term=lease.term))
+        while self.is_leader:
+            self._changed.clear()
+            await self._changed.wait()
+        if inner._is_lost:
+            logger.warning(
+                "%s (jobs are skipped until this process leads again)", inner._loss(), extra=about(lease.name)
+            )
+        await self._hand_over()
+
+    async def _hand_over(self) -> None:
+        """Wait for all work, also after a loss, so that no new term begins under it. Then release the lease."""
+        if self.lease is None:
+            return
+        lease, was_leading, self._is_leading = self.lease._inner, self._is_leading, False
+        if was_leading and (names := sorted({job.name for job in self._running_jobs()})):
+            logger.warning(
+                "%s: no new job starts until these have ended: %s",
+                self._name,
+                ", ".join(names),
+                extra=about(self._name),
+            )
+        while self._running_jobs():
+            self._changed.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(LOOP_CHECK_S):
+                    await self._changed.wait()
+        # A cancelled call can leave a thread behind.
+        while (left_s := lease._end_checks()) > 0:  # noqa: ASYNC110
+            await asyncio.sleep(left_s)
+        await lease.release(lease.successor)

@@ -1,0 +1,153 @@
+"""``Elector``, which runs the scheduled jobs of an application on one of its replicas."""
+
+import asyncio
+import math
+import os
+import socket
+from collections.abc import Callable, Coroutine, Sequence
+from functools import partial, wraps
+from typing import Any, ParamSpec, TypeVar, Unpack, overload
+
+from leaderlease.client import arguments, callbacks
+from leaderlease.client.blocking.candidate import Candidate, CandidateClient
+from leaderlease.client.blocking.client import ConnectOptions
+from leaderlease.client.blocking.lease import Lease
+from leaderlease.client.queries import Duration
+from leaderlease.errors import ConfigError, LeaseLost
+from leaderlease.parsing.values import refuse
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class Elector:
+    """Competes for a lease in the background, and runs the decorated functions only while this process holds it.
+
+    Every process that calls :meth:`start` must schedule every job. A tick can be skipped, or run twice around a
+    handover. A job is never interrupted: after a loss it must stop itself, with ``lease.check()``.
+
+    Args:
+        name: The lease name, as ``namespace/name``.
+        identity: This candidate's display name. Defaults to ``POD_NAME``, or else to the host name and process ID.
+        duration: The duration of a lease that is not declared. It does not limit how long a job may take.
+        endpoints: The node addresses. See :func:`leaderlease.connect` for this and the other options. ``wait`` has no
+            effect, because the candidate never stops trying.
+
+    Raises:
+        ConfigError: An argument is invalid. Nothing is opened or sent before :meth:`start`.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        identity: str | None = None,
+        *,
+        duration: Duration = None,
+        endpoints: str | Sequence[str] | None = None,
+        **options: Unpack[ConnectOptions],
+    ) -> None:
+        self._name = arguments.lease_name(name)
+        self._identity = None if identity is None else arguments.identity(identity)
+        if duration is not None and arguments.duration(duration) is None:
+            refuse("duration", duration, "a time such as 3s, because a permanent lock would stay held after a crash")
+        self._duration = duration
+        CandidateClient(endpoints, **options)
+        options["wait"] = math.inf
+        self._new_client = partial(CandidateClient, endpoints, **options)
+        self._candidate: Candidate | None = None
+
+    def start(self) -> None:
+        """Compete in this process, and return at once. Call it where the scheduler starts, which is after any fork.
+
+        A second call has no effect, unless :meth:`close` has ended the first.
+
+        Raises:
+            ConfigError: :meth:`close` is still waiting for a job.
+        """
+        earlier = self._candidate
+        if earlier is not None and earlier.process == os.getpid() and not earlier.has_ended:
+            if earlier.is_closing:
+                raise ConfigError(
+                    f"{self._name}: the Elector is still closing; call start() after close() has returned"
+                )
+            return
+        identity = self._identity or os.environ.get("POD_NAME") or f"{socket.gethostname()}-{os.getpid()}"
+        candidate = Candidate(self._new_client(), self._name, arguments.identity(identity), self._duration)
+        if self._candidate is earlier:
+            self._candidate = candidate
+        else:  # Another thread was faster. A second candidate could win, and would then run nothing.
+            candidate.close()
+
+    def close(self) -> None:
+        """Start no new call, wait for the running ones, and release the lease. This also happens at a normal exit.
+
+        In a job, or in the thread of an event loop that has one, it only begins this. So in async code, use
+        ``await asyncio.to_thread(leader.close)``.
+        """
+        if self._candidate is not None:
+            self._candidate.close()
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether a call would run now. Use it for display: only a running call delays a handover."""
+        return self._candidate is not None and self._candidate.is_leader
+
+    @property
+    def lease(self) -> Lease:
+        """The lease of the latest term, for ``check``, ``term``, ``lost`` and ``ending``. It never changes under a job.
+
+        Raises:
+            LeaseLost: This process has not led since :meth:`start`.
+            ConfigError: :meth:`start` was not called in this process.
+        """
+        if (lease := self._started().lease) is None:
+            raise LeaseLost(f"{self._name}: this process has not led; use `lease` in a function that `only` decorates")
+        return lease
+
+    @overload
+    def only(self, function: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, Coroutine[Any, Any, R | None]]: ...
+
+    @overload
+    def only(self, function: Callable[P, R]) -> Callable[P, R | None]: ...
+
+    def only(self, function: Callable[P, Any]) -> Callable[P, Any]:
+        """Decorate a plain or async function, so that it runs on the leader, and returns None on a standby.
+
+        A handover waits for the running calls. A call waits for the quorum's first answer, until 10 s after
+        :meth:`start`. Besides the function's own exceptions, it raises:
+
+        - ``ConfigError`` without :meth:`start` in this process, for a permanent lock, or if the function returns a
+          generator or an awaitable.
+        - ``LeaseRefused`` while the lease is not declared, or excludes this candidate.
+        - ``LeaseLost`` if a running job makes the call after a loss.
+
+        Raises:
+            ConfigError: The function is a generator.
+        """
+        callbacks.check_job(function)
+        name = getattr(function, "__qualname__", type(function).__qualname__)
+
+        def call(*args: P.args, **kwargs: P.kwargs) -> object:
+            candidate = self._started()
+            candidate.wait_for_answer()
+            with candidate.admit(name, None) as is_admitted:
+                return callbacks.finished_job(name, function(*args, **kwargs)) if is_admitted else None
+
+        async def call_async(*args: P.args, **kwargs: P.kwargs) -> object:
+            candidate = self._started()
+            await candidate.await_answer()
+            with candidate.admit(name, asyncio.get_running_loop()) as is_admitted:
+                return callbacks.finished_job(name, await function(*args, **kwargs)) if is_admitted else None
+
+        return wraps(function)(call_async if callbacks.is_async(function) else call)
+
+    def _started(self) -> Candidate:
+        candidate = self._candidate
+        if candidate is None:
+            raise ConfigError(f"{self._name}: the Elector was not started; call start() where the scheduler starts")
+        if candidate.process != os.getpid():
+            raise ConfigError(
+                f"{self._name}: the Elector was started in process {candidate.process}, and this is its child "
+                f"{os.getpid()}; call start() only after the fork, in each process that runs the scheduler"
+            )
+        return candidate

@@ -1,0 +1,19 @@
+"""Mutants of ``Elector``, which must not hand over its lease while a job runs."""
+
+from simulation.mutants.mutant import Mutant
+
+MUTANTS = (
+    Mutant("an Elector releases under a running job", "H23", "Candidate._hand_over",
+           "while self._running_jobs():", "while False:",
+           ("test_h23_step_down_skips_new_calls_and_waits_for_the_running_one",
+            "test_h23_close_waits_for_the_running_call")),
+    Mutant("an Elector releases before the time that check has allowed", "H23", "Candidate._hand_over",
+           "(left_s := lease._end_checks()) > 0", "False",
+           ("test_h23_release_waits_for_the_time_that_check_has_allowed",)),
+    Mutant("an Elector admits a call that registered after the handover", "H23", "Candidate.admit",
+           "yield is_nested or self.is_leader", "yield True",
+           ("test_h23_call_that_began_just_as_the_handover_did_is_skipped",)),
+    Mutant("an Elector runs a nested call after a loss", "H23", "Candidate.admit",
+           "self.lease.check()", "pass",
+           ("test_h23_after_a_loss_nested_calls_raise_and_no_campaign_begins_under_the_job",)),
+)  # fmt: skip
