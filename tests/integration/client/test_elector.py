@@ -86,6 +86,15 @@ class Job:
         self._steps.shutdown()
 
 
+@pytest.fixture
+def begin(start):
+    """Return a function that begins a ``Job``. It ends before its Elector is closed, also if the test fails."""
+    jobs = []
+    yield lambda leader: jobs.append(Job(leader)) or jobs[-1]
+    for job in jobs:
+        job.end()
+
+
 def term_of(leader):
     """Make one call, and return the term under which it ran, or None if it was skipped."""
     return leader.only(lambda: leader.lease.term)()
@@ -203,9 +212,9 @@ def test_standby_that_has_closed_never_gets_the_lease(start, admin, name):
 # --- handovers -----------------------------------------------------------------------------------------------
 
 
-def test_h23_step_down_skips_new_calls_and_waits_for_the_running_one(start, admin, name, caplog):
+def test_h23_step_down_skips_new_calls_and_waits_for_the_running_one(start, begin, admin, name, caplog):
     first = start()
-    job = Job(first)
+    job = begin(first)
     second = start("bob")
     until("bob waits", lambda: "bob" in admin.get(name).candidates)
     admin.step_down(name, "bob")
@@ -239,19 +248,19 @@ def test_h23_call_that_began_just_as_the_handover_did_is_skipped(start, admin, n
     assert term_of(leader) is None
 
 
-def test_h23_close_waits_for_the_running_call(start, admin, name, caplog):
+def test_h23_close_waits_for_the_running_call(start, begin, admin, name, caplog):
     leader = start()
-    job = Job(leader)
-    with ThreadPoolExecutor() as pool:
-        closing = pool.submit(leader.close)
-        until("the wait is logged", lambda: warnings(caplog, name))
-        assert term_of(leader) is None
-        assert leader.lease.renew()
-        assert not closing.done()
-        with pytest.raises(ConfigError, match="still closing"):
-            leader.start()
-        job.end()
-        closing.result(PATIENCE_S)
+    job = begin(leader)
+    closing = threading.Thread(target=leader.close)
+    closing.start()
+    until("the wait is logged", lambda: warnings(caplog, name))
+    assert term_of(leader) is None
+    assert leader.lease.renew()
+    assert closing.is_alive()
+    with pytest.raises(ConfigError, match="still closing"):
+        leader.start()
+    job.end()
+    closing.join()
     assert admin.get(name).holder is None
 
 
@@ -264,9 +273,9 @@ def test_h23_release_waits_for_the_time_that_check_has_allowed(start):
     assert leader.lease.is_released
 
 
-def test_h23_after_a_loss_nested_calls_raise_and_no_campaign_begins_under_the_job(start, admin, name, caplog):
+def test_h23_after_a_loss_nested_calls_raise_and_no_campaign_begins_under_the_job(start, begin, admin, name, caplog):
     leader = start()
-    job = Job(leader)
+    job = begin(leader)
     lease = leader.lease
     lose(leader)
     admin.release_for(name, lease.nonce)

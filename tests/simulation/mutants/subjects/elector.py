@@ -8,7 +8,7 @@ MUTANTS = (
            ("test_h23_step_down_skips_new_calls_and_waits_for_the_running_one",
             "test_h23_close_waits_for_the_running_call")),
     Mutant("an Elector releases before the time that check has allowed", "H23", "Candidate._hand_over",
-           "(left_s := lease._end_checks()) > 0", "False",
+           "lease._end_checks()", "0",
            ("test_h23_release_waits_for_the_time_that_check_has_allowed",)),
     Mutant("an Elector admits a call that registered after the handover", "H23", "Candidate.admit",
            "yield is_nested or self.is_leader", "yield True",
