@@ -11,6 +11,7 @@ import pytest
 
 from leaderlease.background import worker as module
 from leaderlease.background.worker import Worker, allowance_s
+from support.threads import no_new_threads
 from support.waiting import PATIENCE_S
 
 
@@ -84,3 +85,11 @@ def test_failing_job_does_not_stop_later_jobs(capsys: pytest.CaptureFixture[str]
     worker.submit(done.set)
     assert done.wait(PATIENCE_S)
     assert "SystemExit" in capsys.readouterr().err
+
+
+def test_join_runs_a_job_that_got_no_thread() -> None:
+    worker, ran = Worker("test", 0), threading.Event()
+    with no_new_threads():
+        worker.submit(ran.set)
+    assert worker.join(PATIENCE_S)
+    assert ran.is_set()

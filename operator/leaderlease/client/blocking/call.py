@@ -31,18 +31,21 @@ class Call(Generic[T]):
         # Only the caller acquires this lock and only the loop releases it, so an interrupted caller blocks nothing.
         self._end = threading.Lock()
         self._end.acquire()
-        loop.call_soon_threadsafe(self._begin)
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(self._begin)
 
     def wait(self) -> None:
-        """Wait until the coroutine has ended. An interrupted caller may call this again."""
-        while not self._has_ended:
+        """Wait until the coroutine has ended, or the loop is closed. An interrupted caller may call this again."""
+        while not (self._has_ended or self._loop.is_closed()):
             self._end.acquire(timeout=SIGNAL_CHECK_S)
+        if self._task is None:
+            self._work.close()
 
     def result(self) -> T:
         """Wait for the coroutine, and return its result or raise its exception."""
         self.wait()
         task, self._task = self._task, None
-        if task is None or task.cancelled():
+        if task is None or not task.done() or task.cancelled():
             raise CancelledError
         try:
             return task.result()

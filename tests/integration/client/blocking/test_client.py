@@ -3,11 +3,13 @@
 import asyncio
 import threading
 from collections.abc import Callable
+from concurrent.futures import CancelledError
 from typing import Any
 
 import pytest
 
 import leaderlease
+from leaderlease.background import relay
 from leaderlease.client.blocking import client as blocking
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.quorum import Quorum
@@ -71,6 +73,7 @@ async def test_on_lost_callback_still_runs_if_its_thread_fails_to_start_at_first
                 loop.call_soon_threadsafe(node.push, wire.Lost(NAME, lease.nonce, "another holder has it"))
                 until("the thread is refused", lambda: "leaderlease on_lost" in refused)
             assert lost.wait(PATIENCE_S)
+            assert relay._backlog.worker.join(PATIENCE_S)  # Its warning must not reach a later test.
 
     loop = asyncio.get_running_loop()
     with pytest.raises(leaderlease.LeaseLost, match="another holder has it"):
@@ -158,3 +161,19 @@ async def test_call_raises_a_connection_error_if_the_client_is_closed_concurrent
 
     await asyncio.to_thread(client.__enter__)
     await asyncio.gather(asyncio.to_thread(call), asyncio.to_thread(close))
+
+
+@pytest.mark.parametrize("is_closed_first", [True, False])
+def test_call_that_races_with_the_end_of_its_loop_is_cancelled(is_closed_first: bool) -> None:
+    loop = asyncio.new_event_loop()
+    if is_closed_first:
+        loop.close()
+    call = Call(loop, asyncio.sleep(0))
+    loop.close()
+    with pytest.raises(CancelledError):
+        call.result()
+
+
+async def test_client_that_gets_no_thread_raises_that_error(node: FakeNode) -> None:
+    with no_new_threads(), pytest.raises(RuntimeError, match="can't start new thread"), blocking.connect(node.endpoint):
+        pass
