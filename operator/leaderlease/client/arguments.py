@@ -1,7 +1,7 @@
 """Validation of SDK arguments. An invalid argument raises ``ConfigError`` before any request is sent.
 
 - Values of other types are converted when their meaning is unambiguous. For example, a UUID or an enum is accepted as a
-  string, and any numeric type is accepted as a duration.
+  string, and any numeric type or a ``timedelta`` is accepted as a duration.
 - Empty items are never removed from a list, because an empty allowlist can allow every client.
 - Error messages never include tokens or keys.
 """
@@ -9,6 +9,7 @@
 import contextlib
 import math
 from collections.abc import Callable
+from datetime import timedelta
 from enum import Enum
 from functools import lru_cache, wraps
 from typing import Final, SupportsFloat, TypeVar
@@ -47,6 +48,9 @@ ARGUMENT_CHARS_MAX: Final = 128 << 10
 KEYS_BYTES_MAX: Final = 256 << 10
 REMEMBERED_MAX: Final = 1_024
 """How many valid values of each kind of argument are remembered."""
+
+Seconds = float | str | timedelta
+"""A time, given as a number of seconds, a ``timedelta``, or a string such as ``"750ms"``."""
 
 T = TypeVar("T")
 texts = parse_texts
@@ -200,7 +204,9 @@ def _as_text(value: object) -> object:
 
 
 def _as_number(value: object) -> object:
-    """Convert a number such as a bool or a Fraction to float. Return other values unchanged."""
+    """Convert a ``timedelta``, or a number such as a Fraction, to float. Return other values unchanged."""
+    if isinstance(value, timedelta):
+        return value.total_seconds()
     if type(value) not in (int, float, str) and isinstance(value, SupportsFloat):
         with contextlib.suppress(TypeError, ValueError, OverflowError):
             return float(value)

@@ -23,7 +23,14 @@ from leaderlease.client.core.session import SessionCore
 from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.queries import Declaration
 from leaderlease.conventions.sets import SEATS_MAX, seat_name, shard_name
-from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused, OutcomeUnknown
+from leaderlease.errors import (
+    ConfigError,
+    ConnectionFailed,
+    LeaderLeaseError,
+    LeaseRefused,
+    OutcomeUnknown,
+    QuorumUnavailable,
+)
 from leaderlease.log_fields import about
 from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.wire.session import LeaseInfo
@@ -148,7 +155,10 @@ class Balancer:
         if trouble is None:
             self._warning = ""
         # The session already logs why no node answers.
-        elif isinstance(trouble, LeaseRefused | ConfigError) and str(trouble) != self._warning:
+        elif (
+            not isinstance(trouble, ConnectionFailed | OutcomeUnknown | QuorumUnavailable)
+            and str(trouble) != self._warning
+        ):
             self._warning = str(trouble)
             logger.warning("taking no shards: %s", trouble, extra=about(self._name))
         self._owner.refreshed()

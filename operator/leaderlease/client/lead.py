@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import Any, Final, Never, NoReturn
 
 from leaderlease.client.lease import Lease
+from leaderlease.client.mixing import OfAsyncClient
 from leaderlease.client.origin import elsewhere
 from leaderlease.errors import ConfigError, LeaseLost
 from leaderlease.log_fields import about
@@ -19,7 +20,7 @@ WORK_NOT_STOPPED: Final = (
 logger = logging.getLogger("leaderlease.lease")
 
 
-class Lead:
+class Lead(OfAsyncClient):
     """An async context manager that holds a lease while its body runs. See :meth:`Client.lead`.
 
     An instance can be reused and shared between tasks. Each ``async with`` statement acquires and monitors its own

@@ -10,6 +10,7 @@ from leaderlease.client import callbacks
 from leaderlease.client.balancer import Balancer, BalancerClient
 from leaderlease.client.lead import Lead
 from leaderlease.client.lease import Lease
+from leaderlease.client.setbacks import Setbacks, log_stray_cancellation
 from leaderlease.errors import ConfigError, LeaseLost
 from leaderlease.log_fields import about
 
@@ -39,6 +40,8 @@ class Shards:
         self._over_since_s: dict[Lease, float] = {}
         """When each term was first seen to have ended before its task."""
         self._is_stuck = False
+        self._setbacks = Setbacks()
+        self._rests_until_s: dict[int, float] = {}
         self._stopping = asyncio.Event()
         self._error: BaseException | None = None
         self.ended = asyncio.Event()
@@ -91,8 +94,10 @@ class Shards:
         return [shard for shard, lease in self._leases.items() if not _is_ending(lease)]
 
     def draining(self) -> list[int]:
-        """Return the other shards that still have a task."""
-        return [shard for shard, lease in self._leases.items() if _is_ending(lease)]
+        """Return the other shards that still have a task, and those in the pause after a term."""
+        now_s = asyncio.get_running_loop().time()
+        resting = [shard for shard, until_s in self._rests_until_s.items() if now_s < until_s]
+        return [*resting, *(shard for shard, lease in self._leases.items() if _is_ending(lease))]
 
     def take(self, shard: int, lease: Lease) -> None:
         """Start the work on a shard."""
@@ -142,6 +147,8 @@ class Shards:
         async def granted() -> Lease:
             return lease
 
+        self._setbacks.begin(lease)
+        loss = None
         # Errors reach the caller through ``stop``. A task would raise SystemExit past the caller.
         with contextlib.suppress(BaseException):
             async with Lead(granted):
@@ -150,10 +157,21 @@ class Shards:
                     await callbacks.finish("work", self._work(shard, lease), needs_awaitable=True)
                 except BaseException as error:
                     if _is_failure(error, lease):
-                        self.stop(error)
+                        self._fail(error)
+                    elif not isinstance(error, asyncio.CancelledError):
+                        loss = error
                     raise
                 if not _is_ending(lease):
                     self.stop()
+        if not self._stopping.is_set():
+            self._rests_until_s[shard] = asyncio.get_running_loop().time() + self._setbacks.end(lease, loss)
+
+    def _fail(self, error: BaseException) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        if isinstance(error, asyncio.CancelledError) and not task.cancelling():
+            log_stray_cancellation(self._name, "work", error)
+        self.stop(error)
 
 
 def _is_ending(lease: Lease) -> bool:

@@ -10,11 +10,14 @@ import pytest
 import pytest_asyncio
 
 import leaderlease
-from leaderlease import LeaseLost, LeaseRefused, blocking
+from leaderlease import ConnectionFailed, LeaseLost, LeaseRefused, blocking
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
 from support.declining import ACTIVE, PASSING, Declining
 from support.fakenode import FakeNode, FakeQuorum
+from support.refusals import names, raises
+from support.served import ServedCluster, endpoint
+from support.virtual_time import VirtualTime
 from support.waiting import until_async
 
 NAME = "shop/billing"
@@ -168,3 +171,104 @@ async def test_system_exit_of_the_work_reaches_the_caller_of_elect(node: FakeNod
     async with leaderlease.connect(node.endpoint) as client:
         with pytest.raises(SystemExit):
             await leaderlease.elect(client, NAME, "alice", on_started=work)
+
+
+@pytest.fixture
+async def served(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[leaderlease.Client]:
+    """A client of whole nodes in virtual time."""
+    cluster = ServedCluster(VirtualTime(monkeypatch))
+    await cluster.listen()
+    yield await cluster.client("alice", endpoint("1"))
+    await cluster.close()
+
+
+async def test_need_beyond_the_duration_is_logged_once_with_both_times(
+    elect: Elect, caplog: pytest.LogCaptureFixture
+) -> None:
+    await elect(lambda lease: lease.check(need=100 if lease.term <= 2 else 1))
+    await until_async(lambda: caplog.messages)
+    [message] = caplog.messages
+    names(message, NAME, "100.000 s", "60 s")
+
+
+@pytest.mark.slow
+async def test_each_other_cause_of_lease_lost_gets_its_own_warning(
+    elect: Elect, caplog: pytest.LogCaptureFixture
+) -> None:
+    def work(lease: Any) -> None:
+        if lease.term == 1:
+            lease.check(need=100)
+        if lease.term == 2:
+            raise ExceptionGroup("tasks", [LeaseLost("shop/other: term 7 was lost")])
+
+    await elect(work)
+    await until_async(lambda: len(caplog.messages) == 2)
+    names(caplog.messages[1], NAME, "shop/other")
+
+
+@pytest.mark.parametrize("need_s", [5, 2.6], ids=["always", "sometimes"])
+async def test_work_that_gives_up_its_terms_gets_ever_fewer_and_one_warning(
+    served: leaderlease.Client, caplog: pytest.LogCaptureFixture, need_s: float
+) -> None:
+    terms = []
+
+    async def work(lease: leaderlease.Lease) -> None:
+        terms.append(lease.term)
+        while True:
+            lease.check(need=need_s)
+            await asyncio.sleep(0.7)
+
+    election = asyncio.create_task(leaderlease.elect(served, NAME, "alice", on_started=work, duration="3s"))
+    await asyncio.sleep(120)
+    assert 8 <= len(terms) <= 15
+    assert sum(f"{need_s:.3f} s" in message for message in caplog.messages) == 1
+    await served.close()
+    async with asyncio.timeout(0.1):
+        with raises(ConnectionFailed, "client"):
+            await election
+
+
+@pytest.mark.parametrize("releases", [False, True])
+async def test_work_that_catches_the_cancellation_of_a_step_down_leads_again(
+    served: leaderlease.Client, caplog: pytest.LogCaptureFixture, releases: bool
+) -> None:
+    terms = []
+
+    async def work(lease: leaderlease.Lease) -> None:
+        terms.append(lease.term)
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(5)
+        if releases:
+            await lease.release()
+
+    election = asyncio.create_task(leaderlease.elect(served, NAME, "alice", on_started=work))
+    await asyncio.sleep(1)
+    await served.step_down(NAME)
+    await election
+    assert (len(terms), caplog.messages) == (2, [])
+
+
+async def test_loss_is_logged_with_its_reason(served: leaderlease.Client, caplog: pytest.LogCaptureFixture) -> None:
+    leases = []
+
+    async def work(lease: leaderlease.Lease) -> None:
+        leases.append(lease)
+        if len(leases) < 3:
+            served.let_expire(lease)
+
+    await leaderlease.elect(served, NAME, "alice", on_started=work)
+    [message] = caplog.messages
+    names(message, NAME, leases[0].reason)
+
+
+@pytest.mark.parametrize("is_stray", [True, False])
+async def test_cancellation_that_comes_from_the_work_is_logged(
+    served: leaderlease.Client, caplog: pytest.LogCaptureFixture, is_stray: bool
+) -> None:
+    job = asyncio.get_running_loop().create_future()
+    election = asyncio.create_task(leaderlease.elect(served, NAME, "alice", on_started=lambda lease: job))
+    await asyncio.sleep(1)
+    (job if is_stray else election).cancel()
+    await asyncio.wait({election})
+    assert election.cancelled()
+    assert [record.levelname for record in caplog.records] == ["ERROR"] * is_stray

@@ -12,6 +12,7 @@ from leaderlease.conventions.sets import SEATS_MAX
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.grants.declarations import _encode_spec
 from leaderlease.wire import session as wire
+from support.refusals import names
 from support.served import ServedCluster, endpoint
 from support.virtual_time import VirtualTime
 
@@ -252,3 +253,38 @@ async def test_name_of_another_kind_is_refused(team: Team, keys: bool) -> None:
     await team.start("a", 0, keys=keys)
     with pytest.raises(ConfigError, match=NAME):
         team.calls["a"].result()
+
+
+async def test_shard_whose_work_gives_up_is_taken_ever_more_rarely_with_one_warning(
+    team: Team, caplog: pytest.LogCaptureFixture
+) -> None:
+    starts = []
+
+    async def work(shard: int, lease: Lease) -> None:
+        starts.append(shard)
+        lease.check(need=12 if shard else 1)
+        await asyncio.Event().wait()
+
+    team.work = work
+    await team.start("a", duration="10s")
+    await asyncio.sleep(120)
+    assert starts.count(0) == 1
+    assert all(8 <= starts.count(shard) <= 15 for shard in (1, 2, 3)), starts
+    [message] = warnings(caplog)
+    names(message, NAME, "12.000 s", "10 s")
+
+
+async def test_loss_of_all_shards_is_logged_once(team: Team, caplog: pytest.LogCaptureFixture) -> None:
+    await team.start("a")
+    for lease in list(team.owners.values()):
+        team.clients["a"].let_expire(lease)
+    await asyncio.sleep(8)
+    assert (team.counts("a"), len(warnings(caplog))) == ([4], 1)
+
+
+async def test_cancellation_that_comes_from_the_work_is_logged(team: Team, caplog: pytest.LogCaptureFixture) -> None:
+    await team.start("a")
+    team.ends[0].cancel()
+    await asyncio.wait({team.calls["a"]})
+    [message] = warnings(caplog)
+    names(message, NAME, "CancelledError")

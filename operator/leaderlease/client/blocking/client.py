@@ -18,7 +18,8 @@ from types import TracebackType
 from typing import Any, Self, TypedDict, TypeVar, Unpack
 
 from leaderlease.background.worker import Worker
-from leaderlease.client import callbacks, sdk
+from leaderlease.client import callbacks, mixing, sdk
+from leaderlease.client.arguments import Seconds
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.lease import Lead, Lease
 from leaderlease.client.blocking.loop_thread import STOP_TIMEOUT_S, LoopThread
@@ -43,8 +44,8 @@ class ConnectOptions(TypedDict, total=False):
     tls: sdk.Tls
     token: sdk.Token
     spread: bool
-    wait: float
-    timeout: float | None
+    wait: Seconds
+    timeout: Seconds | None
     pod_uid: str | None
     priority: int
     since: float
@@ -56,7 +57,7 @@ class ClientOptions(ConnectOptions, total=False):
     name: str | None
 
 
-class Client:
+class Client(mixing.OfBlockingClient):
     """A thread-safe, blocking version of :class:`leaderlease.Client`. See :func:`connect`."""
 
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
@@ -115,7 +116,7 @@ class Client:
         identity: str,
         *,
         duration: Duration = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lead:
         """Return a context manager that waits for the lease on entry and releases it on exit.
@@ -170,7 +171,7 @@ class Client:
         identity: str,
         *,
         duration: Duration = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
         nonce: str | None = None,
         ready: bool = True,
         on_lost: Callable[[], None] | None = None,
@@ -194,7 +195,7 @@ class Client:
         identity: str,
         *,
         duration: Duration = None,
-        timeout: float | None = None,
+        timeout: Seconds | None = None,
         nonce: str | None = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease | Denied:
@@ -207,8 +208,9 @@ class Client:
             ticket.void()
             raise
 
-    def renew(self, lease: Lease, *, timeout: float | None = None) -> bool:
+    def renew(self, lease: Lease, *, timeout: Seconds | None = None) -> bool:
         """Renew a lease at once, and return whether a majority has confirmed it. See ``leaderlease.Client.renew``."""
+        mixing.refuse_async("lease", lease, "await lease.renew()")
         if not isinstance(lease, Lease):
             refuse("lease", lease, "a Lease")
         if lease._client is not self:
@@ -221,12 +223,13 @@ class Client:
             raise
 
     def release(
-        self, lease: Lease | str, *, nonce: str = "", successor: str = "", timeout: float | None = None
+        self, lease: Lease | str, *, nonce: str = "", successor: str = "", timeout: Seconds | None = None
     ) -> bool:
         """Release a lease. See ``leaderlease.Client.release``.
 
         A lease held by this client is released even if the call is interrupted.
         """
+        mixing.refuse_async("lease", lease, "await lease.release()")
         if not isinstance(lease, Lease):
             work = self._inner.release(lease, nonce=nonce, successor=successor, timeout=timeout)
             return self._call(work, is_kept=True)
@@ -258,6 +261,7 @@ class Client:
 
     def let_expire(self, lease: Lease) -> None:
         """Stop renewing a lease without releasing it. See ``leaderlease.Client.let_expire``."""
+        mixing.refuse_async("lease", lease, "use the client that has acquired it")
 
         async def work() -> None:
             inner: Any = getattr(lease, "_inner", lease)
@@ -270,7 +274,7 @@ class Client:
         name: str,
         identity: str,
         nonce: str,
-        remaining: Callable[[], float],
+        remaining: Callable[[], Seconds],
         *,
         duration: Duration = None,
         on_lost: Callable[[], None] | None = None,
@@ -297,7 +301,7 @@ class Client:
         successor: str = "",
         *,
         has_ended: bool = True,
-        timeout: float = sdk.RELEASE_TIMEOUT_S,
+        timeout: Seconds = sdk.RELEASE_TIMEOUT_S,
     ) -> int:
         """Release a lease on behalf of a process that has exited. See ``leaderlease.Client.release_for``."""
         work = self._inner.release_for(name, nonce, successor, has_ended=has_ended, timeout=timeout)
@@ -340,7 +344,7 @@ class Client:
         """Return the status of the connected node and the quorum. See ``leaderlease.Client.status``."""
         return self._call(self._inner.status(unready=unready))
 
-    def status_all(self, timeout: float | None = 2.0) -> dict[str, wire.NodeStatus | LeaderLeaseError]:
+    def status_all(self, timeout: Seconds | None = 2.0) -> dict[str, wire.NodeStatus | LeaderLeaseError]:
         """Query the status of every endpoint. See ``leaderlease.Client.status_all``."""
         return self._call(self._inner.status_all(timeout))
 
@@ -349,16 +353,16 @@ class Client:
         name: str,
         *,
         duration: Duration = "3s",
-        lock_delay: str | int | float = 0,
+        lock_delay: Seconds = 0,
         identities: Sequence[str] = (),
         mode: str = MODE.default,
         service_accounts: Sequence[str] = (),
         pods: Sequence[str] | None = None,
         source: str = "",
-        renew_deadline: str | int | float = 0,
-        retry_period: str | int | float = 0,
+        renew_deadline: Seconds = 0,
+        retry_period: Seconds = 0,
         preference: str = PREFERENCE.default,
-        no_failback: str | int | float = 0,
+        no_failback: Seconds = 0,
         keys: bool = False,
         shards: int = 0,
         after: int | None = None,
@@ -485,8 +489,8 @@ def connect(
     token: sdk.Token = "",
     name: str | None = "",
     spread: bool = False,
-    wait: float = 0.0,
-    timeout: float | None = sdk.TIMEOUT_S,
+    wait: Seconds = 0.0,
+    timeout: Seconds | None = sdk.TIMEOUT_S,
     pod_uid: str | None = "",
     priority: int = 0,
     since: float = 0.0,

@@ -3,20 +3,19 @@
 import asyncio
 import contextvars
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 
 from leaderlease.background.greenlets import start_thread
 from leaderlease.background.threads import call_on_loop
-from leaderlease.client import callbacks
+from leaderlease.client import callbacks, mixing
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lead, Lease
 from leaderlease.client.blocking.ticket import Ticket
-from leaderlease.client.election import LOST_PAUSE_S, campaign, log_failed_callback, observe
+from leaderlease.client.election import Candidacy, log_failed_callback, observe
 from leaderlease.client.queries import Duration
 from leaderlease.errors import LeaseLost
+from leaderlease.parsing.values import refuse
 
 
 def elect(
@@ -40,16 +39,21 @@ def elect(
         LeaderLeaseError: The election cannot continue. ``LeaseLost`` is not an error, even in an exception group. Other
             exceptions from ``on_started`` and ``on_stopped`` propagate.
     """
+    mixing.refuse_async("client", client, "await leaderlease.elect")
+    if not hasattr(client, "acquire"):
+        refuse("client", client, "a client from leaderlease.blocking.connect()")
     callbacks.check_blocking(on_started=on_started, on_stopped=on_stopped, on_new_leader=on_new_leader)
+    candidacy = Candidacy(client._inner, name, identity, duration)
 
     def acquire(ticket: Ticket) -> Lease:
-        lease = client._request_lease(ticket, partial(campaign, client._inner, name, identity, duration), None)
+        lease = client._request_lease(ticket, candidacy.next_term, None)
         assert isinstance(lease, Lease)
         return lease
 
     with _observe_leaders(client, name, on_new_leader):
         is_done = False
         while not is_done:
+            loss = None
             try:
                 with Lead(acquire) as lease:
                     try:
@@ -58,10 +62,11 @@ def elect(
                     finally:
                         if on_stopped is not None:
                             callbacks.finished("on_stopped", on_stopped())
-            except* LeaseLost:
+            except* LeaseLost as errors:
+                loss = errors
                 is_done = False
             if not is_done:
-                time.sleep(LOST_PAUSE_S)
+                candidacy.end_term(loss)
 
 
 @contextmanager

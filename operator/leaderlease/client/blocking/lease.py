@@ -12,8 +12,10 @@ from typing import Any, Final, Protocol, Self, TypeVar, cast
 
 from leaderlease.background.greenlets import start_thread
 from leaderlease.client import callbacks
+from leaderlease.client.arguments import Seconds
 from leaderlease.client.blocking.ticket import Ticket
 from leaderlease.client.lease import Lease as AsyncLease
+from leaderlease.client.mixing import OfBlockingClient
 from leaderlease.client.origin import elsewhere
 from leaderlease.log_fields import about
 
@@ -30,7 +32,7 @@ logger = logging.getLogger("leaderlease.lease")
 class LeaseClient(Protocol):
     """The client interface that ``Lease`` delegates to."""
 
-    def renew(self, lease: "Lease", *, timeout: float | None = None) -> bool:
+    def renew(self, lease: "Lease", *, timeout: Seconds | None = None) -> bool:
         """Renew a lease at once. See ``leaderlease.Client.renew``."""
 
     def release(self, lease: "Lease", *, successor: str = "") -> bool:
@@ -40,7 +42,7 @@ class LeaseClient(Protocol):
         """Release a lease at the end of a block."""
 
 
-class Lease:
+class Lease(OfBlockingClient):
     """A blocking version of :class:`leaderlease.Lease` whose events are ``threading.Event`` objects."""
 
     def __init__(
@@ -145,11 +147,11 @@ class Lease:
         """Return how many more seconds the lease is valid, without blocking. See ``leaderlease.Lease.remaining``."""
         return self._inner.remaining()
 
-    def check(self, need: float = 0.0) -> None:
+    def check(self, need: Seconds = 0.0) -> None:
         """Raise ``LeaseLost`` unless the lease is valid for at least ``need`` more seconds. Never blocks."""
         self._inner.check(need)
 
-    def renew(self, *, timeout: float | None = None) -> bool:
+    def renew(self, *, timeout: Seconds | None = None) -> bool:
         """Renew the lease at once, and return whether a majority has confirmed it. See ``leaderlease.Lease.renew``."""
         return self._client.renew(self, timeout=timeout)
 
@@ -207,7 +209,7 @@ _SET: Final = threading.Event()
 _SET.set()
 
 
-class Lead(ContextDecorator):
+class Lead(ContextDecorator, OfBlockingClient):
     """A context manager and decorator that holds a lease while the wrapped code runs. See :meth:`Client.lead`.
 
     Args:

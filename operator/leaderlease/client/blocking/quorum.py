@@ -4,6 +4,7 @@ from collections.abc import Coroutine, Sequence
 from typing import Any, Protocol, TypeVar
 
 from leaderlease.client import quorum
+from leaderlease.client.arguments import Seconds
 from leaderlease.client.quorum import CHANGE_TIMEOUT_S, OnProgress
 from leaderlease.wire.session.members import Members
 
@@ -40,7 +41,7 @@ class Quorum:
         remove: Sequence[str] = (),
         dry_run: bool = False,
         on_progress: OnProgress = lambda members: None,
-        timeout: float | None = CHANGE_TIMEOUT_S,
+        timeout: Seconds | None = CHANGE_TIMEOUT_S,
     ) -> Members:
         """Promote a joining node to a voting member of the quorum."""
         work = self._inner.add(name, remove=remove, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
@@ -53,7 +54,7 @@ class Quorum:
         add: Sequence[str] = (),
         dry_run: bool = False,
         on_progress: OnProgress = lambda members: None,
-        timeout: float | None = CHANGE_TIMEOUT_S,
+        timeout: Seconds | None = CHANGE_TIMEOUT_S,
     ) -> Members:
         """Remove a member from the quorum."""
         work = self._inner.remove(name, add=add, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
@@ -65,7 +66,7 @@ class Quorum:
         *,
         dry_run: bool = False,
         on_progress: OnProgress = lambda members: None,
-        timeout: float | None = CHANGE_TIMEOUT_S,
+        timeout: Seconds | None = CHANGE_TIMEOUT_S,
     ) -> Members:
         """Replace a quorum member with a new node that has the same name and is waiting to join."""
         work = self._inner.replace(name, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
@@ -78,7 +79,7 @@ class Quorum:
         remove: Sequence[str] = (),
         dry_run: bool = False,
         on_progress: OnProgress = lambda members: None,
-        timeout: float | None = CHANGE_TIMEOUT_S,
+        timeout: Seconds | None = CHANGE_TIMEOUT_S,
     ) -> Members:
         """Change the quorum's membership, and block until the new configuration takes effect."""
         work = self._inner.change(add=add, remove=remove, dry_run=dry_run, on_progress=on_progress, timeout=timeout)
@@ -89,7 +90,7 @@ class Quorum:
         *,
         dry_run: bool = False,
         on_progress: OnProgress = lambda members: None,
-        timeout: float | None = CHANGE_TIMEOUT_S,
+        timeout: Seconds | None = CHANGE_TIMEOUT_S,
         above: int = 0,
     ) -> Members:
         """Compact every node's storage by deleting the state of leases that have no holder."""
