@@ -1,4 +1,4 @@
-"""The Python examples, each run under its own framework against a real quorum."""
+"""The Python examples against a real quorum. Those with a scheduler run in integration/docs/test_schedulers.py."""
 
 import asyncio
 import http.client
@@ -6,25 +6,19 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
-import urllib.request
 import venv
 from collections.abc import Iterator
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
 
-from leaderlease import blocking
 from leaderlease.local.quorum import LocalQuorum
 from support.brokers import write_celery_settings
-from support.declining import Declining
-from support.fakenode import FakeNode
 from support.program import Program
-from support.waiting import PATIENCE_S, until, until_async
+from support.waiting import PATIENCE_S, until
 
 ROOT = Path(__file__).parents[3]
 RECIPES = ROOT / "examples" / "python"
@@ -48,74 +42,6 @@ def endpoints(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The endpoint of one real node. These tests inject no node failures."""
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 1) as quorum:
         yield ",".join(quorum.endpoints)
-
-
-@pytest.fixture
-def environment(endpoints: str) -> dict[str, str]:
-    """The environment variables that point an example at the quorum."""
-    return {**os.environ, "LEADERLEASE_ENDPOINTS": endpoints, "PYTHONPATH": str(RECIPES)}
-
-
-def load(name: str, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    """Import a fresh copy of the named module from examples/python."""
-    monkeypatch.syspath_prepend(str(RECIPES))
-    monkeypatch.delitem(sys.modules, name, raising=False)
-    return __import__(name)
-
-
-async def test_starlette_example_is_reelected_after_stepping_down(
-    endpoints: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The election runs inside Starlette's lifespan context."""
-    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", endpoints)
-    app = load("starlette_app", monkeypatch).app
-    async with app.router.lifespan_context(app):
-        await until_async(lambda: app.state.term)
-        first = app.state.term
-        await asyncio.to_thread(ask_to_step_down, endpoints, "shop/reports")
-        await until_async(lambda: app.state.term > first)
-    assert app.state.term == 0
-
-
-async def test_starlette_example_stops_its_server_if_the_election_fails(
-    node: FakeNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    Declining(node, "shop/reports")
-    signals: list[int] = []
-    monkeypatch.setattr(signal, "raise_signal", signals.append)
-    monkeypatch.setenv("LEADERLEASE_ENDPOINTS", node.endpoint)
-    app = load("starlette_app", monkeypatch).app
-    with pytest.raises(blocking.LeaseRefused):
-        async with app.router.lifespan_context(app):
-            await until_async(lambda: signals)
-    assert signals == [signal.SIGTERM]
-
-
-@pytest.mark.slow
-async def test_starlette_and_gunicorn_examples_stop_beside_a_frozen_node(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with LocalQuorum(tmp_path, 1) as quorum:
-        monkeypatch.setenv("LEADERLEASE_ENDPOINTS", quorum.endpoints[0])
-        app, worker = load("starlette_app", monkeypatch).app, load("gunicorn_app", monkeypatch)
-        process = quorum.nodes[0].process
-        assert process is not None
-        async with app.router.lifespan_context(app):
-            worker.post_fork(None, None)
-            await until_async(lambda: app.state.term and worker.term)
-            process.send_signal(signal.SIGSTOP)
-            try:
-                await until_async(lambda: app.state.term == worker.term == 0)
-            finally:
-                process.send_signal(signal.SIGCONT)
-                worker.stop.set()
-                await asyncio.to_thread(worker.thread.join)
-
-
-def ask_to_step_down(endpoints: str, name: str) -> None:
-    """Ask the lease's holder to step down, as ``leaderlease transfer`` does."""
-    with blocking.connect(endpoints) as client:
-        client.step_down(name)
 
 
 def test_fenced_service_example_rejects_stale_terms(tmp_path: Path) -> None:
@@ -154,28 +80,6 @@ def test_leader_only_server_closes_connections_after_losing_leadership(tmp_path:
             assert (answer.status, connection.sock is None) == (status, not leads)
     finally:
         server.kill()
-
-
-@pytest.mark.slow
-def test_another_gunicorn_worker_takes_over_when_leader_is_killed(environment: dict[str, str], tmp_path: Path) -> None:
-    """The workers are forked from a process that has preloaded the application."""
-    command = [sys.executable, "-m", "gunicorn", "--preload", "--workers", "3", "--bind", "127.0.0.1:0"]
-    server = Program("gunicorn", tmp_path / "log")
-    server.launch([*command, "--config", "python:gunicorn_app", "gunicorn_app:app"], environment, tmp_path)
-    url = until("it listens", lambda: re.search(r"http://127\.0\.0\.1:\d+", server.output))[0]
-
-    def leader() -> tuple[int, int] | None:
-        with urllib.request.urlopen(url, timeout=PATIENCE_S) as answer:
-            pid, term = map(int, answer.read().split())
-        return (pid, term) if term else None
-
-    try:
-        pid, term = until("a worker leads", leader)
-        os.kill(pid, 9)
-        after = until("another one leads", lambda: found if (found := leader()) and found[0] != pid else None)
-        assert after[1] > term
-    finally:
-        assert server.stop() == 0, server.tail()
 
 
 @pytest.mark.slow
@@ -246,7 +150,12 @@ def documented_programs(folder: Path) -> list[Path]:
 @pytest.mark.slow
 def test_documented_programs_pass_strict_mypy(tmp_path: Path) -> None:
     """Users copy these programs into projects that run ``mypy --strict``."""
-    options = ["--strict", "--config-file", os.devnull, "--cache-dir", str(ROOT / ".mypy_cache" / "docs")]
+    settings = tmp_path / "mypy.ini"  # APScheduler has no types.
+    settings.write_text(
+        "[mypy]\n[mypy-apscheduler.*]\nignore_missing_imports = True\n"
+        "[mypy-gunicorn_app,starlette_app]\ndisallow_untyped_decorators = False\n"
+    )
+    options = ["--strict", "--config-file", str(settings), "--cache-dir", str(ROOT / ".mypy_cache" / "docs")]
     command = [sys.executable, "-m", "mypy", *options, *map(str, documented_programs(tmp_path))]
     environment = {**os.environ, "MYPYPATH": str(ROOT / "operator")}
     done = subprocess.run(command, env=environment, capture_output=True, text=True)
