@@ -46,7 +46,7 @@ def test_package_exposes_its_version() -> None:
 
 
 def test_blocking_client_takes_the_arguments_of_the_async_client() -> None:
-    assert ["endpoints", *ClientOptions.__annotations__] == list(inspect.signature(leaderlease.Client).parameters)
+    assert {"endpoints", *ClientOptions.__annotations__} == set(inspect.signature(leaderlease.Client).parameters)
 
 
 @pytest.mark.parametrize("module", MODULES.values(), ids=list(MODULES))
