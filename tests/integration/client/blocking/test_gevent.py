@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease import blocking
+from leaderlease.load.sessions import CA_FILE, tls_options
 from leaderlease.local.quorum import LocalQuorum
 from support.program import Program
 from support.waiting import until
@@ -113,6 +114,11 @@ def descriptors_after_use():
 assert descriptors_after_use() == descriptors_after_use()
 """
 
+TLS = """
+with blocking.connect(endpoint, tls=(None, None, name), wait=30) as client:
+    assert client.endpoint == endpoint
+"""
+
 Start = Callable[..., tuple[Program, str]]
 
 
@@ -161,3 +167,13 @@ def test_busy_greenlet_stops_neither_renewals_nor_events(start: Start, nodes: Lo
 def test_process_ends_cleanly(start: Start, source: str) -> None:
     program, _ = start(source)
     assert (program.exit_code(), program.output) == (0, "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("patch", ["first", "after the import"])
+def test_client_connects_with_tls(tmp_path: Path, patch: str) -> None:
+    program = Program("application", tmp_path / "log")
+    with LocalQuorum(tmp_path, 1, options=tls_options(tmp_path)) as nodes:
+        source = PATCHES[patch] + PRELUDE + TLS
+        program.launch([sys.executable, "-P", "-c", source, nodes.endpoints[0], str(tmp_path / CA_FILE)])
+        assert (program.exit_code(), program.output) == (0, "")
