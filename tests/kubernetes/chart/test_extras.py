@@ -33,7 +33,8 @@ def test_additions_follow_the_entries_of_the_chart(helm: Helm, part: str, kind: 
     assert len(variables(main)) == len(main["env"])
     assert [one["value"] for one in main["env"][-2:]] == ["debug", "10000000"]
     host, zone = plain["topologySpreadConstraints"]
-    assert pod["topologySpreadConstraints"] == [host, {**zone, "maxSkew": 2}]
+    replaced = {**EXTRAS["topologySpreadConstraints"][0], "labelSelector": zone["labelSelector"]}
+    assert pod["topologySpreadConstraints"] == [host, replaced]
     policy = pick(objects, "NetworkPolicy", part)["spec"]
     assert (policy["ingress"][-1:], policy["egress"][-1:]) == (EXTRAS["extraIngress"], EXTRAS["extraEgress"])
 
