@@ -204,7 +204,9 @@ def load_pair(context: "ssl.SSLContext", pems: Pems) -> None:
 def _load(context: "ssl.SSLContext", pems: Pems) -> None:
     import ssl
 
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    from leaderlease.net.tls_context import set_setting
+
+    set_setting(context, "minimum_version", ssl.TLSVersion.TLSv1_3)
     if context.protocol == ssl.PROTOCOL_TLS_SERVER:
         # No client resumes a session, so tickets would only cost time in each handshake.
         context.num_tickets = 0

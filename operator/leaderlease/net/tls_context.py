@@ -14,6 +14,14 @@ NAMES_MAX: Final = 64
 """Maximum number of SNI server names that a context records."""
 
 
+def set_setting(context: ssl.SSLContext, name: str, value: int) -> None:
+    """Set a property such as ``minimum_version``, also if gevent has patched ``ssl`` after the class was defined.
+
+    The setters of ``ssl`` look up their own class by name, and then call themselves. So use that of its base in C.
+    """
+    getattr(ssl.SSLContext.__mro__[-2], name).__set__(context, value)
+
+
 class RenewableContext(ssl.SSLContext):
     """A long-lived TLS context that uses the most recently loaded certificates for new connections.
 

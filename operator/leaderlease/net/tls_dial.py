@@ -8,7 +8,7 @@ import ipaddress
 import ssl
 from typing import Any, Final, TypedDict
 
-from leaderlease.net.tls_context import RenewableContext
+from leaderlease.net.tls_context import RenewableContext, set_setting
 
 STAND_INS_MAX: Final = 8
 """Size of the cache of ``_WithoutName`` contexts, which avoids creating one per connection."""
@@ -70,7 +70,7 @@ class _WithoutName(ssl.SSLContext):
         # OpenSSL copies these into a connection when it creates it. It takes the rest from the context that the
         # connection has at the handshake: trusted CAs, certificate and key.
         for setting in ("verify_mode", "verify_flags", "options", "minimum_version", "maximum_version"):
-            setattr(self, setting, getattr(self._original, setting))
+            set_setting(self, setting, getattr(self._original, setting))
         connection = super().wrap_bio(*arguments, **options)
         connection.context = self._original
         return connection

@@ -419,6 +419,12 @@ def test_construction_refuses_an_invalid_argument(options, message):
         Elector(**{"name": "shop/mails", **options})
 
 
+def test_credentials_are_read_by_start_and_not_before(tmp_path):
+    leader = Elector("shop/mails", tls=(None, None, tmp_path / "ca.crt"))
+    with pytest.raises(ConfigError, match=r"ca\.crt"):
+        leader.start()
+
+
 def generator():
     yield
 

@@ -51,7 +51,9 @@ class Elector:
         if duration is not None and arguments.duration(duration) is None:
             refuse("duration", duration, "a time such as 3s, because a permanent lock would stay held after a crash")
         self._duration = duration
-        CandidateClient(endpoints, **options)
+        # Leave the credentials to ``start``: the build of an image imports the application without their files.
+        unsecured: ConnectOptions = {**options, "tls": None, "token": None}
+        CandidateClient(endpoints, **unsecured)
         options["wait"] = math.inf
         self._new_client = partial(CandidateClient, endpoints, **options)
         self._candidate: Candidate | None = None
@@ -62,7 +64,7 @@ class Elector:
         A second call has no effect, unless :meth:`close` has ended the first.
 
         Raises:
-            ConfigError: :meth:`close` is still waiting for a job.
+            ConfigError: ``tls`` or ``token`` is invalid, or :meth:`close` is still waiting for a job.
         """
         earlier = self._candidate
         if earlier is not None and earlier.process == os.getpid() and not earlier.has_ended:

@@ -170,10 +170,14 @@ def test_process_ends_cleanly(start: Start, source: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("patch", ["first", "after the import"])
+@pytest.mark.parametrize("patch", ["first", "after the import", "after a connection"])
 def test_client_connects_with_tls(tmp_path: Path, patch: str) -> None:
+    """A preloading Gunicorn patches its workers after the master has run the application's imports."""
+    quiet = "import warnings; warnings.filterwarnings('ignore', 'Monkey-patching ssl')"  # It lists our TLS classes.
+    before = f"{quiet}; import sys; from leaderlease import blocking; endpoint, name = sys.argv[1:]{TLS}"
+    patches = {**PATCHES, "after a connection": before + PATCHES["first"]}
     program = Program("application", tmp_path / "log")
     with LocalQuorum(tmp_path, 1, options=tls_options(tmp_path)) as nodes:
-        source = PATCHES[patch] + PRELUDE + TLS
+        source = patches[patch] + PRELUDE + TLS
         program.launch([sys.executable, "-P", "-c", source, nodes.endpoints[0], str(tmp_path / CA_FILE)])
         assert (program.exit_code(), program.output) == (0, "")
