@@ -22,9 +22,10 @@ from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lease
 from leaderlease.client.blocking.loop_thread import LoopThread
-from leaderlease.client.election import LOST_PAUSE_S, Retries, _is_temporary, campaign
+from leaderlease.client.election import Retries, campaign, is_temporary
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.queries import Duration
+from leaderlease.client.setbacks import LOST_PAUSE_S
 from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 
@@ -225,7 +226,7 @@ class Candidate:
             if lease := await client.try_acquire(self._name, self._identity, duration=self._duration):
                 return lease
         except LeaseRefused as error:
-            if not await _is_temporary(client, self._name, str(error)):
+            if not await is_temporary(client, self._name, str(error)):
                 raise
         except ConfigError:
             raise
