@@ -144,6 +144,22 @@ async def test_p7_file_that_can_be_neither_written_nor_removed_keeps_the_shard(p
     assert await pod.admin.verify(f"{NAME}/0", term)
 
 
+@pytest.mark.parametrize("grace_s", [2, pytest.param(1.5 * DURATION_S, marks=pytest.mark.slow)])
+async def test_p7_shards_of_a_sidecar_that_is_killed_during_its_shutdown_expire_soon_after_the_work_must_end(
+    unstarted: Pod, grace_s: float
+) -> None:
+    await unstarted.declare()
+    await unstarted.start(step_down_grace_s=grace_s)
+    terms = unstarted.mine()
+    left_s = max(grace_s, min(one["remaining_ms"] for one in unstarted.document()["mine"]) / 1000)
+    unstarted.sidecar._notify_candidates(events.TerminationStarted(has_drain=False))
+    await asyncio.sleep(left_s - 0.1)
+    assert all([await unstarted.admin.verify(f"{NAME}/{shard}", term) for shard, term in terms.items()])
+    await unstarted.kill()
+    await asyncio.sleep(DURATION_S / 2)
+    assert not await unstarted.held()
+
+
 async def test_p7_exit_does_not_release_shards_while_the_file_shows_them(pod: Pod) -> None:
     await pod.observe(events.TerminationStarted(has_drain=True))
     with pod.disk.stalled():

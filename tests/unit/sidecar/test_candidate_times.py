@@ -139,6 +139,37 @@ async def test_h23_terminating_sidecar_renews_lease_until_application_exits(quor
         assert releases == [20_000]
 
 
+@pytest.mark.parametrize(
+    ("grace_s", "renewed_until_s", "released_ms"), [(2, 1, 29_370), (35, 8, 36_000), (45, 18, 46_000)]
+)
+async def test_h23_terminating_sidecar_renews_until_the_lease_outlasts_the_deadline_and_the_grace(
+    quorum: FakeQuorum, tmp_path: Path, grace_s: int, renewed_until_s: int, released_ms: int
+) -> None:
+    """The lease of 30 s is renewed about every 9 s. The application sees an ordinary handover."""
+    releases = _times(quorum, wire.ReleaseRequest)
+    async with living(quorum, tmp_path, grace_s=grace_s) as life:
+        await asyncio.sleep(1)
+        lease = life.view.lease
+        life.candidate.handle(TerminationStarted(has_drain=False))
+        await lease.lost.wait()
+        assert (elapsed_ms() // 1_000, life.view.state) == (renewed_until_s, "stepping_down")
+        await life.task
+        await life.candidate.retire(True)
+        assert (releases, life.view.lost) == ([released_ms], 0)
+        assert [kind for kind, *_ in life.said] == ["elected", "stopping", "released"]
+
+
+async def test_application_can_release_a_lease_that_its_terminating_sidecar_no_longer_renews(
+    quorum: FakeQuorum, tmp_path: Path
+) -> None:
+    async with living(quorum, tmp_path) as life:
+        await settle()
+        life.candidate.handle(TerminationStarted(has_drain=False))
+        await asyncio.sleep(12)
+        assert await life.candidate.release("pod-b") == Released(1, False, 30, "")
+        assert [(one.successor, one.is_holder) for one in _releases(quorum)] == [("pod-b", True)]
+
+
 async def test_h23_sidecar_keeps_the_lease_until_the_deadline_if_it_cannot_remove_the_leader_file(
     quorum: FakeQuorum, tmp_path: Path
 ) -> None:

@@ -51,7 +51,7 @@ class ReleaseTerm(Struct, frozen=True):
 
 
 class StopRenewing(Struct, frozen=True):
-    """Stop renewing the lease and let it expire without releasing it."""
+    """Stop renewing the lease, so that it expires unless it is released first."""
 
     term: Term
 

@@ -7,7 +7,8 @@
   once.
 - A permanent lock has no deadline. It is not released on a timer or when the application dies.
 - If the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
-- A terminating sidecar that will get proof keeps renewing the lease until then. Any other one steps down.
+- A terminating sidecar that will get proof keeps renewing the lease until then. Any other one steps down, and renews
+  only until the lease lasts to the time of its release. If it is killed before that, nobody waits for a longer lease.
 - The nonce is saved before leadership is announced, and is marked for release before the loss of leadership is
   announced (H18).
 - A nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
@@ -67,6 +68,11 @@ This is longer than ``START_MS`` because such an application starts only after t
 """
 WHILE_DOWN_MS: Final = 3_000.0
 """Maximum remaining lease time to report while a new leader waits up to ``START_MS`` for its application to start."""
+RELEASE_SOON_MS: Final = 3_000.0
+"""A terminating sidecar keeps renewing if its release is due within this time.
+
+These few renewals cost little after a kill. Without them, a short lease could expire while its release is on the way.
+"""
 
 STILL_DOWN: Final = "the application has not returned since it crashed"
 PORT_CLOSED: Final = "the application has closed its port"
@@ -89,7 +95,8 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
         case events.TermRenewed():
             return state, (SaveRecord(), PublishState()) if state.phase is Phase.LEADING else ()
         case events.TermLost(reason):
-            return _handle_loss(state, reason, context) if state.is_renewing else (state, ())
+            # The client also reports a loss when it is told to stop renewing.
+            return _handle_loss(state, reason, context) if state.is_renewing and not state.is_expiring else (state, ())
         case events.StepDownRequested(successor, reason):
             return _step_down(state, context, successor=successor, reason=reason) if state.is_renewing else (state, ())
         case events.HealthChanged(is_healthy, reason):
@@ -344,7 +351,7 @@ def _check_time(state: State, context: StepContext) -> StepResult:
     if not is_proven and context.now_ms < due_ms(state):
         if state.phase is Phase.ABANDONED and context.latest_term > _term(state).number:
             return _idle(state, ""), (EraseRecord(), PublishState())
-        return replace(state, has_proof=False), ()
+        return _stop_needless_renewals(replace(state, has_proof=False), context)
     # The application's own release is on the path of every handover, so it does not wait for a list of candidates.
     is_chosen = bool(state.successor) or state.reason == RELEASED or not state.is_renewing
     return _release(state, state.successor if is_chosen else None)
@@ -362,7 +369,22 @@ def _terminate(state: State, event: events.TerminationStarted, context: StepCont
     if not state.is_renewing:
         # An inherited term would otherwise name this sidecar as its successor.
         return replace(state, successor=""), ()
-    return (state, ()) if state.application.is_draining else _step_down(state, context, successor="", reason=SHUTDOWN)
+    if state.application.is_draining:
+        return state, ()
+    state, stepping_down = _step_down(state, context, successor="", reason=SHUTDOWN)
+    state, expiring = _stop_needless_renewals(state, context)
+    return state, (*stepping_down, *expiring)
+
+
+def _stop_needless_renewals(state: State, context: StepContext) -> StepResult:
+    """Stop renewing if the sidecar is terminating, and the lease already lasts for as long as the work may (H23)."""
+    is_leaving = state.application.is_terminating and state.phase is Phase.STOPPING and not state.is_expiring
+    # Nothing is due while the sidecar waits for proof.
+    is_release_far = context.now_ms + RELEASE_SOON_MS < due_ms(state) < math.inf
+    is_work_covered = context.now_ms + context.remaining_ms >= state.release_at_ms
+    if is_leaving and is_release_far and is_work_covered:
+        return replace(state, is_expiring=True), (StopRenewing(_term(state)),)
+    return state, ()
 
 
 def _exit(state: State, has_ended: bool) -> StepResult:

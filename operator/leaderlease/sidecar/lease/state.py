@@ -12,7 +12,7 @@ class Phase(Enum):
     IDLE = "has no term"
     RESUMING = "asks the quorum to confirm the term of its previous process"
     LEADING = "renews the term, and reports it"
-    STOPPING = "renews the term, but no longer reports it"
+    STOPPING = "holds the term, but no longer reports it"
     ABANDONED = "neither renews nor reports the term, and may still release it"
 
 
@@ -84,6 +84,8 @@ class State(Struct, frozen=True, kw_only=True, cache_hash=True):
             either releases the lease or clears this flag.
         is_suspended: The sidecar holds a permanent lock, and has stopped reporting leadership only because the health
             check is failing.
+        is_expiring: The sidecar is terminating, and has stopped renewing because the lease lasts until
+            ``release_at_ms``. It stays in ``STOPPING``, and releases the lease as it would otherwise.
         successor: The candidate to hand the lease to on release.
         reason: Why the sidecar stopped leading.
     """
@@ -97,12 +99,13 @@ class State(Struct, frozen=True, kw_only=True, cache_hash=True):
     release_at_ms: float = math.inf
     has_proof: bool = False
     is_suspended: bool = False
+    is_expiring: bool = False
     successor: str = ""
     reason: str = ""
 
     @property
     def is_renewing(self) -> bool:
-        """Whether the sidecar is currently renewing the lease."""
+        """Whether the sidecar holds the lease. It renews it, unless ``is_expiring`` is set."""
         return self.phase in (Phase.LEADING, Phase.STOPPING)
 
 

@@ -171,7 +171,7 @@ class ShardOwner:
         return [number for number, shard in self.shards.items() if shard.phase is Phase.LEADING]
 
     def draining(self) -> list[int]:
-        """Return the shards that are still renewed, but no longer reported."""
+        """Return the shards that are still held, but no longer reported."""
         return [number for number, shard in self.shards.items() if shard.phase is Phase.STOPPING]
 
     def take(self, shard: int, lease: Lease) -> None:

@@ -23,6 +23,7 @@ from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.driver import PULSE_MAX_S, PULSE_MIN_S
 from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.lease.effects import Notice
+from leaderlease.sidecar.lease.state import Phase
 from leaderlease.sidecar.shards.owner import ShardOwner
 from leaderlease.sidecar.shards.shard import Shard
 from leaderlease.sidecar.view import Outlet, View
@@ -86,11 +87,11 @@ class ShardSets:
             tasks.start(owner.balancer.run())
 
     async def _run(self) -> None:
-        """Release the shards that are due, and keep the file up to date, until cancelled."""
+        """Report the time to the shards that are ending, and keep the file up to date, until cancelled."""
         while True:
             now_ms = self._clock().boot_ms
             for shard in self.shards():
-                if shard.due_ms <= now_ms:
+                if shard.due_ms <= now_ms or shard.phase is Phase.STOPPING:
                     shard.handle(events.TimePassed())
             self._wake.clear()
             self.flush()

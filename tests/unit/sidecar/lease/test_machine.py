@@ -257,7 +257,32 @@ def test_h23_without_proof_sigterm_is_a_step_down_that_only_the_kubelet_can_shor
 ) -> None:
     state, effects = _after(_in_phase("LEADING", term, seen), *happened)
     assert (state.phase.name, machine.due_ms(state)) == ("STOPPING", due_ms)
-    assert effects[1:] == [PublishState(Notice.STOPPING)]
+    assert [effect for effect in effects[1:] if effect != StopRenewing(term)] == [PublishState(Notice.STOPPING)]
+
+
+@pytest.mark.parametrize(
+    ("term", "happened", "context", "stops"),
+    [
+        (TIMED, [SIGTERM], {}, True),
+        (DELAYED, [SIGTERM], {}, True),
+        (TIMED, [STEP_DOWN, SIGTERM], {}, True),
+        (TIMED, [SIGTERM], {"remaining_max_ms": 4_000}, True),
+        (TIMED, [SIGTERM], {"grace_ms": 9_000}, True),
+        (TIMED, [STOPS_LAST, PORT_OPENS], {}, True),
+        (TIMED, [SIGTERM], {"grace_ms": 9_001}, False),
+        (TIMED, [SIGTERM], {"remaining_ms": machine.RELEASE_SOON_MS}, False),
+        (TIMED, [STOPS_LAST], {}, False),
+        (TIMED, [STEP_DOWN], {}, False),
+        (TIMED, [STEP_DOWN, DRAINS], {}, False),
+        (TIMED, [LOCK_TAKEN, STEP_DOWN, SIGTERM], {}, False),
+        (PERMANENT, [SIGTERM], {"remaining_ms": math.inf}, False),
+    ],
+)
+def test_h23_renewals_stop_only_if_a_terminating_sidecar_no_longer_needs_them(
+    term: Term, happened: list[events.Event], context: dict[str, float], stops: bool
+) -> None:
+    state, effects = _after(_in_phase("LEADING", term, ()), *happened, *[events.TimePassed()] * 2, **context)
+    assert (state.phase.name, effects.count(StopRenewing(term))) == ("STOPPING", stops)
 
 
 @pytest.mark.parametrize(("seen", "event"), [((), DRAINS), ((LOCK_TAKEN,), SIGTERM), ((LOCK_TAKEN,), STOPS_LAST)])
