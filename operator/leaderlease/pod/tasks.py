@@ -62,8 +62,12 @@ class Tasks:
 
     def _on_done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            self.fail(error)
+        if not task.cancelled():
+            if (error := task.exception()) is not None:
+                self.fail(error)
+        elif not task.cancelling():
+            # Nobody has cancelled the task itself, so its work is still needed.
+            self.fail(RuntimeError(f"{task.get_coro()!r} has awaited something that was cancelled"))
 
 
 async def reap_orphans() -> None:
