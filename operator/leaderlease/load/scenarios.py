@@ -437,8 +437,9 @@ def peak_mib(node: LocalNode) -> float:
 
 
 def _scrape_ms(node: LocalNode) -> float:
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # HTTP_PROXY would apply to localhost, too
     started = time.perf_counter()
-    with urllib.request.urlopen(f"http://127.0.0.1:{node.http_port}/metrics", timeout=10) as answer:
+    with direct.open(f"http://127.0.0.1:{node.http_port}/metrics", timeout=10) as answer:
         answer.read()
     return 1000 * (time.perf_counter() - started)
 

@@ -9,6 +9,9 @@ import pytest
 
 from leaderlease.cli.bench import ROWS, SCENARIOS, Row
 from leaderlease.load.raw_load import quantile
+from leaderlease.load.scenarios import _scrape_ms
+from leaderlease.local.quorum import LocalQuorum
+from support.program import free_ports
 
 
 def _bench(*arguments: str) -> "subprocess.CompletedProcess[str]":
@@ -85,3 +88,12 @@ def test_benchmark_target_can_be_an_upper_or_a_lower_bound() -> None:
     assert Row("a", "b", "c", "ms", 5.0).is_met(5.0)
     assert not Row("a", "b", "c", "ms", 5.0).is_met(5.1)
     assert Row("a", "b", "c", "/s", 5.0, is_at_least=True).is_met(6.0)
+
+
+def test_scrape_of_a_local_node_ignores_the_proxy_of_the_environment(
+    quorum: LocalQuorum, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{free_ports(1)[0]}")
+    assert _scrape_ms(quorum.nodes[0]) > 0
