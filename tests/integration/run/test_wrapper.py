@@ -1,6 +1,7 @@
 """Tests of `leaderlease run` against a real quorum and with real child processes."""
 
 import errno
+import fcntl
 import json
 import os
 import resource
@@ -8,7 +9,9 @@ import select
 import signal
 import subprocess
 import sys
+import termios
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -279,6 +282,40 @@ def test_wrapper_exits_69_if_no_node_is_reachable_before_the_timeout(runs: Runs)
 
 
 # --- the terminal --------------------------------------------------------------------------------------------
+
+
+def test_standby_without_a_terminal_survives_reloads_from_its_start(runs: Runs) -> None:
+    """The watchdog is forked long before the event loop runs. CMD still gets the default action of each signal."""
+    first = runs.start("sh", "-c", "echo ready; sleep 60")
+    next_line(first)
+    standby = runs.start("sh", "-c", "echo ready; exec sleep 60", stdin=subprocess.DEVNULL, start_new_session=True)
+    for what, has_happened in (("a watchdog", children), ("a session", sockets)):
+        until(what, partial(has_happened, standby.pid))
+        for number in (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
+            standby.send_signal(number)
+    first.terminate()
+    assert next_line(standby) == "ready"
+    standby.send_signal(signal.SIGHUP)
+    assert end(standby)[0] == 128 + signal.SIGHUP
+
+
+def test_standby_exits_when_its_terminal_hangs_up(runs: Runs) -> None:
+    """None of its standard streams is the terminal."""
+    next_line(runs.start("sh", "-c", "echo ready; sleep 60"))
+    window, terminal = os.openpty()
+    standby = runs.start(
+        "true",
+        stdin=subprocess.DEVNULL,
+        start_new_session=True,
+        pass_fds=[terminal],
+        preexec_fn=lambda: fcntl.ioctl(terminal, termios.TIOCSCTTY, 0),
+    )
+    os.close(terminal)
+    until("a session", lambda: sockets(standby.pid))
+    os.close(window)
+    code, _, err = end(standby)
+    assert code == 128 + signal.SIGHUP
+    names(err, "SIGHUP")
 
 
 def test_interactive_command_exits_on_ctrl_c_but_ignores_ctrl_z(runs: Runs) -> None:

@@ -348,6 +348,63 @@ async def test_wrapper_stops_campaigning_after_sigterm_but_not_after_sighup(run:
     assert run.task.done() == (number == signal.SIGTERM)
 
 
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH])
+async def test_standby_waits_on_after_a_signal_that_is_meant_for_the_command(run: Run, number: signal.Signals) -> None:
+    """It says so once, except for a window that has changed its size."""
+    run.quorum.take(NAME, Holder("bob", "", "b" * 32))
+    await run.start()
+    for _ in range(2):
+        run.handlers[number]()
+        await settle()
+    assert [number.name in message for message in run.messages] == [True] * (number != signal.SIGWINCH)
+    run.quorum.lease(NAME).holder = None
+    run.quorum.grant_next(NAME)
+    await settle()
+    assert [order[0] for order in run.orders] == ["start"]
+
+
+async def test_reload_after_the_grant_or_between_two_terms_does_not_end_the_wrapper(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """SIGHUP arrives whenever the wrapper prints that it is elected, or that it waits again."""
+    monkeypatch.setattr(wrapper, "print_error", lambda _text, **_: run.handlers[signal.SIGHUP]())
+    await run.start()
+    await run.report("late", "exited -15")
+    await asyncio.sleep(0.5)
+    assert [order[0] for order in run.orders] == ["start", "start"]
+
+
+async def test_reload_does_not_shorten_the_minimum_hold_time(run: Run) -> None:
+    await run.start(hold_s=10)
+    await run.report("exited 0")
+    run.handlers[signal.SIGHUP]()
+    assert (await run.task, elapsed_ms()) == (0, 10_000)
+
+
+@pytest.mark.parametrize(
+    ("number", "is_quiet", "is_named"),
+    [(signal.SIGTERM, False, True), (signal.SIGTERM, True, False), (signal.SIGQUIT, True, True)],
+)
+async def test_standby_names_the_signal_that_ends_it(
+    run: Run, number: signal.Signals, is_quiet: bool, is_named: bool
+) -> None:
+    run.quorum.take(NAME, Holder("bob", "", "b" * 32))
+    await run.start(is_quiet=is_quiet)
+    run.handlers[number]()
+    assert await run.task == 128 + number
+    assert [number.name in message for message in run.messages] == [True] * is_named
+
+
+@pytest.mark.parametrize(("code", "is_named"), [(-signal.SIGHUP, True), (-signal.SIGPIPE, False), (1, False)])
+async def test_wrapper_names_the_signal_that_has_killed_the_command_as_a_shell_does(
+    run: Run, code: int, is_named: bool
+) -> None:
+    await run.start(is_quiet=True)
+    await run.report(f"exited {code}")
+    await run.task
+    assert [signal.strsignal(signal.SIGHUP) in message for message in run.messages] == [True] * is_named
+
+
 async def test_command_does_not_start_if_a_signal_arrives_just_after_the_election(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
