@@ -11,7 +11,8 @@ from support.commands import Cli, Ran
 
 @pytest.fixture(autouse=True)
 def no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Remove all inherited ``LEADERLEASE_`` environment variables."""
+    """Remove all inherited ``LEADERLEASE_`` environment variables, and the one that marks a pod."""
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     for variable in list(os.environ):
         if variable.startswith("LEADERLEASE_"):
             monkeypatch.delenv(variable)

@@ -88,7 +88,7 @@ API_SILENT: Final = "does not answer"
 # Complete messages: the errors that users see first, and those that a command reports before it contacts a node.
 OF_COMMANDS: Final = {
     "get": "could not connect to {endpoint}: connection refused; check the address and make sure that the node "
-    "is running",
+    "is running; to try it out, `leaderlease dev` starts a local quorum, and --endpoints selects other nodes",
     "get billing": "lease name: invalid value 'billing': must be namespace/name, where each part has at most 63 "
     "lower-case letters, digits and '-', beginning and ending with a letter or digit (for example shop/billing)",
     "get --endpoints somewhere:http": "endpoint: invalid value 'somewhere:http': must be host:port, for example "

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from leaderlease.cli import log_to_stderr, pod_options, types
+from leaderlease.cli.grouped import CONNECTION, GroupedCommand
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.conventions.endpoint import COMMAND, PORT_ENDPOINT, parse_kubernetes_lease
 from leaderlease.conventions.sidecar import SECONDS_MAX
@@ -27,7 +28,16 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
     return address
 
 
-@click.command(COMMAND)
+@click.command(
+    COMMAND,
+    cls=GroupedCommand,
+    sections={
+        "Election": "--lease --namespace --identity --pod-uid --sealed",
+        "Connection": CONNECTION,
+        "Answers to the program": "--serve-as --listen --listen-pod --write-kubeconfig --pass-through",
+        "Handover, shutdown and restart": "--step-down-grace --release-on-exit --state-dir",
+    },
+)
 @types.option("--lease", "leases", multiple=True, help="Lease at the quorum: NAMESPACE/NAME, or a name in --namespace.")
 @types.option(
     "--serve-as",
@@ -95,6 +105,9 @@ def lease_endpoint(
 
     The controller keeps its leader while the API server is away. It gets no fencing, and no faster failover than its
     own timers allow. See `leaderlease help lease-endpoint`.
+
+    \b
+    leaderlease lease-endpoint --lease shop/billing --write-kubeconfig kubeconfig
     """
     log_to_stderr(log_level)
     names = parse_leases(leases, namespace)

@@ -9,6 +9,7 @@ from typing import Final
 import click
 import msgspec
 
+from leaderlease.cli import hints
 from leaderlease.cli.connection import Connection, connection_options, lease_argument
 from leaderlease.cli.inquiry import ask_nodes
 from leaderlease.cli.layout import GAP
@@ -63,7 +64,11 @@ async def explain_lease(connection: Connection, name: str) -> Explanation:
         LeaseRefused: This client may not read the lease.
         ConfigError: A setting of the connection is invalid.
     """
-    return explain(msgspec.structs.replace(await ask_nodes(connection, name), flags=_given_flags()))
+    facts = await ask_nodes(connection, name)
+    explanation = explain(msgspec.structs.replace(facts, flags=_given_flags()))
+    if hint := hints.for_failures({node.endpoint: node.failure for node in facts.nodes}):
+        return msgspec.structs.replace(explanation, notes=(*explanation.notes, hint.removeprefix("; ")))
+    return explanation
 
 
 def report(explanation: Explanation, output: str) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from support import messages
 from support.commands import Cli
+from support.refusals import names
 
 SOURCE = Path(__file__).parents[3] / "operator" / "leaderlease"
 PHRASES = {name: text for name, text in vars(messages).items() if name.isupper() and isinstance(text, str)}
@@ -46,3 +47,10 @@ def test_command_prints_exact_error_message(command: str, cli: Cli, endpoint: st
     ran = cli(*command.split())
     assert ran.code != 0
     assert ran.err == f"leaderlease: {messages.OF_COMMANDS[command].format(endpoint=endpoint)}\n"
+
+
+@pytest.mark.parametrize("command", ["status", "why shop/a", "quorum members"])
+def test_command_that_finds_no_local_node_says_how_to_get_one(command: str, cli: Cli, endpoint: str) -> None:
+    ran = cli(*command.split())
+    assert ran.code == 69
+    names(ran.out + ran.err, endpoint, "leaderlease dev", "--endpoints")
