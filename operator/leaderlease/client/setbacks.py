@@ -51,7 +51,8 @@ class Setbacks:
             self._log(lease, "lost", f"{lease._loss()} (the candidate tries again)")
             return LOST_PAUSE_S
         if error is None or lease._step_down_requested.is_set():
-            logger.info("%s: stepped down from term %d", lease.name, lease.term, extra=_about(lease))
+            fields = _about(lease)
+            logger.info("%s: stepped down from term %d", lease.name, lease.term, extra=fields)
             return LOST_PAUSE_S
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]

@@ -247,14 +247,13 @@ class Candidate:
         self.lease = lease
         self._is_leading = True
         self._answered.set()
-        logger.info("%s: leading under term %d", self._name, lease.term, extra=about(self._name, term=lease.term))
+        fields = about(self._name, term=lease.term, holder=lease.identity)
+        logger.info("%s: leading under term %d", self._name, lease.term, extra=fields)
         while self.is_leader:
             self._changed.clear()
             await self._changed.wait()
         if inner._is_lost:
-            logger.warning(
-                "%s (jobs are skipped until this process leads again)", inner._loss(), extra=about(lease.name)
-            )
+            logger.warning("%s (jobs are skipped until this process leads again)", inner._loss(), extra=fields)
         await self._hand_over()
 
     async def _hand_over(self) -> None:
