@@ -102,7 +102,9 @@ def test_leader_keeps_lease_during_upgrade_and_rollback(release: Release, previo
 def assert_runs(expected: Chart) -> None:
     """Assert that the pods and the CRD schemas match the given chart."""
     mark = f"leaderlease-{expected.version}"
-    found = kube.get("pods", "-n", kube.NAMESPACE, "-l", f"app.kubernetes.io/instance={kube.RELEASE}")
+    # The CronJob may have left a pod of the other version.
+    selector = f"app.kubernetes.io/instance={kube.RELEASE},!batch.kubernetes.io/job-name"
+    found = kube.get("pods", "-n", kube.NAMESPACE, "-l", selector)
     pods = [pod for pod in found if "deletionTimestamp" not in pod["metadata"]]
     assert len(pods) >= PARTS_MIN
     assert {pod["metadata"]["labels"]["helm.sh/chart"] for pod in pods} == {mark}
