@@ -26,6 +26,7 @@ KINDS = (
     "NetworkPolicy",
     "Pod",
     "PodDisruptionBudget",
+    "ResourceQuota",
     "Role",
     "RoleBinding",
     "Secret",
