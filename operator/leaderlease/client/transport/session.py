@@ -213,8 +213,11 @@ class Session:
             why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
         if any("refuses" in reason or "versions" in reason or UPGRADE_NODE in reason for reason in reasons.values()):
             return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons, self._cause())
+        cause = self._cause()
         advice = "check the address and make sure that the node is running"
-        return ConnectionFailed(f"could not connect to {names}: {why}; {advice}", reasons, self._cause())
+        if cause is CauseCode.OTHER_CLUSTER:
+            advice = "check the address, or restart this program if the quorum was created again on purpose"
+        return ConnectionFailed(f"could not connect to {names}: {why}; {advice}", reasons, cause)
 
     def why_waiting(self) -> ConnectionFailed | None:
         """Return why calls get no answer at present, or None if the connected node serves them."""

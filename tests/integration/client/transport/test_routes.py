@@ -74,6 +74,7 @@ async def test_discovered_endpoint_is_rejected_if_it_belongs_to_another_cluster(
     async with leaderlease.connect(own.endpoint) as client:
         await announce_and_stop(client, own, members(other=other.endpoint))
         await until_async(lambda: f"{other.endpoint}: it belongs to cluster" in str(client._session.unreachable()))
+        assert "restart this program if the quorum was created again" in str(client._session.unreachable())
         assert list(client._session.unreachable().reasons) == [own.endpoint]
 
 
