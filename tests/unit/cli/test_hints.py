@@ -31,6 +31,7 @@ from support.refusals import names, refused
         ("quorum --endpoints a:7400 members", "leaderlease quorum COMMAND --endpoints"),
         ("--cacert ca.crt get", "--tls-ca"),
         ("get -n shop", "NS/NAME"),
+        ("status -w table", "--output"),
         ("sidecar -n shop", "--namespace"),
         ("node --data-dir a", "--data"),
     ],
