@@ -103,7 +103,10 @@ class Elector:
             ConfigError: :meth:`start` was not called in this process.
         """
         if (lease := self._started().lease) is None:
-            raise LeaseLost(f"{self._name}: this process has not led; use `lease` in a function that `only` decorates")
+            raise LeaseLost(
+                f"{self._name}: this process has not led; use `lease` only in a job, and put `only` below the "
+                "scheduler's decorator, or the job runs on every replica"
+            )
         return lease
 
     @overload
@@ -114,6 +117,8 @@ class Elector:
 
     def only(self, function: Callable[P, Any]) -> Callable[P, Any]:
         """Decorate a plain or async function, so that it runs on the leader, and returns None on a standby.
+
+        Put it below a scheduler's decorator, which would otherwise register the bare function.
 
         A handover waits for the running calls. A call waits for the quorum's first answer, until 10 s after
         :meth:`start`. Besides the function's own exceptions, it raises:
