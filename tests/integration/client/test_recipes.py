@@ -138,11 +138,42 @@ async def test_notebook_example_holds_lease_across_cells(
     assert "working under term 1" in capsys.readouterr().out
 
 
+SIGNATURES = """
+# pyright: reportUnnecessaryTypeIgnoreComment=true
+from datetime import timedelta
+from typing import assert_type
+
+import leaderlease
+
+leader = leaderlease.Elector("shop/mails", duration=timedelta(seconds=5), timeout="5s")
+
+
+@leader.only
+def plain(day: int, *, is_dry: bool = False) -> str:
+    return str(leader.lease.term)
+
+
+class Mails:
+    @leader.only
+    async def send(self, day: int) -> int:
+        return day
+
+
+async def main() -> None:
+    assert_type(plain(1, is_dry=True), str | None)
+    assert_type(await Mails().send(1), int | None)
+    plain("Monday")  # type: ignore[arg-type]
+    await Mails().send()  # type: ignore[call-arg]
+"""
+"""``only`` keeps a signature. Both checkers report an ignore comment on a line that they find correct."""
+
+
 def documented_programs(folder: Path) -> list[Path]:
     """Write the manual's Python snippets to ``folder``. Return the paths of the snippets and example programs."""
     pages = [(ROOT / "docs" / name).read_text() for name in ("sdk.md", "fencing.md")]
     for number, text in enumerate(PROGRAM.findall("\n".join(pages))):
         (folder / f"program_{number}.py").write_text(text)
+    (folder / "signatures.py").write_text(SIGNATURES)
     examples = ("starlette_app", "threads", "gunicorn_app", "fenced_service", "leader_only_server", "cashier", "bank")
     return [*folder.glob("*.py"), *(RECIPES / f"{name}.py" for name in examples)]
 
@@ -170,7 +201,12 @@ def test_documented_programs_pass_pyright(tmp_path: Path) -> None:
     venv.create(place, with_pip=True)
     subprocess.run([place / "bin" / "pip", "install", "--quiet", "basedpyright"], check=True)
     files = [str(path) for path in documented_programs(programs)]
-    settings = {"typeCheckingMode": "standard", "include": files, "extraPaths": [str(ROOT / "operator")]}
+    settings = {
+        "typeCheckingMode": "standard",
+        "enableTypeIgnoreComments": True,
+        "include": files,
+        "extraPaths": [str(ROOT / "operator")],
+    }
     (programs / "pyrightconfig.json").write_text(json.dumps(settings))
     command = [place / "bin" / "basedpyright", "--project", programs, "--pythonpath", sys.executable]
     done = subprocess.run(command, capture_output=True, text=True)
