@@ -20,7 +20,8 @@ INSTALL = ("upgrade", "--install", kube.RELEASE, str(kube.CHART), "--create-name
 
 def remove() -> None:
     """Remove the installation, its claims, and the cluster-scoped objects of the static manifests."""
-    kube.uninstall()
+    # Not `kube.uninstall`: without a Helm release, the LeaderQuorum whose end it awaits would stay.
+    kube.run("helm", "uninstall", kube.RELEASE, *WHERE, "--wait", "--ignore-not-found", "--timeout", "120s")
     kube.kubectl("delete", "namespace", kube.NAMESPACE, "--ignore-not-found")
     kube.kubectl("delete", "clusterroles,clusterrolebindings,mutatingwebhookconfigurations", "-l", kube.MINE)
     kube.kubectl("delete", "crd", *kube.DEFINITIONS, "--ignore-not-found")
