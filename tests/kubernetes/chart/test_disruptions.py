@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from chart.test_render import pods
-from support.helm import CHART, KUBE_VERSION, PRODUCTION, Helm, pick, read
+from support.helm import CHART, KUBE_VERSION, NAMESPACE, PRODUCTION, Helm, pick, read
 from support.tables import first_in_ci
 
 Objects = list[dict[str, Any]]
@@ -122,3 +122,13 @@ def test_build_metadata_of_the_chart_changes_no_object(helm: Helm, tmp_path: Pat
     first = render("0123456789ab")
     assert render("ba9876543210") == first
     assert pick(first, "StatefulSet")["metadata"]["labels"]["helm.sh/chart"] == f"leaderlease-{description['version']}"
+
+
+@pytest.mark.parametrize("priority", ["", CRITICAL])
+def test_notes_warn_if_the_production_values_of_an_earlier_release_leave_the_nodes_without_a_priority(
+    helm: Helm, priority: str
+) -> None:
+    values = f"--set=webhook.failurePolicy=Fail,node.priorityClassName={priority}"
+    done = helm.run("install", "leaderlease", str(CHART), "--namespace", NAMESPACE, "--dry-run=client", values)
+    assert done.returncode == 0, done.stderr
+    assert ("can preempt the whole quorum" in done.stdout.partition("NOTES:")[2]) == (not priority)
