@@ -82,6 +82,7 @@ def test_long_help_shows_one_example_and_every_option_once_in_a_section(cli: Cli
     shown = cli(name, "--help").out
     command = root.get_command(click.Context(root), name)
     flags = [one.opts[0] for one in command.params if isinstance(one, click.Option) and not one.hidden]
-    assert sorted(re.findall(r"^  (?:-q, )?(--[\w-]+)", shown, re.MULTILINE)) == sorted(flags)
+    # click remembers the spelling of --help from the first call, which another test may have made without the root.
+    assert sorted(re.findall(r"^  (?:-q, )?(?!--help)(--[\w-]+)", shown, re.MULTILINE)) == sorted(flags)
     assert shown.count(f"\n  leaderlease {name} --") == 1
     names(shown, *(f"\n{title}:\n" for title in command.sections), *getattr(command, "commands", ()))
