@@ -2,6 +2,7 @@
 
 import base64
 from pathlib import Path
+from typing import Any
 
 from e2e.harness import kube
 from e2e.harness.kube import App
@@ -17,9 +18,9 @@ def authority(tmp_path: Path) -> Path:
     return file
 
 
-def issued(app: App, audience: str = AUDIENCE, *, is_bound: bool = True) -> str:
-    """Request a token for the application's ServiceAccount from the cluster."""
-    metadata = app.pods()[0]["metadata"]
+def issued(app: App, audience: str = AUDIENCE, *, is_bound: bool = True, pod: Any = None) -> str:
+    """Request a token for the application's ServiceAccount from the cluster, by default for its first pod."""
+    metadata = (pod or app.pods()[0])["metadata"]
     bound = (
         "--bound-object-kind=Pod",
         f"--bound-object-name={metadata['name']}",

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import ssl
 import urllib.request
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
@@ -27,6 +27,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.alone]
 SESSIONS_MIN = 10_000
 SESSIONS_MAX = 20_000
 """A node admits no more than this, whatever its memory."""
+PODS_MAX = 30
+"""Of the last places, a node gives each pod only half. So it takes about a dozen pods to fill it."""
 
 
 class IdleSession(RawSession):
@@ -42,22 +44,41 @@ class IdleSession(RawSession):
             self._loop.call_later(IDLE_PERIOD_MS / 1000, self.keep_open)
 
 
+def tokens_of_new_pods(app: kube.App) -> Iterator[str]:
+    """Yield a token of each of many pods, which never run."""
+    spec = kube.get("deployment", app.name, "-n", app.namespace)["spec"]["template"]["spec"]
+    for number in range(PODS_MAX):
+        metadata = {"name": f"idle-{number}", "namespace": app.namespace}
+        gated = {**spec, "schedulingGates": [{"name": "never"}]}
+        kube.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": gated})
+        yield issued(app, pod=kube.get("pod", metadata["name"], "-n", app.namespace))
+
+
 @contextlib.asynccontextmanager
-async def filled(endpoint: str, context: ssl.SSLContext, token: str) -> AsyncIterator[tuple[list[IdleSession], str]]:
-    """Open sessions until the node refuses one. Yield those that it admitted, and its reason."""
+async def filled(
+    endpoint: str, context: ssl.SSLContext, tokens: Iterator[str]
+) -> AsyncIterator[tuple[list[IdleSession], list[str]]]:
+    """Open sessions for one pod after another until the node is full. Yield those that it admitted, and its reasons."""
     raise_limit(2 * SESSIONS_MAX)
     host, _, port = endpoint.rpartition(":")
     loop = asyncio.get_running_loop()
+    options = dial_options(context, host)
     sessions: list[IdleSession] = []
+    reasons: list[str] = []
     try:
-        with pytest.raises(ConnectionError) as refusal:  # noqa: PT012
-            while len(sessions) <= SESSIONS_MAX:
-                _, session = await loop.create_connection(IdleSession, host, int(port), **dial_options(context, host))
-                sessions.append(session)
-                session.send(own_hello("client", name="idle", token=token))
-                await session.ready
-                session.keep_open()
-        yield sessions[:-1], str(refusal.value)
+        for token in tokens:
+            with pytest.raises(ConnectionError) as refusal:  # noqa: PT012
+                while len(sessions) <= SESSIONS_MAX:
+                    _, session = await loop.create_connection(IdleSession, host, int(port), **options)
+                    sessions.append(session)
+                    session.send(own_hello("client", name="idle", token=token))
+                    await session.ready
+                    session.keep_open()
+            sessions.pop().close()
+            reasons.append(str(refusal.value))
+            if "nearly full" not in reasons[-1]:
+                break
+        yield sessions, reasons
     finally:
         for session in sessions:
             session.close()
@@ -82,8 +103,9 @@ async def test_full_node_refuses_clients_and_keeps_running(deploy: kube.Deploy, 
     full, other, _ = nodes()
     leader, began, running = app.leader(), boottime_ms(), containers()
 
-    async with filled(full, context, token) as (sessions, reason):
-        assert "of 512 MiB" in reason
+    async with filled(full, context, tokens_of_new_pods(app)) as (sessions, reasons):
+        assert "/idle-0 " in reasons[0]
+        assert "of 512 MiB" in reasons[-1]
         assert len(sessions) >= SESSIONS_MIN
         assert metric(full, 'leaderlease_sessions_refused_total{reason="memory"}') >= 1
         async with leaderlease.connect([full, other], tls=context, token=token) as client:
