@@ -11,11 +11,14 @@ from leaderlease.client.balancer import Balancer, BalancerClient
 from leaderlease.client.lead import Lead
 from leaderlease.client.lease import Lease
 from leaderlease.client.setbacks import Setbacks, log_stray_cancellation
+from leaderlease.client.slow_drains import SlowDrains
 from leaderlease.errors import ConfigError, LeaseLost
 from leaderlease.log_fields import about
 
 STUCK_S: Final = 3.0
 """How long work may outlast its term. The candidate then leaves its seat, or nobody would take that shard (P17)."""
+DRAIN_CHECK_S: Final = 1.0
+"""How often a call that is ending looks for slow drains."""
 
 logger = logging.getLogger("leaderlease.lease")
 
@@ -41,6 +44,7 @@ class Shards:
         """When each term was first seen to have ended before its task."""
         self._is_stuck = False
         self._setbacks = Setbacks()
+        self._slow_drains = SlowDrains(name, "the work ends, which it must do when `lease.ending` is set")
         self._rests_until_s: dict[int, float] = {}
         self._stopping = asyncio.Event()
         self._error: BaseException | None = None
@@ -58,8 +62,9 @@ class Shards:
             self.stop()
         balancing.cancel()
         while self._tasks or not balancing.done():
+            self._find_slow_drains()
             try:
-                await asyncio.wait({balancing, *self._tasks})
+                await asyncio.wait({balancing, *self._tasks}, timeout=DRAIN_CHECK_S)
             except asyncio.CancelledError as error:
                 # Only a second cancellation interrupts the cleanup of the work.
                 if cancellation is not None:
@@ -127,6 +132,10 @@ class Shards:
             if lease.is_released and lease.on_change is not None:
                 self.drain(shard)
         self._find_stuck_work()
+        self._find_slow_drains()
+
+    def _find_slow_drains(self) -> None:
+        self._slow_drains.check(lease for lease in self._leases.values() if _is_ending(lease) and lease.remaining() > 0)
 
     def _find_stuck_work(self) -> None:
         now_s = asyncio.get_running_loop().time()

@@ -129,6 +129,28 @@ async def test_p17_ending_call_releases_its_seat_first_and_each_shard_after_its_
     assert next(one.name for one in sent if isinstance(one, wire.ReleaseRequest)) == f"{NAME}/seat-0"
 
 
+@pytest.mark.parametrize("cause", ["join", "step down", "cancel"])
+async def test_p16_drain_that_hangs_is_logged_once_and_keeps_its_shard(
+    team: Team, caplog: pytest.LogCaptureFixture, cause: str
+) -> None:
+    await team.start("a", duration="10s")
+    team.drain_s = 40
+    if cause == "join":
+        await team.join("b")
+    elif cause == "step down":
+        await team.admin.step_down(f"{NAME}/0")
+    else:
+        team.calls["a"].cancel()
+    await asyncio.sleep(9)
+    assert warnings(caplog) == []
+    await asyncio.sleep(30)
+    [message] = warnings(caplog)
+    names(message, NAME, "10 s", "lease.ending")
+    assert (team.counts("a"), team.starts) == ([4], 4)
+    team.drain_s = 0
+    await asyncio.sleep(3)
+
+
 async def test_second_cancellation_interrupts_the_cleanup(team: Team) -> None:
     await team.start("a")
     team.drain_s = 60

@@ -227,6 +227,19 @@ async def test_p16_late_release_does_not_end_a_later_term(pod: Pod) -> None:
     assert pod.mine() == later
 
 
+@pytest.mark.parametrize("is_released", [False, True])
+async def test_p16_drain_that_the_application_ignores_is_logged_once(
+    pod: Pod, caplog: pytest.LogCaptureFixture, is_released: bool
+) -> None:
+    before = pod.mine()
+    await pod.meet_rival()
+    if is_released:
+        for shard in before.keys() - pod.mine().keys():
+            await pod.release(shard, before[shard])
+    await asyncio.sleep(DURATION_S)
+    assert [f"{NAME}/" in text and "1 more" in text for text in caplog.messages] == ([] if is_released else [True])
+
+
 async def test_p16_named_successor_is_ignored(pod: Pod, monkeypatch: pytest.MonkeyPatch) -> None:
     successors = []
     release = leaderlease.Lease.release

@@ -12,6 +12,7 @@ from leaderlease.client.core.balance import ShardView
 from leaderlease.client.core.clock import Clock, elapsed_ms
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
+from leaderlease.client.slow_drains import SlowDrains
 from leaderlease.conventions.sets import shard_name
 from leaderlease.conventions.sidecar import shortened_reason
 from leaderlease.errors import CauseCode, ConfigError
@@ -61,6 +62,7 @@ class ShardOwner:
         self._rest_until_ms = 0.0
         self._listed: ShardView | None = None
         self._listed_at = clock()
+        self._slow_drains = SlowDrains(name, "the application releases the shard, or its last deadline has passed")
 
     @property
     def views(self) -> list[View]:
@@ -189,6 +191,7 @@ class ShardOwner:
 
     def refreshed(self) -> None:
         """Adopt the balancer's view, and forget the abandoned terms that have a successor in it."""
+        self._slow_drains.check(view.lease for view in self.views if view.lease is not None and view.is_stepping_down)
         if (listed := self.balancer.view) is self._listed:
             return
         self._listed = listed
