@@ -13,6 +13,8 @@ WINDOW_S = 30
 """The interval of rates."""
 RARE = re.compile(r"leaderlease_clock_rate_.*|leaderlease_requests_refused_total|ALERTS")
 """Metrics that have data only after a minute, a forbidden request or an alert."""
+OF_SETS = re.compile(r"leaderlease_(parts|shards|locks?|operator_shards)(_.*)?")
+"""Metrics that have data only with shards or locks by key."""
 LABEL_VALUES = re.compile(r"label_values\((?P<selector>.+), (?P<label>\w+)\)")
 LEGEND_LABEL = re.compile(r"{{(\w+)}}")
 
@@ -20,6 +22,11 @@ LEGEND_LABEL = re.compile(r"{{(\w+)}}")
 def is_rare(expression: str) -> bool:
     """Return whether a query uses a metric of ``RARE``. ``observability/test_rare_data.py`` gives these data."""
     return any(RARE.fullmatch(metric) for metric in dashboard.metrics_of(expression))
+
+
+def is_about_sets(expression: str) -> bool:
+    """Return whether a query uses only metrics of ``OF_SETS``."""
+    return all(OF_SETS.fullmatch(metric) for metric in dashboard.metrics_of(expression))
 
 
 def select_every_value(prometheus: Prometheus) -> dict[str, list[str]]:

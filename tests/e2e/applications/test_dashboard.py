@@ -44,10 +44,15 @@ def seen(prometheus: Prometheus, metric: str, count: int) -> list[dict[str, Any]
     return prometheus.query(f"count(count by (pod) ({metric})) >= {count}")
 
 
+def needs_data(expression: str) -> bool:
+    """This scenario has no sets. ``tests/integration/observability`` gives their panels data."""
+    return not (panels.is_rare(expression) or panels.is_about_sets(expression))
+
+
 def test_every_panel_has_data_and_distinct_legends(watched: Prometheus) -> None:
     """The queries run after an election, a failover and a change to the LeaderLease."""
     for selection in ({}, panels.select_every_value(watched)):
-        assert panels.faults(watched, selection, lambda expression: not panels.is_rare(expression)) == []
+        assert panels.faults(watched, selection, needs_data) == []
     assert watched.query_range("leaderlease_host_failures_tolerated"), "no data for a metric that an alert uses"
     assert_rules_are_loaded(watched)
 

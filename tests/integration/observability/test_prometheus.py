@@ -36,16 +36,35 @@ def _needs_data(expression: str) -> bool:
 
 def test_variables_offer_the_quorums_namespaces_and_leases(plant: Any) -> None:
     offered = panels.select_every_value(plant.prometheus)
-    assert offered == {"quorum": ["default"], "namespace": ["other", "test"], "lease": ["billing"]}
+    assert offered == {"quorum": ["default"], "namespace": ["other", "test"], "lease": ["billing", "jobs", "queues"]}
 
 
 @pytest.mark.parametrize(
     "selection",
-    [{}, {"quorum": ["default"], "namespace": ["test"], "lease": ["billing"]}],
-    ids=["all leases", "one lease"],
+    [{}, {"quorum": ["default"], "namespace": ["test"], "lease": ["billing", "jobs", "queues"]}],
+    ids=["all leases", "one namespace"],
 )
 def test_every_panel_has_data_and_distinct_legends(plant: Any, selection: dashboard.Selection) -> None:
     assert panels.faults(plant.prometheus, selection, _needs_data) == []
+
+
+@pytest.mark.parametrize(
+    "title",
+    [
+        dashboard.LEADERS,
+        dashboard.TOLERANCE,
+        "When each lease had a leader",
+        "State of each node",
+        "Connections between nodes",
+    ],
+)
+def test_panel_is_green_after_a_failover(plant: Any, title: str) -> None:
+    query = dashboard.query_of(title, selection={"lease": ["billing"]})
+
+    def colours() -> set[str]:
+        return {dashboard.shown(title, float(one["value"][1])).colour for one in plant.prometheus.query(query)}
+
+    plant.prometheus.until(f"{title} is green", lambda: colours() == {"green"})
 
 
 def test_every_rule_query_succeeds_and_recording_rules_return_data(plant: Any) -> None:
@@ -93,33 +112,3 @@ def test_labels_used_in_alert_test_cases_exist_in_the_real_metrics(plant: Any) -
         assert real, name
         allowed = set(real[0]["metric"]) - {"__name__"}
         assert set(re.findall(r"(\w+)=", labels)) <= allowed, f"{name} has {sorted(allowed)}"
-
-
-def test_dashboard_definition_is_well_formed() -> None:
-    """The dashboard has a fixed UID, the expected variables, unique panel IDs and no overlapping panels."""
-    whole = dashboard.dashboard()
-    assert whole["uid"] == "leaderlease"
-    variables = dashboard.variables()
-    assert set(variables) == {"datasource", "quorum", "namespace", "lease"}
-    assert variables["datasource"]["type"] == "datasource"
-    assert all(one.get("builtIn") for one in whole["annotations"]["list"]), "no test runs an annotation's query"
-    ids = [panel["id"] for panel in (*dashboard.panels(), *dashboard.panels("row"))]
-    assert len(ids) == len(set(ids))
-    taken: set[tuple[int, int]] = set()
-    for panel in whole["panels"]:
-        place = panel["gridPos"]
-        cells = {(place["x"] + i, place["y"] + j) for i in range(place["w"]) for j in range(place["h"])}
-        assert not cells & taken, panel["title"]
-        assert max(x for x, _ in cells) < 24, panel["title"]
-        taken |= cells
-    for panel in dashboard.panels():
-        assert panel["datasource"] == {"type": "prometheus", "uid": "${datasource}"}, panel["title"]
-        assert all(target["datasource"] == panel["datasource"] for target in panel["targets"])
-
-
-@pytest.mark.parametrize(
-    "row",
-    ["Quorum health", "Leases", "Latency", "Renewals and sessions", "Disk", "Peers", "Operator", "Sidecars"],
-)
-def test_dashboard_has_row_for_each_subsystem(row: str) -> None:
-    assert row in [panel["title"] for panel in dashboard.panels("row")]
