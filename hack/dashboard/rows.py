@@ -48,20 +48,22 @@ TOLERANCES: Final = f"leaderlease_can_lose{QUORUM} >= 0"
 WITHOUT_MAJORITY: Final = f"{NODES} unless on (quorum) {TOLERANCES}"
 UNSEEN: Final = f"{_seen_today(NODES)} unless on (quorum) {NODES}"
 
-_WANTED_AT_QUORUM: Final = f"""(
-  leaderlease_candidates_waiting{QUORUM_LEASE} > 0
-  or leaderlease_candidates_refused{QUORUM_LEASE} > 0
+_WAITING: Final = f"""leaderlease_candidates_waiting{QUORUM_LEASE} > 0
+unless on (quorum, namespace, lease) (leaderlease_has_leader == 1 or leaderlease_parts_held)"""
+# As in LeaderLeaseCandidatesBlocked: a candidate that cannot compete is known only to the node that refuses it, to the
+# operator, or to its sidecar. During a migration, a pod still leads at the API server.
+_BLOCKED: Final = f"""(
+  leaderlease_candidates_refused{QUORUM_LEASE} > 0
   or leaderlease_pods_without_leader{QUORUM_LEASE} > 0
-) unless on (quorum, namespace, lease) (leaderlease_has_leader == 1 or leaderlease_parts_held)"""
-# An unhealthy or cut-off candidate is known only to its sidecar. During a migration, a pod leads at the API server.
-_WANTED_AT_SIDECAR: Final = f"""leaderlease_is_leader{LEASE} unless on (namespace, lease) (
-  leaderlease_is_leader == 1
-  or leaderlease_has_leader == 1
-  or leaderlease_has_leader{{quorum!~"$quorum"}}
+  or leaderlease_is_leader{LEASE} unless on (namespace, lease) leaderlease_has_leader{{quorum!~"$quorum"}}
+) unless on (namespace, lease) (
+  leaderlease_has_leader{QUORUM} == 1
+  or leaderlease_parts_held
+  or leaderlease_is_leader == 1
   or leaderlease_pods_without_leader == 0
   or rate(leaderlease_endpoint_responses_total{{reason="NotOpen"}}[2m]) > 0
 )"""
-LEADERLESS: Final = f"group by (namespace, lease) ({_first(_WANTED_AT_QUORUM, _WANTED_AT_SIDECAR)})"
+LEADERLESS: Final = f"group by (namespace, lease) ({_first(_WAITING, _BLOCKED)})"
 """The leases that somebody wants and nobody leads."""
 
 
@@ -205,7 +207,7 @@ def renewals() -> Panel:
     return graph(
         "Failed renewals and expired leases",
         "A renewal fails if no majority answers (`quorum`), or if somebody else holds the lease (`refused`). "
-        "A lease expires when its holder has crashed or is cut off.",
+        "A lease, shard or lock expires when its holder has crashed or is cut off.",
         Query(failed, "{{quorum}}: failed ({{reason}})", RED),
         Query(expired, "{{quorum}}: expired", ORANGE),
         unit="cpm",
