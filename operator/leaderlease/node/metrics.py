@@ -116,7 +116,7 @@ def _quorum(node: Node, sessions: Sessions) -> Iterator[Metric]:
     yield _gauge("quorum_available", QUORUM_AVAILABLE_HELP, int(driver.quorum.is_met(healthy)))
     yield _gauge("acceptors_total", "Voting members.", len(driver.quorum.members))
     yield _gauge("acceptors_healthy", "Reachable members, including this node.", len(healthy))
-    yield _gauge("can_lose", "Further node failures that the quorum tolerates.", driver.quorum.can_lose(healthy))
+    yield _gauge("can_lose", "Further node failures that the quorum tolerates.", sessions.can_lose())
     yield _gauge("membership_epoch", "Epoch of the membership.", driver.epoch)
     highest = max(driver.proposer.counter, driver.acceptor.counter_max)
     yield _gauge("ballot_highest", "Highest ballot counter used or promised.", highest)

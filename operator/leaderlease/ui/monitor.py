@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
+from leaderlease.paxos.quorum import majority
 from leaderlease.ui.feed import TableFeed
 from leaderlease.ui.probe import FRESH_S, PERIOD_S, Connect, Probe
 from leaderlease.ui.quorum import Health, Learner, Node, describe_learner, describe_nodes
@@ -160,5 +161,8 @@ class Monitor:
 
 
 def _is_untroubled(probe: Probe) -> bool:
-    standing = probe.standing
-    return probe.has_majority and standing is not None and not standing.reason
+    status, standing = probe.status, probe.standing
+    if status is None or standing is None:
+        return False
+    is_whole = status.can_lose == status.members_total - majority(status.members_total)
+    return is_whole and not (status.is_disk_stalled or standing.reason or standing.warnings)

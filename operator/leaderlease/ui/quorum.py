@@ -92,6 +92,9 @@ def describe_nodes(probes: Sequence[Probe]) -> list[Node]:
             nodes.append(Node(name, member, "", VOTING, "other members reach it; no endpoint of this page does"))
         else:
             nodes.append(Node(name, member, "", UNREACHABLE, "the other members do not reach it"))
+    for node in nodes:
+        if node.state == UNREACHABLE and node.member in reached:
+            node.state, node.reason = VOTING, f"other members reach it, but this page does not: {node.reason}"
     return sorted(nodes, key=lambda node: (not node.name, len(node.name), node.name))
 
 

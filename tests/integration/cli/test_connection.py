@@ -10,6 +10,7 @@ import pytest
 import trustme
 import yaml
 
+import leaderlease
 from leaderlease.cli.status import join
 from leaderlease.client.core import greeting
 from leaderlease.local.quorum import LocalQuorum
@@ -67,6 +68,7 @@ def test_status_lists_every_node_and_reports_fault_tolerance(ask: Cli, quorum: L
     assert heading.split()[:11] == columns
     assert [row.split()[:3] for row in rows] == [[node.name, node.endpoint, "reachable"] for node in quorum.nodes]
     assert all(len(row.split()[3]) == 36 for row in rows)
+    assert [line.split()[-1] for line in (heading, *rows)] == ["VERSION", *[leaderlease.__version__] * 3]
     names(words, "3 of 3 nodes", "1 more")
 
 
@@ -89,6 +91,14 @@ def test_status_shows_why_an_endpoint_is_unreachable(cli: Cli, quorum: LocalQuor
     assert "unreachable" in ran.out
     assert f"{NOBODY}: {said.REFUSED}" in ran.out
     assert ran.out.count("seen by node-0") == 2
+
+
+def test_status_does_not_call_a_member_unreachable_if_only_its_endpoint_is_wrong(cli: Cli, quorum: LocalQuorum) -> None:
+    ran = cli("status", "--endpoints", ",".join((*quorum.endpoints[:2], NOBODY)))
+    *_, row, note, words = ran.out.splitlines()
+    names(row, "node-2", NOBODY, "seen by node-0, node-1")
+    names(note, NOBODY, said.REFUSED, "other members reach node-2")
+    names(words, "3 of 3 nodes")
 
 
 def test_status_shows_unreachable_member_in_a_single_row() -> None:

@@ -90,7 +90,7 @@ spec:
                 observedGeneration: {type: integer, format: int64, description: 'Generation of the spec that this status is based on.'}
                 clusterUID: {type: string, description: 'UUID that the nodes store on their disks.'}
                 epoch: {type: integer, format: int64, description: 'Number of the current membership. Rises with every change.'}
-                healthy: {type: integer, format: int32, description: 'Number of healthy members.'}
+                healthy: {type: integer, format: int32, description: 'Number of members with a working disk that the weakest node with a majority reaches. The condition Impaired names stalled disks and broken links.'}
                 total: {type: integer, format: int32, description: 'Number of members.'}
                 nodeFailuresTolerated: {type: integer, format: int32, description: 'Further node failures that the quorum tolerates.'}
                 canLose: {type: integer, format: int32, description: 'Earlier name of nodeFailuresTolerated.'}
@@ -122,7 +122,7 @@ spec:
                     properties:
                       name: {type: string, description: 'Name of the node.'}
                       uid: {type: string, description: 'UUID of the member, from its disk.'}
-                      health: {type: string, enum: [Healthy, Unreachable, Unknown], description: 'Healthy if the other members can reach it.'}
+                      health: {type: string, enum: [Healthy, Unreachable, Unknown], description: 'Healthy if the other members can reach it. Unknown if its disk is stalled, one of its links is broken, or no node answers.'}
                       role: {type: string, enum: [Member, Learner, Leaving], description: 'A Learner copies the data and has no vote; if it replaces a lost member, uid and health are those of that member. A Leaving member is about to be removed.'}
                       roleTime: {type: string, format: date-time, description: 'When the operator first saw the node in this role.'}
                       progressPercent: {type: integer, format: int32, description: 'Share of the data that a learner has copied.'}

@@ -9,6 +9,7 @@ from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.membership import MEMBERS_MAX
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition
 from leaderlease.wire.session.members import Members
+from leaderlease.wire.tolerance import Tolerance, tolerance_of
 
 TERMS_MAX: Final = 10
 """The number of terms stored per lease and shown in ``status.history``."""
@@ -174,6 +175,7 @@ class QuorumView(msgspec.Struct, frozen=True):
         knows_ready: Whether the nodes give unready pods the lowest priority in elections. Older versions do not.
         locks_wait: Whether permanent locks are blocked until the current era is confirmed.
         longest_grant_ms: The longest grant duration that the node has seen in any declaration. Older versions report 0.
+        tolerance: The reasons for ``healthy`` and ``can_lose``.
     """
 
     is_known: bool = False
@@ -194,6 +196,7 @@ class QuorumView(msgspec.Struct, frozen=True):
     learners: tuple[Learner, ...] = ()
     locks_wait: bool = False
     longest_grant_ms: int = 0
+    tolerance: Tolerance = Tolerance()
 
     @property
     def summary(self) -> str:
@@ -207,9 +210,9 @@ class QuorumView(msgspec.Struct, frozen=True):
         return {**numbers, "nodeFailuresTolerated": self.can_lose, "canLose": self.can_lose}
 
     @property
-    def numbers(self) -> tuple[int, int, int, bool, bool]:
+    def numbers(self) -> tuple[int, int, int, bool, bool, Tolerance]:
         """The quorum's health values. A change is reported only when two consecutive polls return the same values."""
-        return (self.healthy, self.total, self.can_lose, self.is_available, self.is_known)
+        return (self.healthy, self.total, self.can_lose, self.is_available, self.is_known, self.tolerance)
 
     @property
     def state(self) -> tuple[bool, bool, bool]:
@@ -220,6 +223,12 @@ class QuorumView(msgspec.Struct, frozen=True):
     def shown(self) -> "QuorumView":
         """A copy of this view with ``ballot_highest`` cleared, so that elections do not trigger a reconcile."""
         return msgspec.structs.replace(self, ballot_highest=0)
+
+
+def with_tolerance(view: QuorumView, statuses: Iterable[NodeStatus]) -> QuorumView:
+    """Return the view with the tolerance that follows from the answers of its members."""
+    found = tolerance_of(one for one in statuses if (one.cluster, one.epoch) == (view.cluster, view.epoch))
+    return msgspec.structs.replace(view, healthy=found.healthy, can_lose=max(0, found.can_lose), tolerance=found)
 
 
 def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
@@ -240,14 +249,12 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
         name=status.name, uid=status.member, health="Healthy", version=status.version, incarnation=status.incarnation
     )
     others = [member(name, uid, "Healthy" if is_up else "Unreachable") for name, uid, is_up, _ in status.peers]
-    return QuorumView(
+    view = QuorumView(
         is_known=True,
         error="",
         cluster=status.cluster,
         epoch=status.epoch,
-        healthy=status.members_healthy,
         total=status.members_total,
-        can_lose=max(0, status.can_lose),
         is_available=status.is_quorum_available,
         ballot_highest=status.ballot_highest,
         members=tuple(sorted([me, *others], key=lambda one: one.name)),
@@ -258,6 +265,7 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
         longest_grant_ms=max(before.longest_grant_ms, status.longest_grant_ms),
         floor=before.floor if status.epoch > 1 else 0,
     )
+    return with_tolerance(view, [status])
 
 
 def pod_names(stateful_set: str, count: int) -> list[str]:

@@ -33,6 +33,7 @@ from leaderlease.controller.connections.quorum_view import (
     member_endpoints,
     pod_endpoints,
     view_of,
+    with_tolerance,
 )
 from leaderlease.controller.kube.specs import set_conflict
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
@@ -46,8 +47,8 @@ POLL_S: Final = 1.0
 POLL_TIMEOUT_S: Final = 1.5
 MISSES_MAX: Final = 2
 """Consecutive failed polls after which a quorum counts as unreachable."""
-MEMBERS_EVERY: Final = 30
-"""Every node is queried for its version and membership once in this many status polls."""
+MEMBERS_EVERY: Final = 5
+"""Every node is queried once in this many status polls, because only a node itself reports its version and its disk."""
 RETRY_S: Final = 1.0
 """The delay before retrying a failed connection or read."""
 REPORT_EVERY_S: Final = 5.0
@@ -419,8 +420,9 @@ class QuorumWatcher:
                     latest = self.view
             else:
                 misses = 0
-                if polls % MEMBERS_EVERY == 0 or view.members != self.view.members:
-                    view = await self._add_member_details(view)
+                # While the other nodes know of a trouble that this one does not report, each poll asks them.
+                if polls % MEMBERS_EVERY == 0 or (view.members, view.numbers) != (self.view.members, self.view.numbers):
+                    view = await self._add_member_details(view, status)
                 polls += 1
                 self._update_view(view, is_settled=view.numbers == latest.numbers or not self.settled_view.is_known)
                 latest = view
@@ -466,7 +468,7 @@ class QuorumWatcher:
         endpoints = member_endpoints(self.endpoints, self.stateful_set, view)
         return await leaderlease.connect(endpoints, **self.options).status_all(timeout=POLL_TIMEOUT_S)
 
-    async def _add_member_details(self, view: QuorumView) -> QuorumView:
+    async def _add_member_details(self, view: QuorumView, polled: NodeStatus) -> QuorumView:
         answers = await self._ask_members(view)
         known = {one.member: one for one in answers.values() if isinstance(one, NodeStatus)}
         members = []
@@ -481,6 +483,8 @@ class QuorumWatcher:
             # During a change, members that were just added or removed answer in another epoch.
             if one.cluster != view.cluster or one.epoch == view.epoch
         )
+        if view.is_available:
+            view = with_tolerance(view, (known | {polled.member: polled}).values())
         return msgspec.structs.replace(view, members=tuple(members), strangers=strangers)
 
     def _mark_unreachable(self, why: str, is_lost: bool) -> None:

@@ -271,7 +271,11 @@ class Installation:
         if self.leadership.is_held and watcher.view.is_available:
             report = await watcher.quorum.members()
             move = plan_resize(
-                wanted=quorum_spec(body).replicas, nodes=nodes, report=report, open_epoch=watcher.view.epoch
+                wanted=quorum_spec(body).replicas,
+                nodes=nodes,
+                report=report,
+                open_epoch=watcher.view.epoch,
+                tolerance=watcher.view.tolerance,
             )
         else:
             move = plan_restore(nodes, max(recorded, self._recoverer.pods_wanted), watcher.view)

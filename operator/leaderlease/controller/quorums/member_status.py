@@ -15,12 +15,14 @@ def member_entries(view: QuorumView, wanted: int, nodes: NodeSet | None, old: Js
     If a member has lost its disk, the entry shows the old member's UID and health until a learner has replaced it.
     """
     entries: dict[str, Json] = {}
+    # The schema has no value for these, and an upgrade may leave the CRD as it is.
+    impaired = set(view.tolerance.stalled).union(*view.tolerance.broken_links)
     for member in view.members:
         is_leaving = nodes is not None and nodes.is_resizable and pods_needed(nodes.name, [member.name]) > wanted
         entries[member.name] = {
             "name": member.name,
             "uid": member.uid,
-            "health": member.health,
+            "health": "Unknown" if member.name in impaired else member.health,
             "role": "Leaving" if is_leaving else "Member",
             **({"version": member.version} if member.version else {}),
             **({"incarnation": member.incarnation} if member.incarnation else {}),

@@ -286,12 +286,19 @@ def confirm_restart(
 
 def failures_tolerated(nodes: NodeSet, view: QuorumView) -> int:
     """Return how many host failures the quorum tolerates, assuming the hosts with the most members fail first."""
-    healthy = {member.name for member in view.members if member.health == "Healthy"}
+    if not view.is_available:
+        return 0
+    names = {member.name for member in view.members}
+    found = (_hosts_to_spare(nodes, names - unusable, view.total) for unusable in view.tolerance.unusable)
+    return min((view.can_lose, *found))
+
+
+def _hosts_to_spare(nodes: NodeSet, healthy: set[str], total: int) -> int:
     left = len(healthy)
     failures = 0
     for _, members in Counter(pod.host for pod in nodes.pods if pod.name in healthy).most_common():
         left -= members
-        if left <= view.total // 2:
+        if left <= total // 2:
             break
         failures += 1
     return failures

@@ -30,6 +30,7 @@ from leaderlease.controller.quorums.recovery import (
     disks_lost,
 )
 from leaderlease.conventions.eras import cluster_of
+from leaderlease.wire.tolerance import link_warning, outlook
 
 AVAILABLE = "Available"
 MEMBERSHIP_SETTLED = "MembershipSettled"
@@ -39,6 +40,7 @@ ACCEPTOR_AMNESIA = "AcceptorAmnesia"
 SPREAD = "Spread"
 NODES_UPDATED = "NodesUpdated"
 NODE_FAILING = "NodeFailing"
+IMPAIRED = "Impaired"
 DISK_LOST = "DiskLost"
 STARTING = "Starting"
 """Condition reason for a quorum that has never been available. No QuorumLost or QuorumRestored Event is posted."""
@@ -77,7 +79,7 @@ def plan_quorum(
     available = _available(view, old, name, recovery)
     progress = _RECOVERY_PROGRESS.get(available.reason) or _describe_replacements(view) or progress
     numbers, of_pods = _pods(nodes, restart, view, old)
-    problems = [*_failing(nodes, old), *_locks_waiting(view, old, name, recovery), *problems]
+    problems = [*_failing(nodes, old), *_impaired(view), *_locks_waiting(view, old, name, recovery), *problems]
     conditions = [available, _settled_condition(spec, view, nodes, progress), *of_pods, *_refused(old, recovery)]
     generation = body["metadata"].get("generation", 1)
     status = {"observedGeneration": generation, **numbers, **_member_fields(spec, view, nodes, old, now)}
@@ -173,6 +175,15 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
         message = f"{names}: Permission denied on the volume, which probably ignores fsGroup. To fix it: {command}"
         return [Condition(NODE_FAILING, TRUE, "VolumeNotWritable", message)]
     return [Condition(NODE_FAILING, TRUE, "CannotRun", "; ".join(map(why_not_ready, pods)))] if pods else []
+
+
+def _impaired(view: QuorumView) -> list[Condition]:
+    """Return the Impaired condition if a disk is stalled or a link is broken. The pods of such nodes stay ready."""
+    found = view.tolerance
+    causes = [f"the disk of {name} is stalled" for name in found.stalled] + [*map(link_warning, found.broken_links)]
+    if not view.is_available or not causes:
+        return []
+    return [Condition(IMPAIRED, TRUE, "DiskStalled" if found.stalled else "LinkBroken", "; ".join(causes))]
 
 
 def _refused(old: Json, recovery: Plan | None) -> list[Condition]:
@@ -279,7 +290,9 @@ def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) ->
     if not view.is_available:
         message = f"{view.healthy} of {view.total} nodes answer: no lease is granted or renewed until more do"
         return Condition(AVAILABLE, FALSE, STARTING if is_new else "NoMajority", message)
-    message = f"{view.healthy} of {view.total} nodes answer; the quorum tolerates {view.can_lose} more failures"
+    message = f"{view.healthy} of {view.total} nodes work together; {outlook(view.healthy, view.total)}"
+    if view.tolerance.down:
+        message += f". No node reaches {', '.join(view.tolerance.down)}"
     return Condition(AVAILABLE, TRUE, "MajorityAnswers", message)
 
 

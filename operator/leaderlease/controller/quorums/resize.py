@@ -16,6 +16,7 @@ from leaderlease.controller.quorums.nodes import NodeSet
 from leaderlease.node.config import PORT_CLIENT, PORT_PEER
 from leaderlease.paxos.membership import MEMBERS_MAX
 from leaderlease.wire.session.members import MemberInfo, Members
+from leaderlease.wire.tolerance import Tolerance
 
 STEP_MEMBERS: Final = 2
 """The number of members added or removed in each step. Steps of two keep the member count odd."""
@@ -23,6 +24,7 @@ KEY_PEERS: Final = "LEADERLEASE_PEERS"
 KEY_ENDPOINTS: Final = "LEADERLEASE_ENDPOINTS"
 COMPACTION_PAUSE_S: Final = 600.0
 """Minimum interval between compaction attempts, each of which briefly pauses the quorum."""
+_UNKNOWN: Final = Tolerance()
 
 
 class ResizeStep(msgspec.Struct, frozen=True):
@@ -47,7 +49,9 @@ def pods_needed(stateful_set: str, members: Iterable[str]) -> int:
     return max((names.index(name) + 1 for name in members if name in names), default=0)
 
 
-def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -> ResizeStep:
+def plan_resize(
+    wanted: int, nodes: NodeSet, report: Members, open_epoch: int, tolerance: Tolerance = _UNKNOWN
+) -> ResizeStep:
     """Return the next resize step for a quorum that has a majority.
 
     Args:
@@ -55,6 +59,7 @@ def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -
         nodes: The StatefulSet and its pods.
         report: The current membership, as reported by one node.
         open_epoch: The latest epoch in which a node is known to have served requests.
+        tolerance: The stalled disks and broken links, which ``report`` does not show.
     """
     if report.epoch != open_epoch:
         # Either the report is old, or the new members may still copy from the removed ones.
@@ -84,6 +89,11 @@ def plan_resize(wanted: int, nodes: NodeSet, report: Members, open_epoch: int) -
         return ResizeStep(pods, progress=f"waiting for {', '.join(absent)}")
     if missing:
         return ResizeStep(pods, add=_uuids(learners, missing), progress=f"adding {', '.join(missing)}")
+    # The smaller quorum would begin with a failure, and have fewer members to make up for it.
+    troubles = [f"the disk of {name}" for name in tolerance.stalled if name not in leaving]
+    troubles += [f"the link between {a} and {b}" for a, b in tolerance.broken_links if not {a, b} & set(leaving)]
+    if troubles:
+        return ResizeStep(pods, progress=f"waiting for {', '.join(troubles)}")
     return ResizeStep(pods, remove=_uuids(members, leaving), progress=f"removing {', '.join(leaving)}")
 
 

@@ -108,6 +108,7 @@ class NodeStatus(SessionMessage, frozen=True, tag="ST"):
     members_total: int
     members_healthy: int
     can_lose: int
+    """The further failures that the quorum tolerates, as far as this node knows. Negative if it has no majority."""
     is_quorum_available: bool
     peers: tuple[tuple[str, str, bool, float], ...]
     """Each peer's name, member UUID, reachability and round-trip time in milliseconds (-1 if unknown)."""

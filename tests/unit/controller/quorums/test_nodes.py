@@ -25,6 +25,7 @@ from leaderlease.controller.quorums.nodes import (
 from leaderlease.controller.quorums.pod_trouble import STARTED_S
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
 from leaderlease.storage.proof import PROOF_MAX_S, PROOF_S, heir_wait_s
+from leaderlease.wire.tolerance import judge
 from support.observations import HEALTHY, LATER, NOW
 
 NOW_S = 1_000.0
@@ -47,9 +48,16 @@ def view(*down: str, names: tuple[str, ...] = NAMES) -> QuorumView:
     """Return a quorum view in which the given members are unreachable."""
     members = tuple(Member(name, name, "Unreachable" if name in down else "Healthy") for name in names)
     healthy = len(names) - len(down)
-    is_available = healthy > len(names) // 2
+    tolerance = judge(len(names), {"": set(down)}, set())
     return msgspec.structs.replace(
-        HEALTHY, members=members, epoch=1, healthy=healthy, total=len(names), is_available=is_available, can_lose=0
+        HEALTHY,
+        members=members,
+        epoch=1,
+        healthy=healthy,
+        total=len(names),
+        is_available=tolerance.can_lose >= 0,
+        can_lose=max(0, tolerance.can_lose),
+        tolerance=tolerance,
     )
 
 

@@ -20,6 +20,7 @@ from leaderlease.controller.quorums.resize import (
     plan_restore,
 )
 from leaderlease.wire.session.members import MemberInfo, Members
+from leaderlease.wire.tolerance import Tolerance
 from support.observations import LATER, NOW
 from unit.controller.quorums.test_nodes import node, view
 
@@ -70,6 +71,19 @@ def test_resize_plan_chooses_replica_count_and_members_to_add_or_remove(case: st
     wanted, nodes, answer, expected = STEPS[case]
     step = plan_resize(wanted, nodes, answer, 2)
     assert (step.pods, "".join(step.add), "".join(step.remove)) == expected
+
+
+@pytest.mark.parametrize(
+    ("tolerance", "progress"),
+    [
+        (Tolerance(stalled=("node-0",)), "waiting for the disk of node-0"),
+        (Tolerance(broken_links=(("node-0", "node-1"),)), "waiting for the link between node-0 and node-1"),
+        (Tolerance(stalled=("node-3",), broken_links=(("node-0", "node-4"),)), "removing node-3, node-4"),
+    ],
+)
+def test_quorum_shrinks_only_if_the_remaining_disks_and_links_work(tolerance: Tolerance, progress: str) -> None:
+    step = plan_resize(3, pods(5), report("01234"), 2, tolerance)
+    assert (step.progress, bool(step.remove)) == (progress, progress.startswith("removing"))
 
 
 @pytest.mark.parametrize("open_epoch", [1, 3])

@@ -457,6 +457,8 @@ class Driver:
         now_us = self.ports.now_us()
         self.epochs[origin] = message.epoch
         self.reaches[origin] = message.reaches
+        if message.reaches is not None:
+            self.stats.peer(origin).compared(frozenset((origin, *message.reaches)) ^ self.connected)
         self.round_trip_ms[origin] = max(0, now_us - message.sent_us) / 1000
         self.stats.peer(origin).answered(message.sent_us, now_us, message.clock_us)
         self.upcalls.on_ping_answered(origin)

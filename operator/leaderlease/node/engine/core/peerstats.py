@@ -1,4 +1,4 @@
-"""Per-peer ping statistics: round-trip times, disconnects and clock drift.
+"""Per-peer ping statistics: round-trip times, disconnects, clock drift, and which members the peer reaches.
 
 - Only the fastest response in each ``BUCKET_US`` interval is used. The peer reads its clock between our send and
   receive times, so the error in the measured offset is at most half the round-trip time.
@@ -83,14 +83,26 @@ class ClockRate:
 
 
 class PeerStats:
-    """Connection and clock statistics for one peer, collected since this process started."""
+    """Connection and clock statistics for one peer, collected since this process started.
 
-    __slots__ = ("clock", "disconnects", "round_trip_seconds")
+    Attributes:
+        disputed: The nodes that only one of this node and the peer reached, at both of the peer's last two answers. One
+            answer is not enough, because two nodes never notice a start or a failure at the same time.
+    """
+
+    __slots__ = ("_differences", "clock", "disconnects", "disputed", "round_trip_seconds")
 
     def __init__(self) -> None:
         self.round_trip_seconds = Durations(ROUND_TRIP_S)
         self.disconnects = 0
         self.clock = ClockRate()
+        self.disputed: frozenset[str] = frozenset()
+        self._differences: frozenset[str] = frozenset()
+
+    def compared(self, differences: frozenset[str]) -> None:
+        """Record the nodes that only one of this node and the peer reaches, according to a ping response."""
+        self.disputed = differences & self._differences
+        self._differences = differences
 
     def answered(self, sent_us: int, received_us: int, peer_us: int) -> None:
         """Record the round-trip time and clock sample from a ping response."""
@@ -100,4 +112,5 @@ class PeerStats:
     def disconnected(self) -> None:
         """Record that the connection to the peer was lost, and restart the clock drift measurement."""
         self.disconnects += 1
+        self.compared(frozenset())
         self.clock = ClockRate()

@@ -65,6 +65,7 @@ from leaderlease.wire.session import (
 )
 from leaderlease.wire.session.members import MembersRequest
 from leaderlease.wire.spec import check_spec
+from leaderlease.wire.tolerance import Tolerance, judge
 
 OPEN_MAX: Final = 512
 """With this many reads and ballots in progress, the node throttles connections that flood it with requests."""
@@ -96,6 +97,8 @@ class Sessions:
     changes: MemberChanges
     name: str
     version: str
+    is_disk_stalled: Callable[[], bool]
+    """For reports. Unlike the driver, it also knows of writes that no request has caused."""
 
     def __post_init__(self) -> None:
         self.open_sessions: dict[Session, Callable[[], bool]] = {}
@@ -175,6 +178,23 @@ class Sessions:
         """Return whether so many reads, ballots and lists are in progress that more requests would time out."""
         return len(self.reads) + len(self.driver.attempts) + self.driver.background.waiting >= OPEN_MAX
 
+    def tolerance(self) -> Tolerance:
+        """Return the quorum's tolerance, from the connections of this node and those that its peers report."""
+        driver = self.driver
+        names = {one.uuid: one.name for one in driver.configuration.members}
+        missed = {}
+        for member in driver.connected & names.keys():
+            disputed = driver.stats.peer(member).disputed if member != driver.member else frozenset()
+            reached = (driver.connected - disputed) | disputed.intersection(driver.reaches.get(member) or ())
+            missed[names[member]] = {name for uuid, name in names.items() if uuid not in reached}
+        stalled = {names[driver.member]} if driver.member in names and self.is_disk_stalled() else set()
+        return judge(len(names), missed or {self.name: set(names.values())}, stalled)
+
+    def can_lose(self) -> int:
+        """Return how many more failures the quorum tolerates, or a negative number if this node has no majority."""
+        own = self.driver.quorum.can_lose(self.driver.connected)
+        return own if own < 0 else self.tolerance().can_lose
+
     def status(self) -> NodeStatus:
         """Return this node's status, including its view of its peers' health."""
         driver = self.driver
@@ -198,7 +218,7 @@ class Sessions:
             sessions=len(self.open_sessions),
             members_total=len(quorum.members),
             members_healthy=len(healthy),
-            can_lose=quorum.can_lose(healthy),
+            can_lose=self.can_lose(),
             is_quorum_available=quorum.is_met(healthy),
             peers=peers,
             unready=len(self.readiness.unready),
@@ -207,7 +227,7 @@ class Sessions:
             locks_wait=self.locks.are_waiting,
             carried=len(self.declarations.carried),
             longest_grant_ms=self.declarations.longest_grant_ms,
-            is_disk_stalled=driver.is_disk_stalled(),
+            is_disk_stalled=self.is_disk_stalled(),
         )
 
     def close(self, session: Session) -> None:
