@@ -9,7 +9,8 @@ info:
     Every GET route also accepts HEAD and OPTIONS. Unknown query parameters are ignored.
     Later releases may add keys to an answer.
 
-    Limits: 64 KiB of headers, 4 KiB of body, 5 s to send a request, 128 connections, and 32 event streams.
+    Limits: 64 KiB of headers, 4 KiB of body, 5 s to send a request, 128 connections (2,000 with `--locks`), and 32 event streams.
+    Above 64 connections, each response closes its connection. Above 128, a request may have 8 KiB.
 servers:
   - url: http://127.0.0.1:4040
     description: The address of `--listen`, which injection puts into `LEADERLEASE_URL`.
@@ -234,7 +235,7 @@ paths:
                   status: {type: integer, const: 423}
         "429":
           $ref: "#/components/responses/Error"
-          description: The sidecar has 1,000 locks, 64 requests that wait for a key, or 256 unanswered ones.
+          description: The sidecar has 1,000 locks, 256 unanswered requests, or too many that wait (64 for one key, 224 for all).
         "503":
           $ref: "#/components/responses/Error"
           description: No majority answered, or the application fails its health check.

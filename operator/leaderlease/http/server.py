@@ -5,6 +5,8 @@
   that task finishes. For a ``WhileConnected`` response, it reads on, to notice a client that disconnects.
 - A streaming response continues until the client disconnects or reads too slowly.
 - At most one request is handled per event loop iteration, so that requests cannot starve other work.
+- A crowded server closes each connection with its response, so pools of idle connections never fill it. Closing an
+  idle connection instead could fail a request that is already on its way.
 - The next request on a connection is not handled until the client has read the previous response.
 - Error messages never quote a header line or a whole query string, because these can contain tokens.
 
@@ -35,6 +37,7 @@ from leaderlease.http.messages import (
     WhileConnected,
     error_response,
 )
+from leaderlease.http.overload import Overloads
 from leaderlease.net.listening import bind_address
 
 HEADER_BYTES_MAX: Final = 64 << 10
@@ -45,9 +48,11 @@ READ_BYTES_MAX: Final = 16 << 10
 """Maximum size of one read from a connection."""
 BODY_BYTES_MAX: Final = 4 << 10
 CONNECTIONS_MAX: Final = 128
-"""Maximum number of open connections. Further ones get a 503 response and are closed."""
+"""The usual maximum number of open connections. Further ones get a 503 response and are closed."""
 CROWDED_CONNECTIONS: Final = CONNECTIONS_MAX // 2
-"""Above this number, a ``WhileConnected`` response closes its connection, so that those that waited leave room."""
+"""Above this number, every response closes its connection."""
+SPARE_REQUEST_BYTES_MAX: Final = 8 << 10
+"""Maximum size of a request while a server has more than ``CONNECTIONS_MAX`` connections. It bounds their memory."""
 STREAMS_MAX: Final = 32
 """Maximum number of open streams. They also count toward ``CONNECTIONS_MAX``."""
 STREAM_BUFFER_BYTES_MAX: Final = 64 << 10
@@ -75,14 +80,19 @@ log = logging.getLogger("leaderlease.wire.http")  # users filter logs by this na
 class Server:
     """An HTTP server that passes every request to a single handler.
 
+    Args:
+        connections_max: The limit of ``load``.
+
     Attributes:
         counts: The number of responses sent, by status code.
         streams: The number of open streaming responses.
         waiting: The connections that wait for a ``WhileConnected`` response.
     """
 
-    def __init__(self, handler: Handler) -> None:
+    def __init__(self, handler: Handler, connections_max: int = CONNECTIONS_MAX) -> None:
         self.handler = handler
+        self.connections_max = connections_max
+        self.overloads = Overloads()
         self.counts: dict[int, int] = {}
         self.streams = 0
         self.connections: set[_Connection] = set()
@@ -94,7 +104,7 @@ class Server:
 
     @property
     def load(self) -> int:
-        """The number of connections that count toward ``CONNECTIONS_MAX``."""
+        """The number of connections that count toward the limit."""
         return len(self.connections) - len(self.waiting)
 
     async def listen(self, host: str, port: int) -> int:
@@ -104,7 +114,12 @@ class Server:
             OSError: The address cannot be used.
         """
         loop = asyncio.get_running_loop()
-        server = await loop.create_server(lambda: _Connection(self, loop), *bind_address(host, port))
+        # In one iteration, asyncio accepts up to `backlog` connections, but only one request is handled. A burst
+        # should wait in the kernel, where it takes no place from others.
+        server = await loop.create_server(lambda: _Connection(self, loop), *bind_address(host, port), backlog=1)
+        for listener in server.sockets:
+            with listener.dup() as copy:
+                copy.listen(socket.SOMAXCONN)
         self._servers.append(server)
         if self._sweeper is None:
             self._sweeper = loop.call_later(SWEEP_S, self._sweep)
@@ -157,6 +172,7 @@ class _Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._head: h11.Request | None = None
         self._body = bytearray()
+        self._request_bytes = 0
         self.task: asyncio.Task[None] | None = None
         self._stream: Stream | None = None
         self._deadline = loop.time() + REQUEST_TIMEOUT_S
@@ -183,8 +199,8 @@ class _Connection(asyncio.BufferedProtocol):
         # A cast: uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(0)
-        if self._server.load >= CONNECTIONS_MAX:
-            self._refuse(HttpError(503, f"too many open connections (limit {CONNECTIONS_MAX})"))
+        if self._server.load >= (limit := self._server.connections_max):
+            self._refuse(self._server.overloads.refusal(503, f"too many open connections (limit {limit})"))
             return
         self._server.connections.add(self)
 
@@ -195,6 +211,11 @@ class _Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         """Process received bytes. Input is ignored during a streaming response or after an error."""
         if self._stream is not None or not self._is_open or self._http.our_state is h11.ERROR:
+            return
+        self._request_bytes += nbytes
+        if self._request_bytes > SPARE_REQUEST_BYTES_MAX and self._server.load > CONNECTIONS_MAX and self._is_free:
+            limit = f"with over {CONNECTIONS_MAX} open connections, a request may have {SPARE_REQUEST_BYTES_MAX} bytes"
+            self._refuse(self._server.overloads.refusal(503, limit))
             return
         self._http.receive_data(bytes(memoryview(self._server.buffer)[:nbytes]))
         if self._is_in_turn or not self._is_free:
@@ -372,10 +393,7 @@ class _Connection(asyncio.BufferedProtocol):
         except Exception as error:  # noqa: BLE001
             answer = _response_to(error)
         self.task = None
-        if self in self._server.waiting:
-            self._server.waiting.remove(self)
-            if isinstance(answer, Response) and self._server.load > CROWDED_CONNECTIONS:
-                answer.headers.append((b"connection", b"close"))
+        self._server.waiting.discard(self)
         if self._is_open:
             self._respond(answer)
 
@@ -384,13 +402,14 @@ class _Connection(asyncio.BufferedProtocol):
             if self._server.streams < STREAMS_MAX:
                 self._open_stream(answer)
                 return
-            answer = error_response(503, f"{STREAMS_MAX} streams are already open")
+            answer = self._server.overloads.refusal(503, f"{STREAMS_MAX} streams are already open").response()
         self._server.counts[answer.status] = self._server.counts.get(answer.status, 0) + 1
         is_head = self._head is not None and self._head.method == b"HEAD"
         headers = [
             (b"content-type", answer.content_type),
             *([(b"content-length", b"%d" % len(answer.body))] if answer.has_length else []),
             (b"cache-control", b"no-store"),
+            *([(b"connection", b"close")] if self._server.load > CROWDED_CONNECTIONS else []),
             *answer.headers,
         ]
         reason = reason_phrase(answer.status)
@@ -399,6 +418,7 @@ class _Connection(asyncio.BufferedProtocol):
             events.append(h11.Data(data=answer.body))
         self._send(*events, h11.EndOfMessage())
         self._is_idle = True
+        self._request_bytes = 0
         self._deadline = self._loop.time() + IDLE_TIMEOUT_S
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
             self.close()

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import ExitStack
 
 import pytest
 
@@ -15,6 +16,52 @@ async def _ends(writer: asyncio.StreamWriter, reader: asyncio.StreamReader) -> b
         return await asyncio.wait_for(reader.read(), 10)
     finally:
         writer.close()
+
+
+async def _connect(stack: ExitStack, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    stack.callback(writer.close)
+    return reader, writer
+
+
+async def _ask(stack: ExitStack, port: int, header: bytes = b"") -> bytes:
+    """Return the head of the response on a new connection, which stays open."""
+    reader, writer = await _connect(stack, port)
+    writer.write(b"GET / HTTP/1.1\r\nHost: a\r\nCookie: %b\r\n\r\n" % header)
+    return await reader.readuntil(b"\r\n\r\n")
+
+
+async def test_pool_of_idle_connections_never_fills_the_server() -> None:
+    server = Server(lambda request: Response(200, b"{}"))
+    port = await server.listen("127.0.0.1", 0)
+    with ExitStack() as stack:
+        stack.callback(server.close)
+        heads = [await _ask(stack, port) for _ in range(2 * http.CONNECTIONS_MAX)]
+    assert all(head.startswith(b"HTTP/1.1 200") for head in heads)
+    assert sum(b"connection: close" not in head.lower() for head in heads) == http.CROWDED_CONNECTIONS
+
+
+async def test_spare_connections_serve_small_requests_and_each_limit_is_logged_once(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(http, "REQUEST_TIMEOUT_S", 600)
+    server = Server(lambda request: Response(200, b"{}"), http.CONNECTIONS_MAX + 3)
+    port = await server.listen("127.0.0.1", 0)
+    large = b"x" * http.SPARE_REQUEST_BYTES_MAX
+    with ExitStack() as stack:
+        stack.callback(server.close)
+        assert b" 200 " in await _ask(stack, port, large)
+        for _ in range(http.CONNECTIONS_MAX - 1):
+            await _connect(stack, port)
+        assert b" 200 " in await _ask(stack, port)
+        for _ in range(3):
+            assert b" 503 " in await _ask(stack, port, large)
+        for _ in range(3):
+            reader, _ = await _connect(stack, port)
+            assert b" 503 " in await reader.read()
+    too_large, too_many = caplog.messages
+    assert str(http.SPARE_REQUEST_BYTES_MAX) in too_large
+    assert str(server.connections_max) in too_many
 
 
 async def test_incomplete_request_gets_408_and_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:

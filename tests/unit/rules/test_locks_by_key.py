@@ -13,7 +13,7 @@ import pytest
 import leaderlease
 from leaderlease.conventions.sidecar import OUTLIVE_KUBELET_MS
 from leaderlease.pod.tasks import Tasks
-from leaderlease.sidecar.api.locks import LOCKS_MAX, REQUESTS_MAX, WAITING_MAX, LocksApi
+from leaderlease.sidecar.api.locks import ALL_WAITING_MAX, LOCKS_MAX, REQUESTS_MAX, WAITING_MAX, LocksApi
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.locks.promises import Promise, extend
@@ -254,10 +254,31 @@ async def test_p10_waiting_is_limited_and_does_not_block_free_keys(pod: Pod) -> 
     assert not pod.lease.waiters
 
 
-async def test_p10_locks_are_limited(pod: Pod) -> None:
+@pytest.mark.parametrize("busy_keys", [1, 6])
+async def test_p10_waiters_of_busy_keys_leave_room_for_another_key(
+    pod: Pod, caplog: pytest.LogCaptureFixture, busy_keys: int
+) -> None:
+    waiting = []
+    for key in map(str, range(busy_keys)):
+        await pod.lock(key)
+        for _ in range(WAITING_MAX + 2):
+            waiting.append(asyncio.create_task(pod.lock(key, wait=60)))
+            await asyncio.sleep(0.001)
+    held = await pod.lock("quiet")
+    waiter = asyncio.create_task(pod.lock("quiet", wait=5))
+    await asyncio.sleep(0.1)
+    await pod.api.release(held["id"])
+    assert (await waiter)["status"] == 200
+    assert WAITING_MAX <= sum(not task.done() for task in waiting) <= min(busy_keys * WAITING_MAX, ALL_WAITING_MAX)
+    assert [str(WAITING_MAX) in text for text in caplog.messages] == [True]
+    await asyncio.gather(*waiting)
+
+
+async def test_p10_locks_are_limited(pod: Pod, caplog: pytest.LogCaptureFixture) -> None:
     ids = [(await pod.lock(str(key)))["id"] for key in range(LOCKS_MAX)]
     await pod.api.release(ids[0])
     assert [one["status"] for one in await asyncio.gather(pod.lock("a"), pod.lock("b"))] == [200, 429]
+    assert [str(LOCKS_MAX) in text for text in caplog.messages] == [True]
 
 
 async def test_p10_unanswered_requests_are_limited(pod: Pod) -> None:

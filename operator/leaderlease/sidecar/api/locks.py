@@ -22,6 +22,8 @@ from leaderlease.errors import (
     QuorumUnavailable,
 )
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Response, error_response, json_response
+from leaderlease.http.overload import Overloads
+from leaderlease.open_files import raise_limit
 from leaderlease.parsing.names import KEY_FORM, parse_name, split_part
 from leaderlease.parsing.times import parse_seconds
 from leaderlease.parsing.values import refuse
@@ -33,9 +35,15 @@ from leaderlease.sidecar.locks.table import ENDINGS, Ended, LockTable
 LOCKS_MAX: Final = 1_000
 """Maximum number of locks that are held or requested."""
 WAITING_MAX: Final = 64
-"""Maximum number of requests that wait in the queue for a key."""
+"""Maximum number of requests that wait in the queue for one key."""
+ALL_WAITING_MAX: Final = 224
+"""The same for all keys. A key gets no more of these places than remain free, so busy keys leave some for others."""
 REQUESTS_MAX: Final = 256
 """Maximum number of unanswered requests for a lock. Each has a connection, outside the limit of the server."""
+CONNECTIONS_MAX: Final = 2 * LOCKS_MAX
+"""The limit of the server, so that every holder can refresh and release at the same time."""
+OTHER_FILES: Final = 256
+"""File descriptors for the quorum, for probes and for files."""
 WAIT_MAX_S: Final = 60.0
 NO_ANSWER: Final = f"the quorum did not respond within {QUORUM_TIMEOUT_S:g} s"
 RESULTS: Final = {200: "granted", 403: "refused", 423: "locked", 429: "too_many", 503: "unavailable"}
@@ -60,12 +68,20 @@ class LocksApi:
         self._with_keys: set[str] = set()
         self._requests = 0
         self._waiting: Counter[str] = Counter()
+        self._waiting_for_key: Counter[str] = Counter()
+        self._overloads = Overloads()
         self._answers: Counter[tuple[str, int]] = Counter()
 
     @property
     def is_unused(self) -> bool:
         """Whether no lock is held or requested."""
         return self.table.is_empty and not self._requests
+
+    @staticmethod
+    def make_room_for_connections() -> int:
+        """Raise the limit of open files as far as needed and allowed, and return how many connections fit."""
+        reserved = REQUESTS_MAX + OTHER_FILES
+        return raise_limit(CONNECTIONS_MAX + reserved) - reserved
 
     async def acquire(self, body: bytes) -> Response:
         """Answer a request for a lock. Cancelling this withdraws the request, and releases a late grant (S5)."""
@@ -142,9 +158,9 @@ class LocksApi:
         if self.table.is_unhealthy:
             raise HttpError(503, UNHEALTHY)
         if self.table.held.total() + self._requests > LOCKS_MAX:
-            raise HttpError(429, f"too many locks are held or requested (limit {LOCKS_MAX})")
+            raise self._overloads.refusal(429, f"too many locks are held or requested (limit {LOCKS_MAX})")
         if self._requests > REQUESTS_MAX:
-            raise HttpError(429, f"too many requests for locks are in progress (limit {REQUESTS_MAX})")
+            raise self._overloads.refusal(429, f"too many requests for locks are in progress (limit {REQUESTS_MAX})")
 
     async def _request_lease(self, name: str, wait_s: float) -> Lease | None:
         """Return the lease, or None if it was not granted in time. The client gives each attempt a new nonce (P8)."""
@@ -175,16 +191,19 @@ class LocksApi:
             self._with_keys.add(name)
 
     async def _wait_in_queue(self, name: str, wait_s: float) -> Lease | None:
-        if self._waiting.total() >= WAITING_MAX:
-            raise HttpError(429, f"too many requests are waiting for locks (limit {WAITING_MAX})")
+        if self._waiting_for_key[name] >= min(WAITING_MAX, ALL_WAITING_MAX - self._waiting.total()):
+            limits = f"limit {WAITING_MAX} for one key, and fewer as all keys together approach {ALL_WAITING_MAX}"
+            raise self._overloads.refusal(429, f"too many requests are waiting for locks ({limits})")
         parent = split_part(name)[0]
         self._waiting[parent] += 1
+        self._waiting_for_key[name] += 1
         try:
             return await self._client.acquire(name, self._config.identity, timeout=wait_s)
         except TimeoutError:
             return None
         finally:
             self._waiting[parent] -= 1
+            self._waiting_for_key -= Counter([name])  # also forgets a key without waiters
 
     def _grant(self, lease: Lease) -> Response:
         outcome = self.table.add(lease)

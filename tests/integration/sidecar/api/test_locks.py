@@ -17,7 +17,8 @@ from leaderlease import blocking
 from leaderlease.conventions.sidecar import VARIABLE_POD_LABEL
 from leaderlease.http.server import CONNECTIONS_MAX, REQUEST_TIMEOUT_S
 from leaderlease.local.quorum import LocalQuorum
-from leaderlease.sidecar.api.locks import WAITING_MAX
+from leaderlease.open_files import raise_limit
+from leaderlease.sidecar.api.locks import LOCKS_MAX, REQUESTS_MAX, WAITING_MAX
 from support.durations import LONG_LEASE
 from support.program import free_ports
 from support.refusals import refused
@@ -238,6 +239,33 @@ def test_p10_waiting_callers_leave_connections_for_refresh(sidecars: Sidecars, j
         refused(lock(sidecar, name, wait=30), 429, str(WAITING_MAX))
         assert post(sidecar.port, REFRESH, held).status == 200
     until_waiting(sidecar, 0)
+
+
+@pytest.mark.parametrize("count", [200, pytest.param(LOCKS_MAX, marks=pytest.mark.slow)])
+def test_p10_all_holders_lock_refresh_and_release_at_once_over_kept_connections(
+    sidecars: Sidecars, jobs: str, count: int
+) -> None:
+    raise_limit(2 * LOCKS_MAX)
+    sidecar = start(sidecars, jobs)
+
+    def at_once(connections: list[HTTPConnection], requests: list[tuple[str, str]]) -> list[dict[str, object]]:
+        for connection, (path, body) in zip(connections, requests, strict=True):
+            connection.request("POST", path, body)
+        return [json.load(connection.getresponse()) for connection in connections]
+
+    with ExitStack() as stack:
+        pool = [HTTPConnection("127.0.0.1", sidecar.port, timeout=PATIENCE_S) for _ in range(count)]
+        for connection in pool:
+            stack.enter_context(closing(connection))
+        wanted = [(LOCKS, json.dumps({"name": f"{jobs}/{key}", "wait": "30s"})) for key in range(count)]
+        ids = []
+        for first in range(0, count, REQUESTS_MAX):
+            part = slice(first, first + REQUESTS_MAX)
+            ids += [answer["id"] for answer in at_once(pool[part], wanted[part])]
+        for path, key in ((REFRESH, "remaining_ms"), (RELEASE, "released")):
+            answers = at_once(pool, [(path.format(id=one), "") for one in ids])
+            assert [answer for answer in answers if key not in answer] == []
+    assert "refusing" not in sidecar.output
 
 
 def test_p10_caller_that_has_only_finished_sending_gets_its_lock(sidecars: Sidecars, jobs: str) -> None:
