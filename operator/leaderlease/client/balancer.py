@@ -122,6 +122,11 @@ class Balancer:
         """The number of the seat that is held, or None."""
         return None if self._seat is None else self._seat.number
 
+    @property
+    def is_answered(self) -> bool:
+        """Whether the quorum answered the latest step, even if it refused."""
+        return not isinstance(self.trouble, ConnectionFailed | OutcomeUnknown | QuorumUnavailable)
+
     def wake(self) -> None:
         """Take the next step soon. If the owner cannot work, send the release of the seat before returning (P17)."""
         self._check_seat()
@@ -155,10 +160,7 @@ class Balancer:
         if trouble is None:
             self._warning = ""
         # The session already logs why no node answers.
-        elif (
-            not isinstance(trouble, ConnectionFailed | OutcomeUnknown | QuorumUnavailable)
-            and str(trouble) != self._warning
-        ):
+        elif self.is_answered and str(trouble) != self._warning:
             self._warning = str(trouble)
             logger.warning("taking no shards: %s", trouble, extra=about(self._name))
         self._owner.refreshed()

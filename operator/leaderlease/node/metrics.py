@@ -18,7 +18,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
-from leaderlease.conventions.sets import seat_of
+from leaderlease.conventions.sets import seat_of, shard_of
 from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
@@ -61,6 +61,8 @@ class NodeCollector(Collector):
         if self._node.certificates is not None:
             yield from _certificates(self._node.certificates)
         sessions = self._node.sessions
+        is_waiting = sessions is None and self._node.is_founding_new_era
+        yield _gauge("waiting_for_era", "1 while this node waits to begin a new era.", int(is_waiting))
         if sessions is None:
             # This node has lost its disk, or waits to begin an era.
             yield _gauge("quorum_available", QUORUM_AVAILABLE_HELP, 0)
@@ -98,7 +100,7 @@ def _counters(sessions: Sessions) -> Iterator[Metric]:
     yield _counter("renew_failures", "Leases that a keepalive could not renew.", failures)
     yield _counter("expired", "Leases that expired without a release.", stats.expired)
     changes = [(count, {"reason": reason}) for reason, count in stats.leader_changes.items()]
-    yield _counter("leader_changes", "New holders.", changes)
+    yield _counter("leader_changes", "New holders of single leases.", changes)
     yield _counter(
         "leaderless_seconds", "Time without a holder, as the sum over all leases.", stats.leaderless_ms / 1000
     )
@@ -212,6 +214,10 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     held_in = _sum_by_set(sets, ((key, 1) for key in acceptor.guarded))
     if parts := [(held_in[key], _labels(key)) for key in shown_sets]:
         yield _gauge("parts_held", "Keys or shards of the set that are held, as seen by this node.", parts)
+        granted = [(driver.stats.parts_granted[key[len(LEASE) :]], _labels(key)) for key in shown_sets]
+        yield _counter("parts_granted", "Grants of keys, shards or seats of the set, as seen by this node.", granted)
+        balanced = {key: sets[key].shards for key in shown_sets if sets[key].shards and sets[key].mode == "Active"}
+        yield _gauge("shards_surplus", "Shards that owners hold beyond their share.", _surplus(sessions, balanced))
     waiting |= _sum_by_set(sets, waiting.items())
     candidates = [(waiting.get(key, 0), _labels(key)) for key in chain(singles, shown_sets)]
     refusals = [(refused.get(key, 0), _labels(key)) for key in chain(singles, shown_sets)]
@@ -263,6 +269,28 @@ def _sum_by_set(sets: Mapping[str, Spec], counts: Iterable[tuple[str, int]]) -> 
         if parent in sets and (sets[parent].keys or seat_of(part) is None):
             sums[parent] += count
     return sums
+
+
+def _surplus(sessions: Sessions, totals: Mapping[str, int]) -> list[tuple[float, dict[str, str]]]:
+    """Return how many shards of each set should move (P14), given the sets' numbers of shards."""
+    acceptor = sessions.driver.acceptor
+    now_ms = sessions.driver.ports.now_ms()
+    seats: dict[str, dict[int, str]] = {key: {} for key in totals}
+    owned: dict[str, Counter[str]] = {key: Counter() for key in totals}
+    for key in acceptor.guarded if totals else ():
+        parent, _, part = key.rpartition("/")
+        if parent not in totals or not _has_leader(register := acceptor.registers[key], now_ms):
+            continue
+        if register.value is None or register.value.holder is None:
+            continue
+        if (seat := seat_of(part)) is not None:
+            seats[parent][seat] = register.value.holder.name
+        elif shard_of(part, totals[parent]) is not None:
+            owned[parent][register.value.holder.name] += 1
+    for key, holders in seats.items():
+        for rank, seat in enumerate(sorted(holders)):
+            owned[key][holders[seat]] -= len(range(rank, totals[key], len(holders)))
+    return [(sum(max(0, count) for count in owned[key].values()), _labels(key)) for key in totals]
 
 
 def _has_leader(register: Register, now_ms: int) -> bool:

@@ -225,6 +225,8 @@ class LeaseDriver:
         before = self.view.lease
         view.lease = self._lease if state.is_renewing else None
         view.remaining_max_ms = limit_ms(state, self._context())
+        if state.phase is Phase.STOPPING and not view.is_stepping_down:
+            view.stepped_down = self._clock()
         view.is_stepping_down = state.phase is Phase.STOPPING
         view.state = state_name(state, "pausing" if before is not None else "waiting")
         view.reason = state.reason

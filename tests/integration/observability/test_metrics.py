@@ -14,6 +14,7 @@ from prometheus_client import Counter, Histogram, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from leaderlease.controller.metrics import Metrics
+from leaderlease.conventions.sets import seat_name, shard_name
 from leaderlease.net import tls
 from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.peerstats import SPAN_MIN_US
@@ -24,7 +25,7 @@ from leaderlease.paxos.membership import Member
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.members import MembersRequest
 from support.certificates import issue_files
-from support.nodes import NAME, Client, Cluster
+from support.nodes import NAME, Client, Cluster, declare
 from support.prerequisites import require
 from support.scrapes import scrape_node
 
@@ -305,3 +306,46 @@ def test_certificate_metrics_reflect_certificates_in_use(tmp_path: Path) -> None
     text = scrape_node(node, reloader)
     assert "\nleaderlease_certificate_refused 0.0\n" in text
     assert "\nleaderlease_certificate_reloads_total 1.0\n" in text
+
+
+def _of_set(cluster: Cluster, metric: str) -> float:
+    (value,) = re.findall(rf'\nleaderlease_{metric}{{lease="lock",namespace="shop"}} (\S+)', scrape_node(cluster[1]))
+    return float(value)
+
+
+def test_grant_of_a_key_counts_for_its_set_and_not_as_a_change_of_leader() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(60_000, keys=True))
+    assert _of_set(cluster, "parts_granted_total") == 0
+    for number, name in enumerate((f"{NAME}/a", f"{NAME}/b", "shop/single")):
+        cluster[1].client().acquire(_holder(number), name=name)
+        cluster.run()
+    assert _of_set(cluster, "parts_granted_total") == 2
+    assert '\nleaderlease_leader_changes_total{reason="acquired"} 1.0\n' in scrape_node(cluster[1])
+
+
+@pytest.mark.parametrize(
+    ("seats", "shards", "surplus"),
+    [
+        ("a", "aaaaa", 0),
+        ("ab", "aaabb", 0),
+        ("ab", "aabbb", 1),
+        ("ab", "aaaaa", 2),
+        ("ab", "aa", 0),
+        ("b", "aaabb", 3),
+        ("aa", "aaaaa", 0),
+        ("", "aa", 2),
+    ],
+)
+def test_surplus_counts_the_shards_beyond_the_share_of_their_owner(seats: str, shards: str, surplus: int) -> None:
+    """Each letter is the holder of one seat or shard. A paused set moves no shards, so it has no surplus."""
+    cluster = Cluster()
+    declare(cluster, wire.Spec(60_000, shards=5))
+    parts = [(seat_name(NAME, number), who) for number, who in enumerate(seats)]
+    parts += [(shard_name(NAME, number), who) for number, who in enumerate(shards)]
+    for number, (name, who) in enumerate(parts):
+        cluster[1].client().acquire(Holder(who, "", f"{number:032x}"), name=name)
+        cluster.run()
+    assert _of_set(cluster, "shards_surplus") == surplus
+    declare(cluster, wire.Spec(60_000, shards=5, mode="Paused"))
+    assert "\nleaderlease_shards_surplus{" not in scrape_node(cluster[1])

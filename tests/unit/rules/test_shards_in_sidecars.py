@@ -65,6 +65,11 @@ class Pod:
     def mine(self) -> dict[int, int]:
         return {one["shard"]: one["term"] for one in self.document()["mine"]}
 
+    def metric(self, name: str, lease: str = "queues") -> float:
+        page = self.api.handle(Request("GET", "/metrics", {}, {}, b"")).body.decode()
+        samples = dict(line.rsplit(" ", 1) for line in page.splitlines())
+        return float(samples[f'leaderlease_{name}{{namespace="shop",lease="{lease}"}}'])
+
     def in_file(self) -> Any:
         return json.loads(self.path.read_text())["shards"]["queues"]["mine"]
 
@@ -390,3 +395,34 @@ async def test_sidecar_without_a_majority_reports_neither_shards_nor_owners(pod:
     pod.cluster.heal()
     await asyncio.sleep(2 * DURATION_S)
     assert len(pod.mine()) == 4
+
+
+@pytest.mark.parametrize(
+    ("settings", "allowed_s"), [({}, DURATION_S), ({"drain_timeout_s": 900}, 900), ({"step_down_grace_s": 600}, 600)]
+)
+async def test_metrics_count_down_the_time_that_a_drain_may_take(
+    unstarted: Pod, settings: dict[str, int], allowed_s: int
+) -> None:
+    await unstarted.declare()
+    await unstarted.start(**settings)
+    await asyncio.sleep(DURATION_S)
+    assert unstarted.metric("drain_remaining_seconds") == 0
+    await unstarted.meet_rival()
+    first_s = unstarted.metric("drain_remaining_seconds")
+    assert allowed_s - SETTLE_S <= first_s <= allowed_s
+    await asyncio.sleep(10)
+    assert unstarted.metric("drain_remaining_seconds") == pytest.approx(first_s - 10, abs=0.1)
+
+
+async def test_metrics_report_sets_as_stale_without_a_majority(unstarted: Pod) -> None:
+    """Shards are read all the time. For keys, only the loss of the session shows."""
+    await unstarted.declare()
+    await unstarted.start(locks=("shop/jobs",))
+    assert (unstarted.metric("lease_fresh"), unstarted.metric("lease_fresh", "jobs")) == (1, 1)
+    unstarted.cluster.crash(2)
+    unstarted.cluster.crash(3)
+    await asyncio.sleep(DURATION_S)
+    assert unstarted.metric("lease_fresh") == 0
+    unstarted.cluster.crash(1)
+    await asyncio.sleep(DURATION_S)
+    assert (unstarted.metric("lease_fresh"), unstarted.metric("lease_fresh", "jobs")) == (0, 0)

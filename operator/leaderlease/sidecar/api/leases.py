@@ -40,7 +40,7 @@ from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_eve
 from leaderlease.sidecar.api.handover import named_successor, successor_if_valid, term_if_valid
 from leaderlease.sidecar.api.shards import shard_and_term
 from leaderlease.sidecar.candidate import Candidate
-from leaderlease.sidecar.config import QUORUM_TIMEOUT_S
+from leaderlease.sidecar.config import QUORUM_TIMEOUT_S, SidecarConfig
 from leaderlease.sidecar.health import HealthMonitor
 from leaderlease.sidecar.releases import Released, Releases
 from leaderlease.sidecar.view import View
@@ -67,6 +67,10 @@ class Parts(Protocol):
     owners: "dict[str, ShardOwner]"
     servers: list[Server]
     locks: "LocksApi | None"
+
+    @property
+    def config(self) -> SidecarConfig:
+        """The sidecar's settings."""
 
     def why_unready(self) -> str:
         """Return why the readiness probe must fail, or an empty string."""
@@ -193,14 +197,20 @@ class Api:
         for server in parts.servers:
             for status, count in server.counts.items():
                 responses[status] = responses.get(status, 0) + count
+        is_connected = bool(parts.client.endpoint)
+        # Nothing is read for keys until a caller asks.
+        fresh_sets = [(name, is_connected) for name in parts.config.locks]
+        fresh_sets += [(name, is_connected and owner.balancer.is_answered) for name, owner in parts.owners.items()]
         body = metrics.render(
             [one.view for one in parts.candidates.values()],
             parts.health,
-            is_connected=bool(parts.client.endpoint),
+            is_connected=is_connected,
             responses=responses,
             streams=sum(server.streams for server in parts.servers),
             shards={name: owner.views for name, owner in parts.owners.items()},
             sets=[] if parts.locks is None else [parts.locks.add_metrics],
+            fresh_sets=fresh_sets,
+            drain_allowed_s=max(parts.config.drain_timeout_s, parts.config.step_down_grace_s),
         )
         return Response(200, body, exposition.CONTENT_TYPE)
 

@@ -125,7 +125,7 @@ class ChosenValues:
             view.term = value.term
             view.holder = value.holder
             view.ended = ""
-            self._stats.leader_changes[reason or "acquired"] += 1
+            self._count_grant(name, reason)
             # This node missed some terms, so watchers learn that they missed something, too.
             kind = "resync" if value.term not in (before + 1, self.floor + 1) else reason or "acquired"
             self._emit(name, view, kind=kind, holder=value.holder, leaderless_ms=leaderless_ms)
@@ -315,6 +315,13 @@ class ChosenValues:
         if kind == "expired":
             self._stats.expired += 1
         self._emit(name, view, kind="resync" if is_missed else kind, holder=None)
+
+    def _count_grant(self, name: str, reason: str) -> None:
+        parent, part = split_part(name)
+        if part:
+            self._stats.parts_granted[parent] += 1
+        else:
+            self._stats.leader_changes[reason or "acquired"] += 1
 
     def _count_gap(self, name: str, view: View) -> None:
         # The time between two uses of a key or a seat is not a failover.
