@@ -7,15 +7,20 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
 from support.documented import printed, type_in
-from support.manual import block
+from support.manual import ROOT, block
 from support.prerequisites import require
 from support.program import Program, free_ports
+from support.prometheus import Prometheus
 from support.waiting import until
 
 PAGE = "hosts.md"
 ALL = (0, 1, 2)
+BOOTSTRAP = "bootstrap = true\n"
+BUSY_MACHINE = {"FsyncSlow", "DiskStalled", "PeerRoundTripSlow"}
+"""Alerts that are right if the machine of the test is slow."""
 
 
 class Hosts:
@@ -24,7 +29,7 @@ class Hosts:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.nodes = [Program(f"node-{number}", folder / f"node-{number}.log") for number in ALL]
-        addresses = [f"10.0.0.1{number}:{port}" for number in ALL for port in (7400, 7401)]
+        addresses = [f"10.0.0.1{number}:{port}" for number in ALL for port in (7400, 7401, 7402)]
         self._ports = dict(zip(addresses, free_ports(len(addresses)), strict=True))
 
     def _local(self, text: str) -> str:
@@ -51,7 +56,15 @@ class Hosts:
             own = settings.replace('"node-0"', f'"{node.name}"').replace('"0.0.0.0', f'"10.0.0.1{number}')
             own = own.replace("/var/lib/leaderlease", f"/var/lib/leaderlease/{node.name}")
             (self.folder / f"{node.name}.toml").write_text(self._local(own))
-            node.launch([*command.replace("node.toml", f"{node.name}.toml").split(), "--listen-http="])
+            node.launch(command.replace("node.toml", f"{node.name}.toml").split())
+
+    def monitor(self) -> Prometheus:
+        """Start a Prometheus with the rules and the scrape job of the page. It scrapes more often."""
+        type_in(printed(PAGE, "rules.yaml").replace("> ", f"> {self.folder}/"), ROOT)
+        configuration = yaml.safe_load(self._local(block(PAGE, "yaml", "scrape_configs")))
+        (rules,), (job,) = configuration["rule_files"], configuration["scrape_configs"]
+        del job["scrape_interval"]
+        return Prometheus(self.folder, {}, self.folder / rules, [job | {"job_name": "hosts"}])
 
     def lose_disks(self, *numbers: int) -> None:
         """Kill these nodes, and delete their data."""
@@ -62,6 +75,7 @@ class Hosts:
 
 @pytest.fixture
 def hosts(tmp_path: Path) -> Iterator[Hosts]:
+    require(shutil.which("openssl"), "no openssl")
     found = Hosts(tmp_path)
     yield found
     for node in found.nodes:
@@ -69,12 +83,47 @@ def hosts(tmp_path: Path) -> Iterator[Hosts]:
         print(node.tail())
 
 
+@pytest.fixture
+def prometheus(hosts: Hosts) -> Iterator[Prometheus]:
+    started = hosts.monitor()
+    yield started
+    started.stop()
+
+
+@pytest.mark.slow
+def test_documented_prometheus_names_each_fault_of_the_nodes_and_misses_no_operator(
+    hosts: Hosts, prometheus: Prometheus
+) -> None:
+    """Pending alerts count, so that the test need not wait for minutes. The certificates last one more day."""
+
+    def expect(*alerts: str) -> None:
+        def raised() -> set[str]:
+            names = {one["metric"]["alertname"].removeprefix("LeaderLease") for one in prometheus.query("ALERTS")}
+            return names - BUSY_MACHINE
+
+        prometheus.until(f"the alerts are {alerts}", lambda: raised() == set(alerts))
+
+    settings = block(PAGE, "toml", "[peers]")
+    hosts.run(block(PAGE, "sh", "openssl").replace("-days 365 ", "-days 1 "))
+    hosts.start(settings, *ALL)
+    prometheus.until("all nodes work", lambda: prometheus.query("count(leaderlease_can_lose == 1) == 3"))
+    expect("CertificateExpiresSoon")
+
+    hosts.lose_disks(2)
+    expect("CertificateExpiresSoon", "MemberDown", "QuorumDegraded")
+    assert prometheus.query('ALERTS{alertname="LeaderLeaseMemberDown", quorum="default", peer="node-2"}')
+    hosts.lose_disks(1)
+    expect("CertificateExpiresSoon", "MemberDown", "QuorumLost")
+    hosts.start(block(PAGE, "toml", "era = 1").replace('"3s"', '"1h"') + settings.replace(BOOTSTRAP, ""), *ALL)
+    expect("CertificateExpiresSoon", "QuorumLost", "WaitingForEra")
+    assert not prometheus.query('last_over_time(ALERTS{alertname=~"LeaderLease(Operator|Reconcile|Webhook).*"}[1h])')
+
+
 @pytest.mark.slow
 def test_documented_quorum_recovers_from_one_and_then_two_lost_disks(hosts: Hosts) -> None:
-    require(shutil.which("openssl"), "no openssl")
     healthy = "3 of 3 nodes work together"
     first = block(PAGE, "toml", "[peers]")
-    usual = first.replace("bootstrap = true\n", "")
+    usual = first.replace(BOOTSTRAP, "")
     hosts.run(block(PAGE, "sh", "openssl"))
     hosts.start(first, *ALL)
     hosts.wait_for(healthy)
