@@ -5,6 +5,7 @@ Samples are 15 s apart, as in the chart. ``1x8`` is nine samples of 1, and ``0+1
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import permutations
 
 Series = Mapping[str, str]
 
@@ -13,6 +14,8 @@ NODE = {**QUORUM, "pod": "node-0"}
 PEER = {**NODE, "peer": "node-1"}
 LEASE = {"namespace": "shop", "lease": "billing"}
 REFUSING = "The Lease endpoints of shop/billing refuse their programs, and none of them leads."
+SET_BLOCKED = "The nodes refuse all requests for keys or shards of shop/billing."
+DRAIN_STUCK = "An owner does not release shards of shop/billing that should move."
 
 
 @dataclass(frozen=True)
@@ -85,6 +88,27 @@ def shards(held: str) -> Series:
     return {named("operator_shards", labels): "16x40", named("operator_shards_held", labels): held}
 
 
+def parts(refused: str, granted: str = "0x40", held: str = "0x40") -> Series:
+    """Return one node's series for a set of keys or shards."""
+    samples = {"candidates_refused": refused, "parts_granted_total": granted, "parts_held": held}
+    return {named(name, NODE, **LEASE): values for name, values in samples.items()}
+
+
+def links(**states: str) -> Series:
+    """Return ``peer_connected`` of three nodes. ``ab`` has the samples of the link between node-0 and node-1."""
+    return {
+        named("peer_connected", QUORUM, pod=f"node-{pod}", peer=f"node-{peer}"): values
+        for ends, values in states.items()
+        for pod, peer in permutations(map("abc".index, ends))
+    }
+
+
+def draining(count: str, remaining_s: str) -> Series:
+    """Return the series of a sidecar with shards."""
+    samples = {"shards_draining": count, "drain_remaining_seconds": remaining_s}
+    return {named(name, LEASE, pod="a"): values for name, values in samples.items()}
+
+
 def vacant(counts: str) -> Series:
     """Return one node's number of vacant leases."""
     return {named("leases", NODE, state="vacant"): counts}
@@ -116,6 +140,8 @@ def certificate(days: int, kind: str = "leaf") -> Series:
     return {named("certificate_expiry_timestamp_seconds", NODE, kind=kind): f"{days * 86400}x100"}
 
 
+SURPLUS = {named("shards_surplus", NODE, **LEASE): "4x40"}
+STALE = {named("lease_fresh", LEASE, pod="billing-0"): "0x20"}
 STANDBY = {named("is_leader", LEASE, pod="a"): "0x40"}
 
 CASES = [
@@ -125,20 +151,29 @@ CASES = [
     Case("QuorumUnseen", "6m", QUORUM, "Prometheus no longer sees any node of quorum default.",
          nodes("quorum_available", "1x8 stale", "1x4 stale"),
          {"one node is seen": nodes("quorum_available", "1x8 stale", "1x40")}, ("critical",)),
+    Case("WaitingForEra", "2m", QUORUM, "The nodes of quorum default wait for a new era.",
+         {**nodes("waiting_for_era", "1x20"), **nodes("quorum_available", "0x20")},
+         {"the disks are lost": {**nodes("waiting_for_era", "0x20"), **nodes("quorum_available", "0x20")},
+          "the others work": {**nodes("waiting_for_era", "1x20"), **nodes("quorum_available", "0x20", "1x20")}}),
     Case("QuorumDegraded", "7m", QUORUM, "Quorum default tolerates no more node failures.",
-         {**nodes("can_lose", "0x40", "0x40"), **nodes("acceptors_total", "3x40"), **nodes("quorum_available", "1x40")},
-         {"another node still reaches all": {**nodes("can_lose", "0x40", "1x40"), **nodes("acceptors_total", "3x40"),
-                                             **nodes("quorum_available", "1x40")},
+         {**nodes("can_lose", "0x40", "1x40"), **nodes("acceptors_total", "3x40"), **nodes("quorum_available", "1x40")},
+         {"one of five is cut off": {**nodes("can_lose", "-2x40", "1x40"), **nodes("acceptors_total", "5x40"),
+                                     **nodes("quorum_available", "0x40", "1x40")},
           "one node alone never could": {**nodes("can_lose", "0x40"), **nodes("acceptors_total", "1x40"),
                                          **nodes("quorum_available", "1x40")}}),
     Case("SharedHost", "17m", QUORUM, "The loss of one host would stop quorum default.",
          {**nodes("host_failures_tolerated", "0x80"), **nodes("can_lose", "1x80")},
          {"the operator moves a node": {**nodes("host_failures_tolerated", "0x8 1x80"), **nodes("can_lose", "1x80")},
+          "a link is down": {**nodes("host_failures_tolerated", "0x80"), **nodes("can_lose", "0x80", "1x80")},
           "a member is down": {**nodes("host_failures_tolerated", "0x80"), **nodes("can_lose", "0x80")}}),
     Case("MemberDown", "5m", {**QUORUM, "peer": "node-2"}, "Member node-2 of quorum default is unreachable for all "
     "other nodes.",
          nodes("peer_connected", "0x40", "0x40", labels={**QUORUM, "peer": "node-2"}),
          {"one of them can": nodes("peer_connected", "0x40", "1x40", labels={**QUORUM, "peer": "node-2"})}),
+    Case("LinkDown", "5m", PEER, "Node node-0 cannot reach node-1, although both run.",
+         {**links(ab="1x40", ac="1x40", bc="1x40"), named("peer_connected", PEER): "0x40"},
+         {"a node is cut off from all": links(ab="0x40", ac="0x40", bc="1x40"),
+          "it took a minute": links(ab="0x4 1x40", ac="1x40", bc="1x40")}),
     Case("MemberLost", "5m", {**QUORUM, "peer": "node-1"}, "Member node-1 of quorum default lost its disk.",
          {named("peer_lost", PEER): "0x4 1x3 0x60"}, {"no disk is lost": {named("peer_lost", PEER): "0x60"}},
          ("info",)),
@@ -207,6 +242,19 @@ CASES = [
                                           **nodes("parts_held", "0x40", labels={**QUORUM, **LEASE})},
           "one request was refused": nodes("candidates_refused", "1x4 0x40", labels={**QUORUM, **LEASE})},
          ("critical",)),
+    Case("SetBlocked", "5m", {**QUORUM, **LEASE}, SET_BLOCKED, parts("1x40"),
+         {"other callers take short locks": parts("1x40", granted="0+1x40"),
+          "nobody asks": parts("0x40"),
+          "one request was refused": parts("1x4 0x40")},
+         ("critical", "warning")),
+    Case("SetBlocked", "5m", {**QUORUM, **LEASE}, SET_BLOCKED, parts("1x40", held="16x40"),
+         {"all callers are admitted": parts("0x40", held="16x40")}),
+    Case("DrainStuck", "7m", LEASE, DRAIN_STUCK, draining("2x40", "25 10 0x40"),
+         {"it has the configured time": draining("2x40", "900-15x40"),
+          "the nodes do not know that time": {**draining("2x40", "900-15x40"), **SURPLUS}}),
+    Case("DrainStuck", "7m", LEASE, DRAIN_STUCK, SURPLUS,
+         {"shards keep moving": {**SURPLUS, **parts("0x40", granted="0+1x40")},
+          "a node lags behind": nodes("shards_surplus", "4x40", "0x40", labels={**QUORUM, **LEASE})}),
     Case("TwoLeaders", "3m", LEASE, "2 pods report that they lead shop/billing.",
          {named("is_leader", LEASE, pod="a"): "1x20", named("is_leader", LEASE, pod="b"): "0x3 1x20"},
          {"a handover between two scrapes": {named("is_leader", LEASE, pod="a"): "1x10 0x20",
@@ -215,14 +263,18 @@ CASES = [
                                     named("is_leader", {**LEASE, "lease": "carts"}, pod="b"): "1x20"}},
          ("critical",)),
     Case("LeaderlessTooLong", "40m", {**QUORUM, **LEASE},
-         "shop/billing had candidates but no leader for 100% of the last hour.", leaderless("0x300", "1x300"),
+         "shop/billing had candidates but no leader for 25% of the last hour.", leaderless("1x19 0x59 1x300", "1x300"),
          {"nobody wants it": leaderless("0x300", "0x300"),
-          "one failover": leaderless("1x19 0x1 1x300", "1x300")}),
+          "one failover": leaderless("1x19 0x1 1x300", "1x300"),
+          "one failover of a new lease": leaderless("_x130 1x2 0 1x40", "_x130 1x44"),
+          "an outage, which had its own alert": leaderless("1x19 0x59 1x300", "1x300", "1x19 0x53 1x300")}),
     Case("HighNumberOfLeaderChanges", "18m", LEASE, "shop/billing was taken from its leader 5 times in 15 minutes.",
          {named("term_taken", LEASE, pod="node-0"): "0x20 1x8 2x8 3x8 4x8 5x60"},
          {"two handovers of a rollout": {named("term_taken", LEASE, pod="node-0"): "0x20 1x8 2x80"},
           "a job each minute": {named("term", LEASE, pod="node-0"): "1+1x100",
                                 named("term_taken", LEASE, pod="node-0"): "0x40 _x60"},
+          "nodes forget the term when they restart": {
+              named("term_taken", LEASE, pod="node-0"): "0x20 1x8 0x8 2x8 0x80"},
           "a node that was away has an old term": {
               named("term_taken", LEASE, pod="node-0"): "7x100",
               named("term_taken", LEASE, pod="node-1"): "3x20 4x8 5x8 6x8 7x60"}}),
@@ -230,9 +282,11 @@ CASES = [
          {named("sessions_refused_total", NODE, reason="identity"): "0+1x120"},
          {"nobody new": {named("sessions_refused_total", NODE, reason="identity"): "40x120"}}),
     Case("SidecarStale", "4m", {**LEASE, "pod": "billing-0"},
-         "The sidecar of billing-0 does not know the leader of shop/billing.",
-         {named("lease_fresh", LEASE, pod="billing-0"): "0x20"},
-         {"it knew again": {named("lease_fresh", LEASE, pod="billing-0"): "0x6 1x20"}}),
+         "The sidecar of billing-0 does not know who holds shop/billing.",
+         {**STALE, **leaderless("1x20", "0x20"), named("quorum_available", {"quorum": "other"}): "0x20"},
+         {"it knew again": {named("lease_fresh", LEASE, pod="billing-0"): "0x6 1x20"},
+          "its quorum is lost": {**STALE, **leaderless("0x20", "0x20", available="0x20")},
+          "its quorum is unseen": {**STALE, **nodes("quorum_available", "1x2 stale")}}),
     Case("ShardsUnowned", "5m", {**QUORUM, **LEASE}, "3 shards of shop/billing have no owner.", shards("13x40"),
          {"all are owned": shards("16x40"),
           "they move in a rolling update": shards("15x7 16x2 14x7 16x2 15x7"),

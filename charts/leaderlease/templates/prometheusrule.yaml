@@ -13,11 +13,6 @@ spec:
   {{- if has .runbookURL (list "" "docs/runbooks") }}
   {{- $rules = regexReplaceAll "\n *runbook_url: .*" $rules "" }}
   {{- end }}
-  {{- $rules = replace "RUNBOOKS" (trimSuffix "/" .runbookURL) $rules }}
-  {{- $rules = replace "-n leaderlease-system exec" (printf "-n %s exec" $.Release.Namespace) $rules }}
-  {{- $nodes := printf "sts/%s" (include "leaderlease.node" $) }}
-  {{- $operators := printf "deploy/%s" (include "leaderlease.operator" $) }}
-  {{- $rules = replace "deploy/leaderlease-operator" (ternary $operators $nodes (gt (int $.Values.operator.replicas) 0)) $rules }}
-  {{- replace "sts/leaderlease-node" $nodes $rules | nindent 2 }}
+  {{- replace "RUNBOOKS" (trimSuffix "/" .runbookURL) $rules | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -111,9 +111,9 @@ def without_majority() -> Scrapes:
     return asked(cluster)
 
 
-def not_begun() -> Scrapes:
+def not_begun(*, is_new_era: bool = False) -> Scrapes:
     """A node has no sessions while it lacks its disk, or waits for an era."""
-    node: Any = SimpleNamespace(sessions=None, certificates=None)
+    node: Any = SimpleNamespace(sessions=None, certificates=None, is_founding_new_era=is_new_era)
     return {'quorum="default",pod="node-1"': generate_latest(registry_of(node)).decode()}
 
 
@@ -218,7 +218,7 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     ),
     causes.NO_MAJORITY: ((together(without_majority, sidecar, operator), LOST),),
     causes.DISKS_LOST: ((together(not_begun, sidecar), LOST),),
-    causes.WAITING_FOR_ERA: ((not_begun, LOST),),
+    causes.WAITING_FOR_ERA: ((partial(not_begun, is_new_era=True), LOST),),
     causes.QUORUM_NOT_FOUND: ((partial(operator, quorum="missing"), BLOCKED),),
     causes.NOT_DECLARED: refused_by_nodes(None),
     causes.PAUSED: refused_by_nodes(Spec(HOUR_MS, mode="Paused")),

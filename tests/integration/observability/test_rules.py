@@ -78,17 +78,10 @@ def test_every_alert_has_a_test_case_for_each_of_its_severities() -> None:
 
 @pytest.mark.parametrize("rule", ALERTS, ids=lambda rule: f"{rule['alert']}-{rule['labels']['severity']}")
 def test_alert_has_severity_summary_description_and_runbook(rule: dict[str, Any]) -> None:
-    """Each alert links to its own runbook with both a URL and a ``kubectl exec`` command.
-
-    The command must not run in the component that the alert is about, because that component may be down.
-    """
+    """Each alert links to its own runbook with both a URL and a command that needs no cluster."""
     assert rule["labels"]["severity"] in ("critical", "warning", "info")
     assert set(rule["annotations"]) == {"summary", "description", "runbook", "runbook_url"}
-    pod = "leaderlease-node-$i" if "Operator" in rule["alert"] else "deploy/leaderlease-operator"
-    command = f"kubectl -n leaderlease-system exec {pod} -- leaderlease help {rule['alert']}"
-    if "Operator" in rule["alert"]:
-        command = f"for i in 0 1 2; do {command} && break; done"
-    assert rule["annotations"]["runbook"] == command
+    assert rule["annotations"]["runbook"] == f"leaderlease help {rule['alert']}"
     assert rule["annotations"]["runbook_url"] == f"RUNBOOKS/{rule['alert'].removeprefix(PREFIX)}.md"
     assert rule["alert"].startswith(PREFIX)
 

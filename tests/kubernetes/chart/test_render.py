@@ -306,7 +306,7 @@ def test_nodes_and_leaderquorum_get_the_same_cluster_uid(helm: Helm) -> None:
     ids=["default", "default of 0.1.0", "own"],
 )
 def test_alerts_include_a_command_that_shows_their_runbook(helm: Helm, url: str, link: str | None) -> None:
-    """The runbook command refers to this release's operator. A link is added only if runbookURL is an absolute URL."""
+    """The runbook command needs no access to the cluster. A link is added only if runbookURL is an absolute URL."""
     values = {
         "fullnameOverride": "elections",
         "metrics": {"prometheusRule": {"enabled": True, "runbookURL": url}},
@@ -314,7 +314,7 @@ def test_alerts_include_a_command_that_shows_their_runbook(helm: Helm, url: str,
     groups = pick(read(helm.text(values)), "PrometheusRule")["spec"]["groups"]
     alerts = {rule["alert"]: rule["annotations"] for group in groups for rule in group["rules"] if "alert" in rule}
     found = alerts["LeaderLeaseQuorumLost"]
-    command = f"kubectl -n {NAMESPACE} exec deploy/elections-operator -- leaderlease help LeaderLeaseQuorumLost"
+    command = "leaderlease help LeaderLeaseQuorumLost"
     assert (found["runbook"], found.get("runbook_url")) == (command, link)
 
 
