@@ -7,7 +7,7 @@
 """
 
 import platform
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import accumulate, chain, islice
@@ -18,7 +18,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
-from leaderlease.conventions.sets import seat_of, shard_of
+from leaderlease.conventions.sets import seat_of
 from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
@@ -216,8 +216,9 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
         yield _gauge("parts_held", "Keys or shards of the set that are held, as seen by this node.", parts)
         granted = [(driver.stats.parts_granted[key[len(LEASE) :]], _labels(key)) for key in shown_sets]
         yield _counter("parts_granted", "Grants of keys, shards or seats of the set, as seen by this node.", granted)
-        balanced = {key: sets[key].shards for key in shown_sets if sets[key].shards and sets[key].mode == "Active"}
-        yield _gauge("shards_surplus", "Shards that owners hold beyond their share.", _surplus(sessions, balanced))
+        surplus = _surplus(driver, sets, now_ms)
+        sharded = [(surplus[key], _labels(key)) for key in shown_sets if sets[key].shards]
+        yield _gauge("shards_surplus", "Shards that owners hold beyond their share.", sharded)
     waiting |= _sum_by_set(sets, waiting.items())
     candidates = [(waiting.get(key, 0), _labels(key)) for key in chain(singles, shown_sets)]
     refusals = [(refused.get(key, 0), _labels(key)) for key in chain(singles, shown_sets)]
@@ -271,26 +272,26 @@ def _sum_by_set(sets: Mapping[str, Spec], counts: Iterable[tuple[str, int]]) -> 
     return sums
 
 
-def _surplus(sessions: Sessions, totals: Mapping[str, int]) -> list[tuple[float, dict[str, str]]]:
-    """Return how many shards of each set should move (P14), given the sets' numbers of shards."""
-    acceptor = sessions.driver.acceptor
-    now_ms = sessions.driver.ports.now_ms()
-    seats: dict[str, dict[int, str]] = {key: {} for key in totals}
-    owned: dict[str, Counter[str]] = {key: Counter() for key in totals}
-    for key in acceptor.guarded if totals else ():
+def _surplus(driver: Driver, sets: Mapping[str, Spec], now_ms: int) -> Counter[str]:
+    """Count the shards of each set that should move (P14). None do in a set that is not active."""
+    totals = {key: spec.shards for key, spec in sets.items() if spec.shards and spec.mode == "Active"}
+    seats: defaultdict[str, dict[int, str]] = defaultdict(dict)
+    owned: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for key in driver.acceptor.guarded if totals else ():
         parent, _, part = key.rpartition("/")
-        if parent not in totals or not _has_leader(register := acceptor.registers[key], now_ms):
-            continue
-        if register.value is None or register.value.holder is None:
+        register = driver.acceptor.registers[key]
+        holder = register.value.holder if parent in totals and register.value is not None else None
+        if holder is None or not _has_leader(register, now_ms):
             continue
         if (seat := seat_of(part)) is not None:
-            seats[parent][seat] = register.value.holder.name
-        elif shard_of(part, totals[parent]) is not None:
-            owned[parent][register.value.holder.name] += 1
+            seats[parent][seat] = holder.name
+        else:
+            owned[parent][holder.name] += 1
     for key, holders in seats.items():
         for rank, seat in enumerate(sorted(holders)):
-            owned[key][holders[seat]] -= len(range(rank, totals[key], len(holders)))
-    return [(sum(max(0, count) for count in owned[key].values()), _labels(key)) for key in totals]
+            share = len(range(rank, totals[key], len(holders)))
+            owned[key][holders[seat]] -= share
+    return Counter({key: sum(max(0, count) for count in counts.values()) for key, counts in owned.items()})
 
 
 def _has_leader(register: Register, now_ms: int) -> bool:

@@ -348,4 +348,4 @@ def test_surplus_counts_the_shards_beyond_the_share_of_their_owner(seats: str, s
         cluster.run()
     assert _of_set(cluster, "shards_surplus") == surplus
     declare(cluster, wire.Spec(60_000, shards=5, mode="Paused"))
-    assert "\nleaderlease_shards_surplus{" not in scrape_node(cluster[1])
+    assert _of_set(cluster, "shards_surplus") == 0
