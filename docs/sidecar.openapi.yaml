@@ -540,8 +540,9 @@ components:
           type: string
           description: >-
             A stable code for `reason`, as in why.md. Empty if there is none. Later releases can add codes to these:
-            `DnsFailure`, `UntrustedCA`, `TokenRefused`, `OtherCluster`, `CannotConnect`, `NoMajority`, `NotDeclared`,
-            `Paused`, `ObserveOnly`, `NotAdmitted`, `HealthCheckFailing`, `InjectionMissed`, `SetMismatch` and `Unknown`.
+            `DnsFailure`, `UntrustedCA`, `TokenRefused`, `OtherCluster`, `CannotConnect`, `NoMajority`, `DisksLost`,
+            `WaitingForEra`, `NotDeclared`, `Paused`, `ObserveOnly`, `NotAdmitted`, `LocksWaiting`, `RequestRefused`,
+            `HealthCheckFailing`, `InjectionMissed`, `SetMismatch` and `Unknown`.
     Event:
       type: object
       required: [id, event, data]

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Final
 
 ATTRIBUTE: Final = "leaderlease_fields"
+READ_BY_WHY: Final = ("event", "cause", "refusal", "field", "least_duration_s", "lease", "term")
 
 Fields = dict[str, str | int]
 Extra = dict[str, Fields]
@@ -36,7 +37,7 @@ def about(
         lease: The lease name, as ``namespace/name``.
         holder: The name of the holder of ``term``.
         peer: The other end of a connection: a member's name, or else an address.
-        codes: For ``why``: the ``event``, its ``cause``, and the code of an endpoint's ``refusal``.
+        codes: For ``why``: the ``event``, its ``cause``, and the code of an endpoint's ``refusal`` with its details.
     """
     fields: Fields = {
         "lease": lease,
@@ -52,7 +53,7 @@ def about(
 def codes_as_text(record: object) -> str:
     """Return the end of a line in a text log: the fields that ``why`` reads, if the record has an ``event``."""
     fields = getattr(record, ATTRIBUTE, {})
-    pairs = (f"{key}={fields[key]}" for key in ("event", "cause", "refusal", "lease", "term") if key in fields)
+    pairs = (f"{key}={fields[key]}" for key in READ_BY_WHY if key in fields)
     return f" [{' '.join(pairs)}]" if "event" in fields else ""
 
 

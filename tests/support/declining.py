@@ -39,8 +39,8 @@ class Declining:
 
     def _on_acquire(self, connection: FakeConnection, request: Any) -> None:
         spec = self._quorum.specs.get(self._name)
-        if text := _refusal_reason(POD, self._name, request.holder, spec):
-            connection.push(wire.Failed(request.request, "refused", text))
+        if refusal := _refusal_reason(POD, self._name, request.holder, spec):
+            connection.push(wire.Failed.refused(request.request, refusal))
         else:
             connection.answer(request)
 

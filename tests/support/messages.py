@@ -22,6 +22,7 @@ LOCKED: Final = "locked by another process"
 DAMAGED: Final = "the data is damaged"
 NO_DATA: Final = "contains no LeaderLease data"
 NO_OLD_COPY: Final = "do not restore an old copy"
+DISKS_LOST: Final = "disks lost"
 SPARES_NONE: Final = "tolerates no failures"
 
 # Why a connection could not be made.

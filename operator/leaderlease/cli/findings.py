@@ -10,10 +10,10 @@ import msgspec
 
 from leaderlease.cli.survey import Seen
 from leaderlease.conventions.eras import cluster_of
-from leaderlease.errors import ConfigError, ConnectionFailed
-from leaderlease.net.reasons import DISKS_LOST
+from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed
 from leaderlease.node.lifecycle.reasons import recover_command
 from leaderlease.node.lifecycle.report import lost_majority
+from leaderlease.wire.causes import cause_of_standing
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
@@ -80,7 +80,7 @@ def without_majority(nodes: Sequence[Seen]) -> str:
     voter, configuration = max(voters, key=lambda one: one[1].epoch)
     command = recover_command(voter.origin or configuration.cluster)
     # A voter's report also covers nodes that are not among the endpoints.
-    reports = (one.reason for one, _ in voters if one.reason.startswith(DISKS_LOST))
+    reports = (one.reason for one, _ in voters if cause_of_standing(one) == CauseCode.DISKS_LOST)
     lost = lost_majority(voter.origin, configuration, standings) or next(reports, "")
     return lost or f"If a majority of the disks is lost: `{command}`"
 

@@ -24,6 +24,7 @@ from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.queries import Declaration
 from leaderlease.conventions.sets import SEATS_MAX, seat_name, shard_name
 from leaderlease.errors import (
+    CauseCode,
     ConfigError,
     ConnectionFailed,
     LeaderLeaseError,
@@ -32,7 +33,6 @@ from leaderlease.errors import (
     QuorumUnavailable,
 )
 from leaderlease.log_fields import about
-from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.wire.session import LeaseInfo
 
 LIST_PERIOD_S: Final = 1.0
@@ -175,7 +175,7 @@ class Balancer:
         if not is_due and self._moves(view) != Moves():
             await self._read_declaration()
         if self._mode != "Active":
-            raise LeaseRefused(f"{self._name} is {self._mode}: no shard is granted to a new owner")
+            raise LeaseRefused(f"{self._name} is {self._mode}: no shard is granted to a new owner", cause=self._mode)
         if self._seat is None:
             await self._take_seat(view)
             return
@@ -232,8 +232,9 @@ class Balancer:
             self._owner.drain(shard)
         if spec is None:
             raise LeaseRefused(
-                f"{name} {NOT_DECLARED}; create its LeaderLease with `shards`, or run: "
-                f"leaderlease declare {name} --shards {self.count or 'COUNT'}"
+                f"{name} is not declared; create its LeaderLease with `shards`, or run: "
+                f"leaderlease declare {name} --shards {self.count or 'COUNT'}",
+                cause=CauseCode.NOT_DECLARED,
             )
         if not self.count:
             raise ConfigError(f"{name} is not a set of shards; use a name that is declared with `shards`")

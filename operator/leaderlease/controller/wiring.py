@@ -46,7 +46,7 @@ class Replica:
         self.configuration = configuration
         self.webhook_certificate = webhook
         self.last_event_at: dict[str, float] = {}
-        self._seen_quorums: dict[str, tuple[tuple[bool, bool, bool], int]] = {}
+        self._seen_quorums: dict[str, tuple[tuple[bool, ...], int]] = {}
         """The state of each quorum when its LeaderLeases were last queued."""
 
         # Reading Kubernetes and the quorums.

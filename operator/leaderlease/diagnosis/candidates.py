@@ -13,7 +13,8 @@ from leaderlease.diagnosis.refusals import relayed_causes
 from leaderlease.diagnosis.sets import counted, kind_of
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, sidecar_cause
 from leaderlease.diagnosis.similar import MISSING_MAX, similar_leases, similar_words
-from leaderlease.net.reasons import IS_A_SET, NO_NEW_KEYS, NOT_A_SHARD
+from leaderlease.errors import Refusal
+from leaderlease.wire.causes import refusal_in
 from leaderlease.wire.session import Applicant
 
 OWNERS_MAX: Final = 256
@@ -127,7 +128,8 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
     if spec is None:
         is_automatic = facts.lease is not None and facts.lease.is_automatic
         return None if is_automatic else Cause(causes.NOT_DECLARED, "was refused, because the lease is not declared")
-    if spec.is_set and (refused := _refused_by_set(facts, who.refusal)) is not None:
+    refusal = refusal_in(who)
+    if spec.is_set and (refused := _refused_by_set(facts, refusal)) is not None:
         return (pod and _wrong_kind(facts, pod)) or refused
     if spec.identities and who.identity not in spec.identities:
         message = f"was refused, because the declaration admits only {', '.join(spec.identities)}"
@@ -135,19 +137,19 @@ def _applicant_cause(facts: Facts, who: Applicant) -> Cause | None:
         return Cause(causes.NOT_ADMITTED, message, f"Correct its identity or admit it, {RESTART}", command)
     if spec.mode != "Active":
         return Cause(spec.mode, f"was refused, because the mode is {spec.mode}")
-    is_unlisted = spec.service_accounts and "admits only the service accounts" in who.refusal
+    is_unlisted = spec.service_accounts and refusal.field == "service_accounts"
     if is_unlisted or (spec.pods is not None and who.pod_uid not in spec.pods):
         edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if facts.is_managed else ""
         return Cause(causes.NOT_ADMITTED, f"was refused: {who.refusal}", "Correct the candidates of the lease", edit)
     return None
 
 
-def _refused_by_set(facts: Facts, refusal: str) -> Cause | None:
+def _refused_by_set(facts: Facts, refusal: Refusal) -> Cause | None:
     """Return the cause of a refusal that only a set has (P1, P11)."""
-    message = f"was refused: {refusal}"
-    if IS_A_SET in refusal or NOT_A_SHARD in refusal:
+    message = f"was refused: {refusal.text}"
+    if refusal.cause == causes.SET_MISMATCH:
         return Cause(causes.SET_MISMATCH, message, "Correct the candidate, and start it again")
-    if NO_NEW_KEYS in refusal:
+    if refusal.field == "keys":
         preview = commands.own(facts, "quorum", "compact", "--dry-run")
         return Cause(causes.NOT_ADMITTED, message, "Compact the quorum. To see what that would do", preview)
     return None

@@ -65,7 +65,7 @@ ENDPOINT_MISSING: Final = "EndpointMissing"
 LABEL_ON_WORKLOAD: Final = "LabelOnWorkload"
 NO_PODS: Final = "NoPods"
 
-OUTAGES: Final = (UNREACHABLE, NO_MAJORITY, DISKS_LOST, QUORUM_NOT_FOUND)
+OUTAGES: Final = (UNREACHABLE, NO_MAJORITY, DISKS_LOST, WAITING_FOR_ERA, QUORUM_NOT_FOUND)
 """The reasons that the operator reports about a quorum."""
 OBSTACLES: Final = (
     NOT_ADMITTED,

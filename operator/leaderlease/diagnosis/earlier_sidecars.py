@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import causes
-from leaderlease.diagnosis.facts import LogRecord, SidecarReport
+from leaderlease.diagnosis.facts import LogRecord, RefusalReport, SidecarReport
 from leaderlease.log_fields import LogEvent
-from leaderlease.net.reasons import NOT_DECLARED
+from leaderlease.wire.causes import earlier_refusal
 
 _CONNECTION: Final = re.compile(
     r"(?:could not connect to|this client was rejected by) .*?:\d+: (.*?)(?:; check the a|$)"
@@ -29,6 +29,8 @@ _FAILURES: Final = {
 _UNKNOWN_HOST: Final = re.compile(r"unknown host.*")
 _NODE_FAILURE: Final = re.compile(r"(\S+:\d+): (.*)")
 _MODE: Final = re.compile(r"\S is (Paused|ObserveOnly): ")
+_NOT_DECLARED: Final = "is not declared"
+_LEAST_DURATION: Final = re.compile(r"to at least (\d{1,9})s")
 _IDLE: Final = "so its Lease endpoint does not compete"
 _EVENTS: Final = {
     LogEvent.ELECTED: re.compile(r"elected, term (?P<term>\d{1,16})"),
@@ -62,7 +64,16 @@ def cause_in(report: SidecarReport) -> tuple[str, str]:
 def _refusal_in(text: str) -> str:
     if found := _MODE.search(text):
         return found[1]
-    return causes.NOT_DECLARED if NOT_DECLARED in text else ""
+    return causes.NOT_DECLARED if _NOT_DECLARED in text else ""
+
+
+def with_details(refusal: RefusalReport) -> RefusalReport:
+    """Return the refusal of an endpoint with the details that one up to 0.11.0 gives only in its message."""
+    if refusal.field or refusal.least_duration_s:
+        return refusal
+    found = _LEAST_DURATION.search(refusal.message)
+    least_s = int(found[1]) if found else 0
+    return replace(refusal, field=earlier_refusal(refusal.message).field, least_duration_s=least_s)
 
 
 def events_in(records: Iterable[LogRecord], name: str) -> Iterator[LogRecord]:
@@ -87,7 +98,7 @@ def events_in(records: Iterable[LogRecord], name: str) -> Iterator[LogRecord]:
             is_cut_off |= record.logger != "leaderlease.sidecar.candidate"
         if (own := text.removeprefix(f"{name}: ")) != text:
             if record.logger == "leaderlease.sidecar.candidate":
-                undeclared = own if NOT_DECLARED in own else ""
+                undeclared = own if _NOT_DECLARED in own else ""
             yield from _event_in(record, own)
     reason = undeclared
     if is_cut_off and failures:

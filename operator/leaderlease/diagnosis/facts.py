@@ -73,11 +73,16 @@ class Replacement(msgspec.Struct, frozen=True):
 
 
 class RefusalReport(msgspec.Struct, frozen=True):
-    """The latest refusal of a Lease endpoint. ``code`` is a ``Code``, unless the endpoint is of a later release."""
+    """The latest refusal of a Lease endpoint. ``code`` is a ``Code``, unless the endpoint is of a later release.
+
+    ``field`` and ``least_duration_s`` are those of the endpoint's ``Refusal``. Endpoints up to 0.11.0 report neither.
+    """
 
     code: str
     message: str = ""
     age_ms: int = 0
+    field: str = ""
+    least_duration_s: int = 0
 
 
 class EndpointReport(msgspec.Struct, frozen=True):
@@ -109,6 +114,7 @@ class SidecarReport(msgspec.Struct, frozen=True):
     term: int = 0
     endpoint: EndpointReport | None = None
     cause: str | None = None
+    identity: str = ""
 
 
 class LogRecord(msgspec.Struct, frozen=True):
@@ -119,6 +125,8 @@ class LogRecord(msgspec.Struct, frozen=True):
     event: str = ""
     cause: str = ""
     refusal: str = ""
+    field: str = ""
+    least_duration_s: int = 0
     lease: str = ""
     term: int = 0
 

@@ -1,19 +1,10 @@
 """Finds the reason why no node could read a lease from a majority."""
 
-import re
-from typing import Final
-
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts
-from leaderlease.net.reasons import DISKS_LOST
-from leaderlease.wire.standing import VOTING, WAITING
-
-_FOUNDING: Final = re.compile(
-    r"era \d+ begins |refuses to begin era |the cluster is given up for era |all initial members must be "
-    r"|all founders are ready |listens for |waits until the other founders "
-)
-"""The reasons of a node that waits to found an era. Such a node cannot verify tokens, so most clients get only this."""
+from leaderlease.wire.causes import cause_of_standing
+from leaderlease.wire.standing import VOTING
 
 
 def quorum_cause(facts: Facts) -> Cause:
@@ -35,10 +26,10 @@ def quorum_cause(facts: Facts) -> Cause:
         return Cause(causes.UNKNOWN, message, "Check the nodes", status)
     named = [(node.standing.name or node.endpoint, node.standing) for node in facts.nodes if node.standing is not None]
     for name, standing in named:
-        if standing.state == WAITING and _FOUNDING.match(standing.reason):
+        if cause_of_standing(standing) == causes.WAITING_FOR_ERA:
             message = f"no lease is granted until the nodes have begun an era. {name}: {standing.reason}"
             return Cause(causes.WAITING_FOR_ERA, message, "See what each node waits for", status)
-    if lost := next((one.reason for one in standings if one.reason.startswith(DISKS_LOST)), ""):
+    if lost := next((one.reason for one in standings if cause_of_standing(one) == causes.DISKS_LOST), ""):
         return Cause(causes.DISKS_LOST, lost, "Read `leaderlease help disks`, and check each node", status)
     if statuses:
         best = max(statuses, key=lambda one: one.members_healthy)

@@ -4,14 +4,13 @@ An endpoint keeps a refusal until it accepts a write, and a standby does not wri
 and counts only if the other facts do not show that the cause is gone.
 """
 
-import re
 from collections.abc import Mapping
 from typing import Final
 
 from msgspec.structs import replace
 
 from leaderlease.conventions.endpoint import ORDINARY, Code, is_kubernetes_lease
-from leaderlease.diagnosis import causes, commands
+from leaderlease.diagnosis import causes, commands, earlier_sidecars
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts, RefusalReport
 from leaderlease.diagnosis.sidecars import obstacle_in
@@ -40,10 +39,6 @@ ADVICE: Final[Mapping[str, str]] = {
 ADVICE_FOR_NEW_CODES: Final = "Do what this message says"
 """For the endpoint of a later release."""
 
-_LEAST_DURATION: Final = re.compile(r"to at least (\d{1,9})s")
-_IDENTITY: Final = re.compile(r"\S+ does not admit (.*?): its declaration allows only ")
-"""No field carries the least duration, or says which part of a declaration has excluded a candidate."""
-
 
 def refusal_cause(facts: Facts, pod: PodFacts | None, refusal: RefusalReport) -> Cause | None:
     """Return what a refusal says about an endpoint, or None if it is no obstacle, or no longer one.
@@ -53,8 +48,9 @@ def refusal_cause(facts: Facts, pod: PodFacts | None, refusal: RefusalReport) ->
     """
     if refusal.code in ORDINARY | SHOWN_BY_FRESHER_FACTS:
         return None
+    refusal = earlier_sidecars.with_details(refusal)
     if refusal.code == Code.NODE_REFUSED:
-        return _node_refusal(facts, pod, refusal.message)
+        return _node_refusal(facts, pod, refusal)
     if refusal.code in ABOUT_THE_DECLARATION:
         return _wrong_duration(facts, refusal)
     return request_refused(facts, pod, refusal, ADVICE.get(refusal.code, ADVICE_FOR_NEW_CODES))
@@ -98,7 +94,8 @@ def _relayed_cause(facts: Facts, refusal: EndpointRefusal, pod: PodFacts | None)
     if refusal.code in (Code.NOT_OPEN, Code.OPEN_FOR_OTHER_LEASE):
         return _not_open(facts, refusal.serve_as)
     if not refusal.other_lease:
-        return refusal_cause(facts, pod, RefusalReport(refusal.code, refusal.message))
+        report = RefusalReport(refusal.code, refusal.message, least_duration_s=refusal.least_duration_s)
+        return refusal_cause(facts, pod, report)
     message = f"has a program that uses the Lease {refusal.other_lease} instead of {refusal.serve_as}"
     advice = (
         "Create a LeaderLease that replaces the program's Lease, and name both in the pod template"
@@ -126,37 +123,37 @@ def _not_open(facts: Facts, serve_as: str) -> Cause | None:
     return Cause(causes.NOT_SEALED, message, advice, describe)
 
 
-def _node_refusal(facts: Facts, pod: PodFacts | None, message: str) -> Cause | None:
-    if pod is not None and _is_admitted_now(facts, pod, message):
+def _node_refusal(facts: Facts, pod: PodFacts | None, refusal: RefusalReport) -> Cause | None:
+    if pod is not None and _is_admitted_now(facts, pod, refusal.field):
         return None
     edit = commands.kubectl(facts, "edit", "leaderlease", facts.short_name) if facts.is_managed else ""
-    return Cause(causes.NOT_ADMITTED, f"was refused: {message}", "Correct the candidates of the lease", edit)
+    return Cause(causes.NOT_ADMITTED, f"was refused: {refusal.message}", "Correct the candidates of the lease", edit)
 
 
-def _is_admitted_now(facts: Facts, pod: PodFacts, message: str) -> bool:
+def _is_admitted_now(facts: Facts, pod: PodFacts, field: str) -> bool:
     """Return whether the declaration no longer excludes a pod by the field that a node's refusal names."""
     if pod.report and obstacle_in(pod.report)[0] in (causes.NOT_DECLARED, causes.PAUSED, causes.OBSERVE_ONLY):
         return True  # These concern the whole lease, and the declaration shows whether they still apply.
     spec = facts.spec
     if spec is None:
         return False
-    if found := _IDENTITY.match(message):
-        return not spec.identities or found[1] in spec.identities
-    if "admits only the service accounts" in message:
+    if field == "identities":
+        return not spec.identities or ((pod.report and pod.report.identity) or pod.name) in spec.identities
+    if field == "service_accounts":
         return not spec.service_accounts or pod.account in spec.service_accounts
-    return "podSelector" in message and (spec.pods is None or pod.uid in spec.pods)
+    return field == "pods" and (spec.pods is None or pod.uid in spec.pods)
 
 
 def _wrong_duration(facts: Facts, refusal: RefusalReport) -> Cause | None:
     text = f"cannot use this lease: {refusal.message}"
-    if not (found := _LEAST_DURATION.search(refusal.message)):
+    if not (least_s := refusal.least_duration_s):
         return Cause(causes.DURATION_UNFIT, text, ADVICE_FOR_NEW_CODES)
     spec = facts.spec or Spec(None)
-    least_ms = int(found[1]) * 1_000
+    least_ms = least_s * 1_000
     if (spec.duration_ms or 0) >= least_ms:
         return None
     if facts.is_managed:
-        remedy, command = "set leaseDuration", commands.patch(facts, leaseDuration=f"{found[1]}s")
+        remedy, command = "set leaseDuration", commands.patch(facts, leaseDuration=f"{least_s}s")
     else:
         remedy, command = "declare a duration that fits", commands.declare(facts, replace(spec, duration_ms=least_ms))
     if refusal.code == Code.PERMANENT_LOCK:

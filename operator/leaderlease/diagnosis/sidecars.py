@@ -92,7 +92,8 @@ def _endpoint_after(report: EndpointReport, record: LogRecord, detail: str) -> E
     """Return what an endpoint knows about its program after one of its log records."""
     match record.event:
         case LogEvent.REQUEST_REFUSED:
-            return replace(report, refusal=RefusalReport(_line(record.refusal), detail))
+            code, least_s = _line(record.refusal), record.least_duration_s
+            return replace(report, refusal=RefusalReport(code, detail, field=record.field, least_duration_s=least_s))
         case LogEvent.WRITE_ACCEPTED:
             return replace(report, refusal=None, requests=1)
         case LogEvent.FIRST_REQUEST | LogEvent.ELECTED:
@@ -146,9 +147,9 @@ def sidecar_cause(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause |
         case causes.DNS_FAILURE:
             advice = "Check that NetworkPolicies allow DNS, and correct dnsPolicy or dnsConfig in the pod template"
             return Cause(reason, f"cannot resolve the names of the nodes: {words}", advice, edit)
-        case causes.CANNOT_CONNECT:
+        case causes.CANNOT_CONNECT | causes.WAITING_FOR_ERA | causes.DISKS_LOST:
             advice = "Check the sidecar's endpoints, NetworkPolicies and the service mesh. To see the log"
-            return Cause(reason, f"cannot connect to the nodes: {words}", advice, log)
+            return Cause(causes.CANNOT_CONNECT, f"cannot connect to the nodes: {words}", advice, log)
     if (report.is_leader or reason == causes.NOT_DECLARED) and _names_other_nodes(facts, pod):
         message = f"connects to the nodes of another quorum: {printable_line(pod.endpoints[0])}"
         advice = "Correct the annotation leaderlease.dev/quorum or the sidecar's --endpoints in the pod template"

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from leaderlease.client.core.clock import Clock
 from leaderlease.client.lease import Denied, Lease
-from leaderlease.client.queries import Declaration
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records
@@ -64,7 +63,6 @@ class Elector:
         self._read: asyncio.Task[None] | None = None
         self._is_read_late = False
         self._reading: records.Reading | None = None
-        self._declaration: Declaration | None = None
         self._trouble = Trouble()
         self._elected = self._lost = 0
 
@@ -223,8 +221,9 @@ class Elector:
             self._set_trouble(Trouble())
         except (LeaseRefused, ConfigError) as error:
             self._set_trouble(Trouble())
-            cause, reason = trouble_of(error, self._declaration)
-            event = events.Failed(attempt, Refusal(Code.NODE_REFUSED, reason, cause))
+            cause, reason = trouble_of(error)
+            field = error.field if isinstance(error, LeaseRefused) else ""
+            event = events.Failed(attempt, Refusal(Code.NODE_REFUSED, reason, cause, field=field))
         except (LeaderLeaseError, TimeoutError) as error:
             self._set_trouble(trouble_of(error))
             text = f"no majority of the quorum has answered for {self._settings.lease}: {error}"
@@ -232,8 +231,8 @@ class Elector:
         self._handle(event)
 
     async def _read_declaration(self, effect: effects.ReadDeclaration) -> events.Event:
-        self._declaration = await self._client.declaration(self._settings.lease)
-        return events.DeclarationRead(effect.attempt, self._declaration.spec)
+        declaration = await self._client.declaration(self._settings.lease)
+        return events.DeclarationRead(effect.attempt, declaration.spec)
 
     async def _acquire(self, effect: effects.Acquire) -> events.Event:
         name = self._settings.lease

@@ -63,11 +63,19 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Refusal(msgspec.Struct, frozen=True):
-    """The answer to a request that is not accepted. ``cause`` is a ``CauseCode``, if one applies."""
+    """The answer to a request that is not accepted.
+
+    Attributes:
+        cause: A ``CauseCode``, if one applies.
+        field: That of ``LeaseRefused``.
+        least_duration_s: The shortest duration of the lease that suits the program, if the present one does not.
+    """
 
     code: Code
     message: str
     cause: str = ""
+    field: str = ""
+    least_duration_s: int = 0
 
 
 class ElectionStatus(msgspec.Struct, frozen=True, kw_only=True):

@@ -46,4 +46,5 @@ def _report(activity: Activity, config: EndpointConfig) -> EndpointRefusal:
         message=refusal.message,
         serve_as=config.serve_as,
         other_lease=others[-1] if others else "",
+        least_duration_s=refusal.least_duration_s,
     )

@@ -1,36 +1,18 @@
 """Converts connection errors into short, readable messages without errno values or library names."""
 
 import errno
+from collections.abc import Mapping
 from typing import Final
 
-from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError
+from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed, LeaderLeaseError
 
 REFUSED: Final = "connection refused"
 CLOSED: Final = "the other side closed the connection"
 UNANSWERED: Final = "no name server answers"
-NOT_DECLARED: Final = "is not declared"
-"""Text that every release includes in the error message for an undeclared lease.
-
-After a cluster recovery, clients that receive this error wait instead of failing.
-"""
-IS_A_SET: Final = "is a set of"
-NOT_A_SHARD: Final = "is not a shard of"
-NO_NEW_KEYS: Final = "new keys are refused"
-"""Texts in the refusals that only a set has (P1, P11). ``why`` matches on them."""
 NO_MAJORITY: Final = "it cannot reach a majority of the nodes"
 DISK_STALLED: Final = "its disk does not answer"
-"""The reason that a node gives when it redirects clients because its disk has stalled.
-
-Like ``NO_MAJORITY``, the text is identical in every release. A holder stays connected if the node subsequently renews
-its leases.
-"""
-DISKS_LOST: Final = "disks lost"
-"""Prefix of the error reported by a node that has no data although its cluster has run before.
-
-The operator matches on this text.
-"""
-UNAUTHENTICATED: Final = "unauthenticated"
-"""The code with which a node refuses a client for its token. Up to 0.10.0, it is ``refused``, as for other reasons."""
+OBSTACLES: Final[Mapping[str, str]] = {CauseCode.NO_MAJORITY: NO_MAJORITY, CauseCode.DISK_STALLED: DISK_STALLED}
+"""The words for each cause that keeps a node from serving for now."""
 
 
 def reason_of(error: BaseException) -> str:

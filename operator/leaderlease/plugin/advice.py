@@ -1,6 +1,7 @@
 """Rewrites the commands that messages recommend, so that they work for a user of the plugin.
 
-The messages come from the commands of the CLI and from the nodes, which do not know how they were reached.
+The messages come from the commands of the CLI and from the nodes, which do not know how they were reached. Only
+the commands are matched, never the words around them.
 """
 
 import re
@@ -16,7 +17,7 @@ _OFFERED: Final = re.compile(
     r"(?=(?:get|why|status|transfer|verify|quorum (?:members|status|replace|compact|confirm-locks))\b)"
 )
 _OPERATORS_JOB: Final = re.compile(r"`leaderlease quorum (recover|add|remove)\b[^`]*`")
-_DECLARE: Final = re.compile(r"Run `leaderlease declare (\S+)`")
+_DECLARE: Final = re.compile(r"`leaderlease declare (\S+)`")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +31,8 @@ class Adviser:
         """Return ``text`` with the commands of the plugin and of kubectl. A second call changes nothing."""
         quorum = [] if self.quorum == DEFAULT else [f"--quorum={self.quorum}"]
         plugin = shlex.join(["kubectl", "leaderlease", *self.kubectl.flags, *quorum])
-        text = text.replace("`leaderlease get` lists all", "`leaderlease get -A` lists all")
-        text = _DECLARE.sub(r"Create the LeaderLease \1", text)
+        text = text.replace("`leaderlease get`", "`leaderlease get -A`")
+        text = _DECLARE.sub(r"`kubectl apply` for the LeaderLease \1", text)
         text = _OPERATORS_JOB.sub(lambda found: f"`{self.instead_of(found[1])}`", text)
         return _OFFERED.sub(lambda _: f"{plugin} ", text)
 

@@ -9,16 +9,13 @@ from typing import Final
 
 from leaderlease.cli.connection import Connection
 from leaderlease.client.sdk import Client, NodeClient
-from leaderlease.errors import ConnectionFailed, LeaderLeaseError
+from leaderlease.errors import CauseCode, ConnectionFailed, LeaderLeaseError
 from leaderlease.plugin.forward import NO_ANSWER, Forward
+from leaderlease.wire.causes import knows_only_pods
 from leaderlease.wire.standing import Standing
 
 STRAGGLER_S: Final = 0.5
 """The least time that the other forwards get after the first one has opened."""
-OLD_NODE: Final = "not bound to a pod"
-"""Part of the refusal from a node that knows no viewer or administrator account."""
-_SLOW: Final = " within "
-"""Part of each reason that the SDK gives for a handshake that took too long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +95,7 @@ class ForwardedConnection(Connection):
             pod: str(self.forwards[pod].error or reasons.get(self.forwards[pod].address, NO_ANSWER)) for pod in pods
         }
         for pod, reason in found.items():
-            if OLD_NODE in reason:
+            if knows_only_pods(reason):
                 found[pod] = (
                     "the node refuses the token, because it runs a release before 0.8.0 or has not restarted since the "
                     "upgrade (see `leaderlease help kubectl`)"
@@ -128,7 +125,7 @@ class ForwardedConnection(Connection):
                     except ConnectionFailed as error:
                         reasons = error.reasons
                         is_starting = not all(self.forwards[pod].settled.is_set() for pod in pods)
-                        if not is_starting and not any(_SLOW in reason for reason in reasons.values()):
+                        if not is_starting and CauseCode.UNREACHABLE not in error.causes.values():
                             raise
         except TimeoutError:
             raise self.failure(pods, reasons) from None

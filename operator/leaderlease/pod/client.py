@@ -7,14 +7,12 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from leaderlease.client.queries import Declaration
 from leaderlease.client.sdk import Client
 from leaderlease.errors import CauseCode, ConnectionFailed, LeaseRefused, OutcomeUnknown, QuorumUnavailable
 from leaderlease.log_fields import LogEvent, about
 from leaderlease.net.tls_reload import ClientTls
 from leaderlease.parsing.files import read_token
 from leaderlease.pod.tasks import Tasks
-from leaderlease.wire.spec import Spec
 
 
 class Trouble(NamedTuple):
@@ -30,21 +28,13 @@ class Trouble(NamedTuple):
             log.info("%s: %s", lease, text, extra=about(lease, event=LogEvent.QUORUM_CHANGED, cause=self.cause))
 
 
-def trouble_of(error: Exception, declaration: Declaration | None = None) -> Trouble:
-    """Describe a failed request. Nodes have one code for all refusals, so the declaration tells those apart."""
+def trouble_of(error: Exception) -> Trouble:
+    """Describe a failed request."""
     cause: str = CauseCode.UNKNOWN
-    if isinstance(error, ConnectionFailed):
+    if isinstance(error, ConnectionFailed | LeaseRefused):
         cause = error.cause
     elif isinstance(error, QuorumUnavailable | OutcomeUnknown | TimeoutError):
         cause = CauseCode.NO_MAJORITY
-    elif isinstance(error, LeaseRefused):
-        match declaration:
-            case Declaration(spec=None):
-                cause = CauseCode.NOT_DECLARED
-            case Declaration(spec=Spec(mode=mode)) if mode in (CauseCode.PAUSED, CauseCode.OBSERVE_ONLY):
-                cause = mode
-            case _:
-                cause = CauseCode.NOT_ADMITTED
     return Trouble(cause, str(error))
 
 

@@ -49,6 +49,7 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
         reason: Why the node is not serving, and how to fix the problem. Empty if nothing is wrong. Sent only to
             clients.
         warnings: Warnings about the settings of members that the node has been in contact with. Sent only to clients.
+        cause: The code for ``reason``. Read it with ``wire.causes``.
     """
 
     name: str
@@ -71,6 +72,7 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
     is_inferred: bool = False
     reason: str = ""
     warnings: tuple[str, ...] = ()
+    cause: str = ""
 
 
 class Permit(msgspec.Struct, frozen=True, array_like=True):

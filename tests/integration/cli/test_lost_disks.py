@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from leaderlease.local.quorum import LocalNode, LocalQuorum
-from leaderlease.net.reasons import DISKS_LOST
 from support import messages as said
 from support.commands import Cli
+from support.messages import DISKS_LOST
 from support.waiting import until
 
 

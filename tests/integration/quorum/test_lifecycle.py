@@ -13,10 +13,10 @@ import pytest
 
 from leaderlease import blocking
 from leaderlease.errors import LeaseRefused
-from leaderlease.net.reasons import DISKS_LOST
 from support.checkers.history import Kind
 from support.commands import Ran
 from support.manual import block
+from support.messages import DISKS_LOST
 from support.processes import Holder, Node, Quorum, boot_ms, succeed, type_in
 from support.refusals import names, refused
 from support.waiting import until

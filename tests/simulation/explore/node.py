@@ -10,6 +10,7 @@ from typing import Any, Final, get_args
 
 from msgspec.structs import astuple, replace
 
+from leaderlease.errors import Refusal
 from leaderlease.node.engine.core.reads import ReadState, evaluate
 from leaderlease.node.engine.grants.leases import _free_in_ms, is_known_here
 from leaderlease.node.engine.lease import effects, events
@@ -230,7 +231,9 @@ class Turn:
         if ended:
             self.change(gone=self.node.gone | {ended})
         if not self.lease.is_idle():
-            if stale := tuple((one, HAS_RELEASED) for one in self.lease.queue.with_nonce(ended)):
+            if stale := tuple(
+                (one, Refusal("RequestRefused", HAS_RELEASED)) for one in self.lease.queue.with_nonce(ended)
+            ):
                 self.events.append(events.CandidatesChanged((), refused=stale))
             self.events.append(events.ValueChosen(message.ballot, value))
             self.go_on()

@@ -10,10 +10,10 @@ from leaderlease.cli.status import summarize
 from leaderlease.cli.survey import Seen
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.errors import ConfigError, ConnectionFailed
-from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.paxos.membership import Configuration, Member, first_configuration
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import STOPPED, VOTING, WAITING, Standing
+from support.messages import DISKS_LOST
 from support.refusals import names, raises
 
 ORIGIN = "0b7e3f0a-58c1-4d55-9c1e-3f1f6a0d2c77"

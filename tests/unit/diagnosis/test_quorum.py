@@ -1,4 +1,4 @@
-"""The reasons of a waiting node are recognized by their wording, so each is taken from the node's own code."""
+"""Earlier releases recognize the reasons of a waiting node by their wording, so each is taken from the node's code."""
 
 import pytest
 

@@ -256,8 +256,13 @@ def test_holders_refusal_in_a_log_counts_only_if_its_end_would_be_logged(
         ("shop/billing: shop/web is not a pod that candidates.podSelector matches", {"pods": ("uid-web-0",)}),
     ],
 )
-def test_standby_is_no_longer_refused_once_the_declaration_admits_it(words: str, still: dict[str, Any]) -> None:
-    pods = (endpoint(), endpoint("web-1", report=reading("NodeRefused", words)))
+@pytest.mark.parametrize("is_earlier_release", [False, True])
+def test_standby_is_no_longer_refused_once_the_declaration_admits_it(
+    words: str, still: dict[str, Any], is_earlier_release: bool
+) -> None:
+    (field,) = still
+    coded = reading(refusal=RefusalReport("NodeRefused", "in other words", field=field))
+    pods = (endpoint(), endpoint("web-1", report=reading("NodeRefused", words) if is_earlier_release else coded))
     assert reasons(why(*pods, lease=replace(HELD, spec=replace(HELD.spec, **still)))) == ["Held", "NotAdmitted"]
     listing = replace(HELD.spec, identities=("web-1",), service_accounts=("web",), pods=("uid-web-1",))
     for spec in (HELD.spec, listing):
@@ -269,6 +274,13 @@ def test_sealed_endpoint_without_a_leaderlease_needs_one_with_replaces(lease: Le
     found = why(endpoint(report=reading("NotOpen")), lease=lease, replacement=None, has_resource=False, names=NOTHING)
     assert (found.reason, f"replaces: {SERVED}" in found.advice) == ("NotDeclared", True)
     assert "next attempt" not in found.candidates[0].message
+
+
+def test_least_duration_is_a_value_in_the_log_of_an_endpoint() -> None:
+    line = "2030-01-01 12:00:00 W leaderlease.endpoint.api: shop/billing: refused: in other words"
+    log = f"{line} [event=RequestRefused refusal=DurationTooShort least_duration_s=62 lease=shop/billing]"
+    found = why(endpoint(report=report_in_log(log, "shop/billing")))
+    assert (found.reason, "62s" in found.command) == ("DurationUnfit", True)
 
 
 def test_advice_for_a_lease_that_was_declared_by_hand_names_no_leaderlease() -> None:

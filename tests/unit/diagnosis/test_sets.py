@@ -72,7 +72,7 @@ def test_shards_in_their_lock_delay_are_not_being_granted() -> None:
 
 
 def test_refusal_of_new_keys_leads_to_a_compaction() -> None:
-    refused = Applicant("alice", refusal="new keys are refused; drop them: leaderlease quorum compact")
+    refused = Applicant("alice", refusal="no room", cause="NotAdmitted", field="keys")
     assert "quorum compact" in explained(lease=KEYS, parts=NOBODY, applicants=(refused,)).command
 
 

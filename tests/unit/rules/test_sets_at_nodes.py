@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.node.engine.core.background import STEP_ITEMS
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.requests.declaring import REPORT_WAIT_MS
@@ -13,6 +12,7 @@ from leaderlease.paxos.messages import Accept, Peek, Peeked, Promise
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
 from support.eras import recover
+from support.messages import NOT_DECLARED
 from support.nodes import NAME, Client, Cluster, between, holding, nowhere, of_kind
 from support.scrapes import scrape_node
 from support.vacant import PAGE, in_memory, keep_in_memory, next_term, release, sweep

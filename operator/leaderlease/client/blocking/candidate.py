@@ -226,7 +226,7 @@ class Candidate:
             if lease := await client.try_acquire(self._name, self._identity, duration=self._duration):
                 return lease
         except LeaseRefused as error:
-            if not await is_temporary(client, self._name, str(error)):
+            if not await is_temporary(client, self._name, error):
                 raise
         except ConfigError:
             raise

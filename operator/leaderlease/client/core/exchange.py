@@ -220,7 +220,7 @@ class Exchange:
         """
         for request in [one for one in self._requests.values() if one.is_sent and not one.is_kept]:
             code = OutcomeUnknown.code if is_write(request.message) else refused.code
-            self._take_answer(request, wire.Failed(request.id, code, refused.text), now)
+            self._take_answer(request, wire.Failed.of(request.id, code, refused.text), now)
 
     def _on_majority(self, seq: int) -> None:
         """Go on with the calls from before message ``seq``, after which a majority has answered the node."""

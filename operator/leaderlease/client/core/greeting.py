@@ -25,7 +25,6 @@ NO_HELLO: Final = "the node did not start with a hello message"
 SENT_AWAY: Final = "the node asked its clients to use another node"
 SILENT: Final = "it does not answer"
 """Reasons for closing a connection, used for both the active connection and standby connections."""
-UPGRADE_NODE: Final = "upgrade the node"
 
 
 class Requirement(NamedTuple):
@@ -53,7 +52,7 @@ def why_unusable(hello: Hello, known: Hello | None, required: Requirement = ANY_
     if hello.level < required.level:
         return (
             f"the node has protocol level {hello.level}, but {required.feature} needs level {required.level}: "
-            f"{UPGRADE_NODE}"
+            "upgrade the node"
         )
     if known is None or hello.cluster in ("", known.cluster) or not known.cluster:
         return ""

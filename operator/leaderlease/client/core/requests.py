@@ -8,6 +8,7 @@ import msgspec
 from leaderlease.client.core.repeats import Repeat, is_write
 from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
 from leaderlease.paxos.lease import Holder
+from leaderlease.wire.causes import refusal_in
 from leaderlease.wire.session import (
     DeclaredSpecs,
     DeclareRequest,
@@ -43,6 +44,9 @@ def _errors(root: type[LeaderLeaseError]) -> Iterator[type[LeaderLeaseError]]:
 
 def error_of(failed: Failed) -> LeaderLeaseError:
     """Convert a node's ``Failed`` message to an exception, using ``LeaderLeaseError`` for unknown error codes."""
+    if failed.code == LeaseRefused.code:
+        refusal = refusal_in(failed)
+        return LeaseRefused(refusal.text, cause=refusal.cause, field=refusal.field)
     for kind in _errors(LeaderLeaseError):
         if kind.__dict__.get("code") == failed.code:
             return kind(failed.text)

@@ -52,10 +52,11 @@ from leaderlease.client.core.requests import Request
 from leaderlease.client.core.resumes import Resumes
 from leaderlease.client.core.tenures import Tenures
 from leaderlease.client.core.trust import Trust
-from leaderlease.errors import ConfigError, invariant
-from leaderlease.net.reasons import DISK_STALLED, NO_MAJORITY, NOT_DECLARED
+from leaderlease.errors import CauseCode, ConfigError, LeaseRefused, invariant
+from leaderlease.net.reasons import DISK_STALLED, NO_MAJORITY, OBSTACLES
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
+from leaderlease.wire.causes import obstacle_in
 from leaderlease.wire.session.members import Endpoints
 
 LEASES_MAX: Final = 65_536
@@ -284,7 +285,7 @@ class SessionCore(Exchange):
             case Endpoints():
                 self.receive_endpoints(message)
             case wire.GoAway():
-                self._leave_node(message.reason, now)
+                self._leave_node(OBSTACLES.get(obstacle_in(message), message.reason), now)
             case _:
                 self._replied(message, now)
         if self._connection.to_move:
@@ -694,7 +695,8 @@ class SessionCore(Exchange):
         is_ended = denied is not None and denied.holder is None and campaign.phase is Phase.HELD
         denial = "its term has ended" if is_ended else "another candidate holds it"
         reason, code = (denial, "") if error is None else (str(error), error.code)
-        if NOT_DECLARED in reason and campaign.is_waiting and campaign.phase is Phase.WANTED and self._is_era_new(now):
+        is_undeclared = isinstance(error, LeaseRefused) and error.cause == CauseCode.NOT_DECLARED
+        if is_undeclared and campaign.is_waiting and campaign.phase is Phase.WANTED and self._is_era_new(now):
             code = "quorum"  # try again, as without a majority
             self._block(campaign, f"waiting for a declaration that the recovery has lost: {reason}")
         steps = campaign.refused(reason, code, now)
@@ -730,8 +732,8 @@ class SessionCore(Exchange):
         if basis is None:
             return
         self._keepalives.gather_ms = message.gather_ms
-        self.calls.obstacle = message.obstacle
-        if message.obstacle != NO_MAJORITY:
+        self.calls.obstacle = OBSTACLES.get(obstacle_in(message), message.obstacle)
+        if self.calls.obstacle != NO_MAJORITY:
             self.calls.measure(elapsed_ms(basis, now))
             self._on_majority(message.seq)
         failed = frozenset(message.failed)

@@ -140,6 +140,7 @@ class Connection(asyncio.Protocol):
             self._owner.reached(self)
             await asyncio.get_running_loop().create_connection(lambda: self, sock=connected, **options)
         except TimeoutError as error:
+            self.cause = CauseCode.UNREACHABLE
             self._reason = self._reason or str(error) or f"could not connect within {limit_s * 1000:.0f} ms"
         except (OSError, UnicodeError) as error:
             self._reason = self._reason or reason_of(error)

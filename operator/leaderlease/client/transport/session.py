@@ -17,7 +17,6 @@ from leaderlease.client import arguments
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.clock import Clock, Instant, elapsed_ms
 from leaderlease.client.core.events import Announced, Event, Failure, Ready, Replied
-from leaderlease.client.core.greeting import UPGRADE_NODE
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.transport.connection import Connection, Refresh
 from leaderlease.client.transport.endpoints import Endpoint
@@ -27,7 +26,8 @@ from leaderlease.client.transport.routes import Route, Routes
 from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed, LocalProtocolError
 from leaderlease.log_fields import about
 from leaderlease.net.dns import Names
-from leaderlease.net.reasons import NO_MAJORITY, UNAUTHENTICATED
+from leaderlease.net.reasons import NO_MAJORITY
+from leaderlease.wire.causes import cause_of_rejection
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import Failed, Hello, Refused
 
@@ -48,6 +48,18 @@ RELEASES_TIMEOUT_S: Final = 2.0
 """How long a client that closes waits for a majority to have its releases."""
 PAUSE_MIN_MS: Final = 100.0
 """How late a timer must fire for the event loop to be considered paused."""
+REJECTIONS: Final = frozenset(
+    {CauseCode.TOKEN_REFUSED, CauseCode.WAITING_FOR_ERA, CauseCode.DISKS_LOST, CauseCode.REQUEST_REFUSED}
+)
+"""The causes of a connection to a node that runs, but does not serve this client."""
+PROVEN_BY_ONE_NODE: Final = (
+    CauseCode.OTHER_CLUSTER,
+    CauseCode.TOKEN_REFUSED,
+    CauseCode.UNTRUSTED_CA,
+    CauseCode.WAITING_FOR_ERA,
+    CauseCode.DISKS_LOST,
+)
+"""One node proves each of these causes, because it has answered. If several apply, the first is reported."""
 
 logger = logging.getLogger("leaderlease.session")
 _turns: Final = DialSchedule()
@@ -122,7 +134,7 @@ class Session:
         self.pause: Pause | None = None
         self._flush: asyncio.Handle | None = None
         self._reasons: dict[Route, str] = {}
-        self._causes: dict[Route, CauseCode] = {}
+        self._causes: dict[Route, str] = {}
         self._names = Names()
         self.log_level = logging.INFO
         """The log level for connect and disconnect messages."""
@@ -211,13 +223,14 @@ class Session:
             why = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in reasons.items())
         if learned := {str(route): self._reasons[route] for route in self.routes.learned if route in self._reasons}:
             why += "".join(f"; the member at {endpoint}: {reason}" for endpoint, reason in learned.items())
-        if any("refuses" in reason or "versions" in reason or UPGRADE_NODE in reason for reason in reasons.values()):
-            return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons, self._cause())
         cause = self._cause()
+        causes = {str(route): self._causes[route] for route in self.routes.own if route in self._causes}
+        if not REJECTIONS.isdisjoint(causes.values()):
+            return ConnectionFailed(f"this client was rejected by {names}: {why}", reasons, cause, causes)
         advice = "check the address and make sure that the node is running"
         if cause is CauseCode.OTHER_CLUSTER:
             advice = "check the address, or restart this program if the quorum was created again on purpose"
-        return ConnectionFailed(f"could not connect to {names}: {why}; {advice}", reasons, cause)
+        return ConnectionFailed(f"could not connect to {names}: {why}; {advice}", reasons, cause, causes)
 
     def why_waiting(self) -> ConnectionFailed | None:
         """Return why calls get no answer at present, or None if the connected node serves them."""
@@ -331,24 +344,27 @@ class Session:
             return str(error)
         return ""
 
-    def _cause_at(self, connection: Connection) -> CauseCode:
+    def _cause_at(self, connection: Connection) -> str:
         """Return the code for the failure of one connection."""
         why_unusable = self.core.why_unusable
         match connection.greeting:
-            case Refused(code) if code == UNAUTHENTICATED:
-                return CauseCode.TOKEN_REFUSED
-            case Hello() as hello if why_unusable(hello) and not why_unusable(replace(hello, cluster="")):
-                return CauseCode.OTHER_CLUSTER
+            case Refused() as refused:
+                return cause_of_rejection(refused)
+            case Hello() as hello if why_unusable(hello):
+                is_too_old = why_unusable(replace(hello, cluster=""))
+                return CauseCode.REQUEST_REFUSED if is_too_old else CauseCode.OTHER_CLUSTER
+            case None if not connection.ended.done():
+                return CauseCode.UNREACHABLE
         return connection.cause
 
     def _cause(self) -> CauseCode:
         """Return the code for the failure of all routes."""
         own = {self._causes.get(route) for route in self.routes.own}
         found = own | {self._causes.get(route) for route in self.routes.learned}
-        # One node proves these, because it has answered. One name that does not resolve is only a node without a pod.
-        for cause in (CauseCode.OTHER_CLUSTER, CauseCode.TOKEN_REFUSED, CauseCode.UNTRUSTED_CA):
+        for cause in PROVEN_BY_ONE_NODE:
             if cause in found:
                 return cause
+        # One name that does not resolve is only a node without a pod.
         return CauseCode.DNS_FAILURE if own == {CauseCode.DNS_FAILURE} else CauseCode.CANNOT_CONNECT
 
     def _resolve_ahead(self) -> None:

@@ -16,8 +16,10 @@ from leaderlease.errors import ConnectionFailed, RemoteProtocolError
 from leaderlease.net.dns import Names
 from leaderlease.net.reasons import CLOSED, reason_of
 from leaderlease.net.tls_dial import DialOptions, dial_options
+from leaderlease.wire.causes import cause_of_rejection
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import Hello, Refused, own_hello
+from leaderlease.wire.session.handshake import DISKS_LOST
 from leaderlease.wire.standing import VOTING, WAITING, Inquiry, Permit, Standing
 
 READ_BYTES: Final = 64 << 10
@@ -73,8 +75,11 @@ async def ask_standing(
             era=answer.era,
             is_inferred=True,
         )
-    if answer.code in ("disks_lost", "waiting"):
-        return Standing(name="", address="", member="", state=WAITING, is_inferred=True, reason=answer.text)
+    cause = cause_of_rejection(answer)
+    if answer.code in (DISKS_LOST, WAITING):
+        return Standing(
+            name="", address="", member="", state=WAITING, is_inferred=True, reason=answer.text, cause=cause
+        )
     raise ConnectionFailed(f"{endpoint} rejected this client: {answer.text}", {endpoint: answer.text})
 
 

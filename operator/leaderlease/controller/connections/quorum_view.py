@@ -170,6 +170,7 @@ class QuorumView(msgspec.Struct, frozen=True):
         error: The error message, if no node responded.
         strangers: The endpoint and UUID of each node that responded but is not a member.
         is_lost: Whether too many nodes have lost their disks.
+        awaits_era: Whether no node serves, and one of them waits to begin an era.
         era: The recovery counter, which increases each time a cluster is abandoned.
         floor: The exclusive lower bound for new terms, which is increased by compaction.
         knows_ready: Whether the nodes give unready pods the lowest priority in elections. Older versions do not.
@@ -190,6 +191,7 @@ class QuorumView(msgspec.Struct, frozen=True):
     members: tuple[Member, ...] = ()
     strangers: tuple[tuple[str, str], ...] = ()
     is_lost: bool = False
+    awaits_era: bool = False
     knows_ready: bool = False
     era: int = 0
     floor: int = 0
@@ -215,9 +217,9 @@ class QuorumView(msgspec.Struct, frozen=True):
         return (self.healthy, self.total, self.can_lose, self.is_available, self.is_known, self.tolerance)
 
     @property
-    def state(self) -> tuple[bool, bool, bool]:
+    def state(self) -> tuple[bool, ...]:
         """The quorum's availability flags, excluding node counts. A change triggers LeaderLease reconciliation."""
-        return (self.is_known, self.is_available, self.is_lost)
+        return (self.is_known, self.is_available, self.is_lost, self.awaits_era)
 
     @property
     def shown(self) -> "QuorumView":

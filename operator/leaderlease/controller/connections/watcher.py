@@ -36,9 +36,8 @@ from leaderlease.controller.connections.quorum_view import (
     with_tolerance,
 )
 from leaderlease.controller.kube.specs import set_conflict
-from leaderlease.errors import ConnectionFailed, LeaderLeaseError, LeaseRefused
+from leaderlease.errors import CauseCode, ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
-from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.wire.session import UNREADY_MAX, LeaseInfo, NodeStatus, Spec
 from leaderlease.wire.standing import Permit, Standing
 
@@ -63,10 +62,11 @@ class _QuorumRecreated(Exception):
     """Raised when the quorum contains none of its previously known members, so it must have been recreated."""
 
 
-def is_blank(answers: Iterable[NodeStatus | LeaderLeaseError]) -> bool:
-    """Return whether any node reports that its disk is empty although the cluster has run before."""
-    failures = [one for one in answers if isinstance(one, ConnectionFailed)]
-    return any(DISKS_LOST in reason for one in failures for reason in (str(one), *one.reasons.values()))
+def causes_in(answers: Iterable[NodeStatus | LeaderLeaseError]) -> set[str]:
+    """Return the codes of all failed connections."""
+    return {
+        cause for one in answers if isinstance(one, ConnectionFailed) for cause in (one.cause, *one.causes.values())
+    }
 
 
 class QuorumListener(Protocol):
@@ -328,7 +328,7 @@ class QuorumWatcher:
                     while True:
                         await self._follow_quorum(client)
             except LeaderLeaseError as error:
-                self._mark_unreachable(str(error), is_blank([error]))
+                self._mark_unreachable(str(error), causes_in([error]))
             finally:
                 self.client = None
                 self.connected.clear()
@@ -416,7 +416,7 @@ class QuorumWatcher:
                 misses += 1
                 if misses >= MISSES_MAX:
                     answers = await client.status_all(timeout=POLL_TIMEOUT_S)
-                    self._mark_unreachable(str(error) or "no answer in time", is_blank(answers.values()))
+                    self._mark_unreachable(str(error) or "no answer in time", causes_in(answers.values()))
                     latest = self.view
             else:
                 misses = 0
@@ -487,8 +487,15 @@ class QuorumWatcher:
             view = with_tolerance(view, (known | {polled.member: polled}).values())
         return msgspec.structs.replace(view, members=tuple(members), strangers=strangers)
 
-    def _mark_unreachable(self, why: str, is_lost: bool) -> None:
-        view = msgspec.structs.replace(self.view, is_known=False, is_available=False, error=why, is_lost=is_lost)
+    def _mark_unreachable(self, why: str, causes: set[str]) -> None:
+        view = msgspec.structs.replace(
+            self.view,
+            is_known=False,
+            is_available=False,
+            error=why,
+            is_lost=CauseCode.DISKS_LOST in causes,
+            awaits_era=CauseCode.WAITING_FOR_ERA in causes,
+        )
         self._update_view(view, is_settled=True)
 
     def _update_view(self, view: QuorumView, *, is_settled: bool) -> None:

@@ -229,6 +229,9 @@ def _quorum_condition(seen: Observed) -> Condition:
     if view.is_lost:
         message = f"the nodes of quorum {name!r} have lost their data: see LeaderQuorum {name!r}"
         return Condition(QUORUM_AVAILABLE, FALSE, "DisksLost", message)
+    if view.awaits_era:
+        message = f"the nodes of quorum {name!r} wait to begin an era: see LeaderQuorum {name!r}"
+        return Condition(QUORUM_AVAILABLE, FALSE, "WaitingForEra", message)
     if not view.is_known:
         return Condition(QUORUM_AVAILABLE, FALSE, "Unreachable", f"no node of quorum {name!r} answers")
     if not view.is_available:

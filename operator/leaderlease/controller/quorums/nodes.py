@@ -22,7 +22,7 @@ import msgspec
 
 from leaderlease.controller.connections.quorum_view import QuorumView
 from leaderlease.controller.kube.resource import GROUP, Json
-from leaderlease.controller.quorums.pod_trouble import CONTAINER, STARTED_S, seconds, trouble_of
+from leaderlease.controller.quorums.pod_trouble import CONTAINER, STARTED_S, is_unwritable, seconds, trouble_of
 from leaderlease.wire.session import NodeStatus
 
 SUFFIX_CLUSTERS: Final = "-clusters"
@@ -64,6 +64,7 @@ class NodePod(msgspec.Struct, frozen=True):
     is_disk_lost: bool
     started_s: float = 0.0
     trouble: str = ""
+    is_unwritable: bool = False
     ip: str = ""
     is_other_unready: bool = False
 
@@ -209,6 +210,7 @@ def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
         is_disk_lost=is_disk_lost,
         started_s=max((seconds(one.get("startedAt")) for one in running), default=0.0),
         trouble=trouble_of(status, now_s) if ready is None and not is_disk_lost else "",
+        is_unwritable=is_unwritable(status),
         ip=status.get("podIP", ""),
         is_other_unready=is_other_unready,
     )

@@ -10,6 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.errors import StorageError
+
 CONTAINER: Final = "node"
 """The name of the container that runs the node."""
 STARTED_S: Final = 10.0
@@ -17,8 +19,8 @@ STARTED_S: Final = 10.0
 SCHEDULED_S: Final = 15.0
 """How long a pod may be unschedulable before this is reported. Healthy pods also wait for their volumes at startup."""
 DETAIL_CHARS_MAX: Final = 300
-NOT_WRITABLE: Final = "cannot be used: Permission denied"
-"""Part of the error message that a node prints when it lacks write permission on its data directory."""
+DENIED: Final = "Permission denied"
+"""The C library's words for ``EACCES``, which a node quotes."""
 _PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff")
 _TRANSIENT: Final = ("", "ContainerCreating", "PodInitializing", "CrashLoopBackOff")
 
@@ -43,6 +45,18 @@ def trouble_of(status: Mapping[str, Any], now_s: float) -> str:
     return troubles.get(CONTAINER) or next(others, "")
 
 
+def is_unwritable(status: Mapping[str, Any]) -> bool:
+    """Return whether a pod's node has last exited because it may not write to its data directory."""
+    ends = map(_last_end, status.get("containerStatuses") or ())
+    return any(ended.get("exitCode") == StorageError.exit_code and DENIED in _detail(ended) for ended in ends)
+
+
+def _last_end(container: Mapping[str, Any]) -> Mapping[str, Any]:
+    return (
+        (container.get("state") or {}).get("terminated") or (container.get("lastState") or {}).get("terminated") or {}
+    )
+
+
 def _container_trouble(container: Mapping[str, Any], now_s: float) -> str:
     state = container.get("state") or {}
     waiting = state.get("waiting") or {}
@@ -53,7 +67,7 @@ def _container_trouble(container: Mapping[str, Any], now_s: float) -> str:
         return f"cannot start ({reason}): {_detail(waiting)}"
     if "running" in state and now_s >= seconds(state["running"].get("startedAt")) + STARTED_S:
         return ""
-    ended = state.get("terminated") or (container.get("lastState") or {}).get("terminated") or {}
+    ended = _last_end(container)
     # The reason is Unknown after a restart of the host.
     if not ended.get("exitCode") or ended.get("reason") == "Unknown":
         return ""

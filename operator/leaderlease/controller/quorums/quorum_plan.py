@@ -19,7 +19,6 @@ from leaderlease.controller.kube.resource import LEADER_QUORUM, Json
 from leaderlease.controller.kube.specs import QuorumSpec
 from leaderlease.controller.quorums.member_status import member_entries, member_events
 from leaderlease.controller.quorums.nodes import NodeSet, Restart, crowded, failures_tolerated, why_not_ready
-from leaderlease.controller.quorums.pod_trouble import NOT_WRITABLE
 from leaderlease.controller.quorums.recovery import (
     ANNOTATION_GIVE_UP,
     ANNOTATION_LOCKS_ENDED,
@@ -165,7 +164,7 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
     if nodes is None:
         return [_copy_condition(before)] if (before := find(old, NODE_FAILING)) else []
     pods = [pod for pod in nodes.pods if pod.trouble and not pod.is_terminating]
-    if names := ", ".join(pod.name for pod in pods if NOT_WRITABLE in pod.trouble):
+    if names := ", ".join(pod.name for pod in pods if pod.is_unwritable):
         command = f"kubectl -n {nodes.namespace} patch statefulset {nodes.name} --patch-file manifests/fix-owner.yaml"
         if nodes.release:
             command = (
@@ -282,6 +281,8 @@ def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) ->
         return Condition(AVAILABLE, FALSE, DISKS_LOST, disks_lost(command if recovery is None else recovery.command))
     before = find(old, AVAILABLE)
     is_new = before.get("reason", STARTING) == STARTING
+    if view.awaits_era and not is_new:
+        return Condition(AVAILABLE, FALSE, NEW_ERA, "the nodes wait to begin an era; their logs say for what")
     if not view.is_known:
         reason = STARTING if is_new else "Unreachable"
         # Keep the first message. The error varies between attempts, and is in the log.

@@ -103,10 +103,18 @@ class Activity:
         if refusal.code not in ORDINARY and not self._has_just_warned(self.refused):
             level, self._warned = logging.WARNING, self.refused
         text = f"refused a request ({refusal.code}): {refusal.message}"
-        self._log(level, text, event=LogEvent.REQUEST_REFUSED, refusal=refusal.code, cause=refusal.cause)
+        extra = about(
+            self._lease,
+            event=LogEvent.REQUEST_REFUSED,
+            refusal=refusal.code,
+            cause=refusal.cause,
+            field=refusal.field,
+            least_duration_s=str(refusal.least_duration_s or ""),
+        )
+        log.log(level, "%s: %s", self._lease, text, extra=extra)
 
-    def _log(self, level: int, text: str, *, event: LogEvent, refusal: str = "", cause: str = "") -> None:
-        log.log(level, "%s: %s", self._lease, text, extra=about(self._lease, event=event, refusal=refusal, cause=cause))
+    def _log(self, level: int, text: str, *, event: LogEvent) -> None:
+        log.log(level, "%s: %s", self._lease, text, extra=about(self._lease, event=event))
 
     def _set_lasting(self, refusal: Refusal | None) -> None:
         if refusal is not None or self.lasting is not None:

@@ -96,6 +96,8 @@ class StatusApi:
             "status": STATUS[refusal.code],
             "message": refusal.message,
             "age_ms": activity.age_ms(at_s),
+            "field": refusal.field,
+            "least_duration_s": refusal.least_duration_s,
         }
 
     def _metrics(self, request: Request) -> Response:

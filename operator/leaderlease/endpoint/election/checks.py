@@ -7,7 +7,6 @@ from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration
 from leaderlease.endpoint.election.state import Settings
 from leaderlease.endpoint.messages import Refusal
 from leaderlease.errors import CauseCode
-from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
 from leaderlease.paxos.lease import validity_ms
@@ -50,17 +49,20 @@ def check_duration(duration_ms: int | None, asked_s: int, settings: Settings) ->
     """Return why a lease of this duration does not outlast the client's belief, or None."""
     if duration_ms is not None and outlasts_program(duration_ms, asked_s, settings.rho_ppm):
         return None
-    remedy = f"set the duration of {settings.lease} to at least {least_duration_s(asked_s, settings.rho_ppm)}s"
+    least_s = least_duration_s(asked_s, settings.rho_ppm)
+    remedy = f"set the duration of {settings.lease} to at least {least_s}s"
     if duration_ms is None:
         return Refusal(
             Code.PERMANENT_LOCK,
             f"{settings.lease} is a permanent lock (duration 'never'), but the program needs a lease that expires "
             f"(leaseDurationSeconds {asked_s}); {remedy}",
+            least_duration_s=least_s or 0,
         )
     return Refusal(
         Code.DURATION_TOO_SHORT,
         f"the duration of {settings.lease} is {format_duration(duration_ms)}, which is too short for the program's "
         f"leaseDurationSeconds of {asked_s}; {remedy}",
+        least_duration_s=least_s or 0,
     )
 
 
@@ -71,7 +73,7 @@ def check_open(spec: Spec | None, settings: Settings) -> Refusal | None:
         return None
     if spec is None:
         remedy = f"create that LeaderLease with spec.replaces: {serve_as}"
-        return Refusal(Code.NOT_OPEN, f"{lease} {NOT_DECLARED}; {remedy}; {_WITHOUT_OPERATOR}", CauseCode.NOT_DECLARED)
+        return Refusal(Code.NOT_OPEN, f"{lease} is not declared; {remedy}; {_WITHOUT_OPERATOR}", CauseCode.NOT_DECLARED)
     if spec.replaces:
         return Refusal(
             Code.OPEN_FOR_OTHER_LEASE,

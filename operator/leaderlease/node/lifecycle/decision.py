@@ -9,9 +9,10 @@
 """
 
 import msgspec
+from msgspec.structs import replace
 
 from leaderlease.conventions.eras import cluster_of
-from leaderlease.errors import ConfigError, LeaderLeaseError, QuorumUnavailable, WrongDirectory
+from leaderlease.errors import CauseCode, ConfigError, LeaderLeaseError, QuorumUnavailable, WrongDirectory
 from leaderlease.node.lifecycle import reasons
 from leaderlease.node.lifecycle.evidence import is_related, proof_against
 from leaderlease.node.lifecycle.facts import Facts
@@ -59,11 +60,13 @@ class Wait(msgspec.Struct, frozen=True):
     Attributes:
         needs_person: Whether manual intervention is required.
         is_timed: Whether the wait counts towards ``--bootstrap-timeout``, after which the node exits.
+        cause: The code that clients get with the reason.
     """
 
     reason: str
     needs_person: bool = False
     is_timed: bool = False
+    cause: str = CauseCode.REQUEST_REFUSED
 
 
 class Stop(msgspec.Struct, frozen=True):
@@ -97,7 +100,8 @@ def decide(facts: Facts) -> Decision:
     if not facts.has_data and (stranger := _other_cluster(facts)):
         return Exit(ConfigError, stranger)
     if asks_to_found(facts):
-        return _as_founder(facts)
+        decision = _as_founder(facts)
+        return replace(decision, cause=CauseCode.WAITING_FOR_ERA) if isinstance(decision, Wait) else decision
     if facts.disk.is_damaged:
         if _works_without_it(facts):
             return SetAside(SET_ASIDE, reasons.DAMAGED)
@@ -182,7 +186,8 @@ def _as_blank(facts: Facts) -> Decision:
     if facts.latest_era >= settings.era:
         if facts.listed_by[0] == facts.disk.member:
             return Wait(reasons.listed(facts))
-        return Wait(reasons.has_run_before(facts), needs_person=True)
+        cause = CauseCode.DISKS_LOST if facts.are_too_many_blank else CauseCode.REQUEST_REFUSED
+        return Wait(reasons.has_run_before(facts), needs_person=True, cause=cause)
     if len(settings.peers) == 1 and not settings.join:
         return Exit(QuorumUnavailable, reasons.nothing_to_join(facts))
     # Another node may found the era together with this one. A restart would reset this node's waiting period, and lose

@@ -118,6 +118,19 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         disk = self.disk
         return disk.configuration is not None or disk.has_registers or disk.is_damaged or self.is_barred
 
+    @property
+    def blank_peers(self) -> list[str]:
+        """For a node without data, the names in ``--peers`` that are known to be blank, including its own."""
+        standings = {name: self.answer_of(name).standing for name, _ in self.settings.peers}
+        blank = {name for name, one in standings.items() if one is not None and one.configuration is None}
+        return [name for name in standings if name in blank or name == self.settings.name]
+
+    @property
+    def are_too_many_blank(self) -> bool:
+        """For a node without data, whether the disks that may be left are too few for a majority."""
+        count = len(self.settings.peers)
+        return 2 * len(self.blank_peers) >= count > 1 or (count == 1 and not self.history.addresses)
+
     def answer_of(self, name: str) -> Answer:
         """Return the probe result for the peer with this name in ``--peers``."""
         address = dict(self.settings.peers)[name]

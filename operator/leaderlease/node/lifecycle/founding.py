@@ -4,7 +4,7 @@ from typing import Final
 
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.node.lifecycle.facts import Answer, Facts
-from leaderlease.wire.standing import NO_ERA, VOTING
+from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
 NOT_READY: Final = "it is not ready yet"
 
@@ -41,13 +41,18 @@ def is_ready(facts: Facts) -> bool:
     return is_willing and facts.answers is not None and not facts.veto and waited_s >= wait_s(facts)
 
 
+def still_votes(peer: Standing | None) -> bool:
+    """Return whether a peer is a voting member of some era."""
+    return peer is not None and peer.state == VOTING and peer.configuration is not None
+
+
 def obstacle(facts: Facts, answer: Answer) -> str:
     """Return the reason why the probed peer is not ready to bootstrap, or an empty string if the peer is ready."""
     settings = facts.settings
     peer = answer.standing
     if peer is None:
         return answer.silence
-    if peer.state == VOTING and peer.configuration is not None:
+    if peer.configuration is not None and still_votes(peer):
         return f"it still votes in era {peer.configuration.era}"
     if peer.founders and set(peer.founders) != set(dict(settings.peers)):
         return f"its --peers differ: {', '.join(peer.founders)}"

@@ -3,9 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.node.lifecycle.facts import Facts
-from leaderlease.node.lifecycle.founding import wait_s
+from leaderlease.node.lifecycle.founding import still_votes, wait_s
 from leaderlease.parsing.times import format_duration
 from leaderlease.paxos.membership import Configuration
 
@@ -39,7 +38,7 @@ def founders_missing(facts: Facts, obstacles: Mapping[str, str]) -> str:
         f"era {settings.era} begins when every node in --peers has run with --bootstrap --era {settings.era} for "
         f"{_wait(facts)}; missing: {missing}"
     )
-    if any(why.startswith("it still votes") for why in obstacles.values()):
+    if any(still_votes(facts.answer_of(name).standing) for name in obstacles):
         text += (
             ". Restart the nodes that still vote with the same settings. But if a majority still has its disks, "
             "restart this node without --era, and replace the others "
@@ -101,19 +100,17 @@ def listed(facts: Facts) -> str:
 def has_run_before(facts: Facts) -> str:
     """Return a message explaining that the cluster has run before, but this node has no data and finds no majority."""
     settings = facts.settings
-    blank = []
+    blank = facts.blank_peers
     others = []
     for name, address in settings.peers:
-        answer = facts.answer_of(name)
-        if name == settings.name or (answer.standing is not None and answer.standing.configuration is None):
-            blank.append(name)
-        else:
+        if name not in blank:
+            answer = facts.answer_of(name)
             others.append(f"; {name} ({address}): {answer.standing.state if answer.standing else answer.silence}")
     known = f"cluster {facts.origin} has run before (era {facts.latest_era})"
     state = f"{', '.join(blank)} of its {len(settings.peers)} members have a blank disk now{''.join(others)}"
     command = f"`{recover_command(facts.origin)}` (see `leaderlease help disks`)"
-    if 2 * len(blank) >= len(settings.peers) > 1 or (len(settings.peers) == 1 and not facts.history.addresses):
-        return f"{DISKS_LOST}: {known}, and {state}. The nodes do not start it again, because terms would repeat. " + (
+    if facts.are_too_many_blank:
+        return f"disks lost: {known}, and {state}. The nodes do not start it again, because terms would repeat. " + (
             f"If other members are still running, list them in --peers. If the disks do not come back: {command}"
         )
     step = "waits for a member" if settings.join else "needs --join, and a member that answers"

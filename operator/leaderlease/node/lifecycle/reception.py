@@ -3,10 +3,11 @@
 from collections.abc import Callable
 from typing import Any
 
-from leaderlease.net.reasons import DISKS_LOST
+from leaderlease.errors import CauseCode
 from leaderlease.node.connection import Connection
 from leaderlease.wire.session import Hello, Refused, own_hello
-from leaderlease.wire.standing import Inquiry, Standing
+from leaderlease.wire.session.handshake import DISKS_LOST
+from leaderlease.wire.standing import WAITING, Inquiry, Standing
 
 
 class _OneAnswer:
@@ -56,7 +57,8 @@ class ClientReception(_OneAnswer):
         standing = self._standing()
         inquiry = hello.inquiry if isinstance(hello, Hello) else None
         if inquiry is None or not (self._is_open or connection.has_certificate):
-            connection.refuse("disks_lost" if standing.reason.startswith(DISKS_LOST) else "waiting", standing.reason)
+            code = DISKS_LOST if standing.cause == CauseCode.DISKS_LOST else WAITING
+            connection.refuse(code, standing.reason, cause=standing.cause)
             return
         self._on_inquiry(inquiry)
         connection.push(own_hello("node", name=standing.name, standing=standing))

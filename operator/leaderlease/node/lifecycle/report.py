@@ -5,7 +5,6 @@ from collections.abc import Iterable
 import msgspec
 
 from leaderlease.conventions.eras import cluster_of
-from leaderlease.net.reasons import DISKS_LOST
 from leaderlease.node.lifecycle.evidence import proof_against
 from leaderlease.node.lifecycle.facts import Facts
 from leaderlease.node.lifecycle.founding import NOT_READY, asks_to_found, is_ready
@@ -106,6 +105,6 @@ def lost_majority(origin: str, configuration: Configuration, nodes: Iterable[Sta
     if configuration.quorum().is_met({one.uuid for one in configuration.members if one.name not in lost}):
         return ""
     return (
-        f"{DISKS_LOST}: {', '.join(lost)} of {len(configuration.members)} members no longer have their disks, so no "
+        f"disks lost: {', '.join(lost)} of {len(configuration.members)} members no longer have their disks, so no "
         f"majority is left. If the disks do not come back: `{recover_command(origin or configuration.cluster)}`"
     )

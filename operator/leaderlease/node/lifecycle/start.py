@@ -20,7 +20,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.background.worker import Worker
-from leaderlease.errors import CorruptRecord, LeaderLeaseError, OtherMember, QuorumUnavailable, StorageError
+from leaderlease.errors import CauseCode, CorruptRecord, LeaderLeaseError, OtherMember, QuorumUnavailable, StorageError
 from leaderlease.net.reasons import reason_of
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.dialer import Dialer
@@ -67,6 +67,7 @@ class Lifecycle:
         dialer: Opens peer connections. The regular peer links share it because they need the same address hints.
         state: ``WAITING`` until ``run`` returns, and again after the node is removed from its cluster.
         reason: Why startup is waiting, or an empty string if it is not waiting.
+        cause: The code for that reason.
     """
 
     def __init__(
@@ -85,6 +86,7 @@ class Lifecycle:
         self.storage: SqliteStorage | None = None
         self.state = WAITING
         self.reason = ""
+        self.cause: str = CauseCode.REQUEST_REFUSED
         self._damage: StorageError | None = None
         self._has_damaged_marks = False
         """Whether ``marks.json`` is corrupt.
@@ -166,8 +168,9 @@ class Lifecycle:
                 case Found():
                     if not (problem := await self._found_cluster(decision)):
                         continue
-                    decision = Wait(problem)
+                    decision = Wait(problem, cause=CauseCode.WAITING_FOR_ERA)
             needs_person = isinstance(decision, Stop) or decision.needs_person
+            self.cause = CauseCode.REQUEST_REFUSED if isinstance(decision, Stop) else decision.cause
             if decision.reason != self.reason:
                 logger.log(logging.ERROR if needs_person else logging.INFO, "waiting: %s", decision.reason)
                 self.reason = decision.reason

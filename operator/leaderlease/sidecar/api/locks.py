@@ -14,6 +14,7 @@ import msgspec
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
 from leaderlease.errors import (
+    CauseCode,
     ConfigError,
     ConnectionFailed,
     LeaderLeaseError,
@@ -186,7 +187,8 @@ class LocksApi:
         except TimeoutError:
             raise OutcomeUnknown(NO_ANSWER) from None
         if spec is not None and spec.shards:
-            raise LeaseRefused(f"{name} has shards, not keys; use --shards, or the annotation leaderlease.dev/shards")
+            text = f"{name} has shards, not keys; use --shards, or the annotation leaderlease.dev/shards"
+            raise LeaseRefused(text, cause=CauseCode.SET_MISMATCH)
         if spec is not None and spec.keys:
             self._with_keys.add(name)
 

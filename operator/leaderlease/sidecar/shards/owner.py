@@ -143,7 +143,7 @@ class ShardOwner:
         error = self.balancer.trouble
         if isinstance(error, ConfigError):
             return Trouble(CauseCode.SET_MISMATCH, str(error))
-        return None if error is None else trouble_of(error, self.balancer.declaration)
+        return None if error is None else trouble_of(error)
 
     def _obstacle(self) -> Trouble | None:
         """Return why the application cannot work on further shards, if it cannot."""

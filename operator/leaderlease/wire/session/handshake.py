@@ -10,7 +10,7 @@ from leaderlease.wire.standing import CarriedPart, Inquiry, Standing
 
 PROTOCOL_MIN = PROTOCOL_MAX = 1
 """The range of session and peer protocol versions that this release supports."""
-LEVEL = 9
+LEVEL = 10
 """This release's protocol feature level. Increment it whenever a message changes (see ``docs/protocol.md``)."""
 LOCKS_LEVEL = 3
 """The first protocol level that supports ``ConfirmLocksRequest`` and ``Waits``."""
@@ -28,6 +28,10 @@ MAJORITY_LEVEL = 8
 """The first protocol level at which a client asks whether its node reaches a majority, and leaves it otherwise."""
 SETS_LEVEL = 9
 """The first protocol level that keeps ``Spec.keys`` and ``Spec.shards``, and grants the parts of a set."""
+UNAUTHENTICATED = "unauthenticated"
+"""The code with which a node refuses a client for its token. Up to 0.10.0, it is ``refused``, as for other reasons."""
+DISKS_LOST = "disks_lost"
+"""The code of a node that has no data although its cluster has run before. Other nodes that wait send ``waiting``."""
 
 
 class Hello(SessionMessage, frozen=True, tag="hello"):
@@ -85,14 +89,19 @@ own_hello = partial(Hello, version_min=PROTOCOL_MIN, version_max=PROTOCOL_MAX, l
 
 
 class Refused(SessionMessage, frozen=True, tag="refused"):
-    """Rejects a connection, giving the reason in ``text``. A node may also report its startup state in ``standing``."""
+    """Rejects a connection, giving the reason in ``text``. A node may also report its startup state in ``standing``.
+
+    Read ``cause`` with ``wire.causes``, here and in ``GoAway``.
+    """
 
     code: str
     text: str
     standing: Standing | None = None
+    cause: str = ""
 
 
 class GoAway(SessionMessage, frozen=True, tag="GA"):
     """Asks the client to reconnect to another node and resume its leases there with the same nonces."""
 
     reason: str
+    cause: str = ""

@@ -170,8 +170,8 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
         listed: The individual nonce hashes, 8 bytes each, if the client requested them.
         asks: Whether the client should send a keepalive immediately, because it is about to be granted a lease.
         gather_ms: How early the node would like the next keepalive, in order to renew it together with others.
-        obstacle: Why the node may be unable to serve calls: ``NO_MAJORITY`` or ``DISK_STALLED``. Nodes below protocol
-            level 8 report none.
+        obstacle: Why the node may be unable to serve calls. Nodes below protocol level 8 report none.
+        cause: The code for that. Read it with ``wire.causes``.
     """
 
     seq: int
@@ -182,6 +182,7 @@ class KeptAlive(SessionMessage, frozen=True, tag="KA"):
     asks: bool = False
     gather_ms: int = 0
     obstacle: str = ""
+    cause: str = ""
 
 
 class Resumed(SessionMessage, frozen=True, tag="R"):

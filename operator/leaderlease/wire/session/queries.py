@@ -156,12 +156,15 @@ class Applicant(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         refusal: Why its latest request was refused. Empty if it waits in the queue.
+        cause, field: The codes for that. Read them with ``wire.causes``.
     """
 
     identity: str
     pod_uid: str = ""
     is_unready: bool = False
     refusal: str = ""
+    cause: str = ""
+    field: str = ""
 
 
 class EndpointRefusal(msgspec.Struct, frozen=True, array_like=True):
@@ -171,6 +174,7 @@ class EndpointRefusal(msgspec.Struct, frozen=True, array_like=True):
         code: The endpoint's code for the refusal.
         serve_as: The Kubernetes Lease that the endpoint serves.
         other_lease: The Lease that the program has asked for instead, if any.
+        least_duration_s: The shortest duration of the lease that suits the program, if the present one does not.
     """
 
     identity: str
@@ -179,6 +183,7 @@ class EndpointRefusal(msgspec.Struct, frozen=True, array_like=True):
     message: str = ""
     serve_as: str = ""
     other_lease: str = ""
+    least_duration_s: int = 0
 
 
 class NoteRefusalRequest(SessionMessage, frozen=True, tag="note"):

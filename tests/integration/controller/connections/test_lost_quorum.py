@@ -58,6 +58,20 @@ async def test_loss_of_all_disks_is_detected(tmp_path: Path) -> None:
             await seen.watcher.stop()
 
 
+async def test_wait_for_an_era_is_told_apart_from_nodes_that_do_not_answer(tmp_path: Path) -> None:
+    nodes = LocalQuorum(tmp_path, 1, options=("--era", "1", "--longest-grant", "1h"))
+    seen = Watched(nodes)
+    seen.watcher.start()
+    try:
+        nodes.launch()
+        await seen.until(lambda watcher: watcher.settled_view.awaits_era)
+        nodes.kill(nodes.nodes[0])
+        await seen.until(lambda watcher: not watcher.settled_view.awaits_era)
+    finally:
+        await seen.watcher.stop()
+        nodes.stop()
+
+
 def test_operator_is_notified_of_availability_changes_but_not_of_new_ballots() -> None:
     """Every election increases the highest ballot. That increase must not cause all objects to be reconciled."""
     told: list[str] = []

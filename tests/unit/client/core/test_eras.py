@@ -7,7 +7,6 @@ from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Blocked, Lapsed, Rejected
 from leaderlease.client.core.session import REDECLARE_WAIT_MS, SessionCore
 from leaderlease.conventions.eras import cluster_of
-from leaderlease.net.reasons import NOT_DECLARED
 from leaderlease.wire.session import AcquireRequest, Failed, Hello
 from support.fakenode import HELLO
 from support.session import World, granted, of
@@ -63,18 +62,18 @@ def test_client_rejects_nodes_that_missed_a_recovery_or_belong_to_another_cluste
 
 
 @pytest.mark.parametrize(
-    ("role", "new_era", "after_ms", "text", "event"),
+    ("role", "new_era", "after_ms", "cause", "event"),
     [
-        ("waits", 1, REDECLARE_WAIT_MS - 1, NOT_DECLARED, Blocked),
-        ("waits", 1, REDECLARE_WAIT_MS, NOT_DECLARED, Rejected),
-        ("waits", 0, 0, NOT_DECLARED, Rejected),
-        ("waits", 1, 0, "not allowed", Rejected),
-        ("tries", 1, 0, NOT_DECLARED, Rejected),
-        ("holds", 1, 0, NOT_DECLARED, Lapsed),
+        ("waits", 1, REDECLARE_WAIT_MS - 1, "NotDeclared", Blocked),
+        ("waits", 1, REDECLARE_WAIT_MS, "NotDeclared", Rejected),
+        ("waits", 0, 0, "NotDeclared", Rejected),
+        ("waits", 1, 0, "NotAdmitted", Rejected),
+        ("tries", 1, 0, "NotDeclared", Rejected),
+        ("holds", 1, 0, "NotDeclared", Lapsed),
     ],
 )
 def test_candidate_keeps_requesting_an_undeclared_lease_shortly_after_quorum_recovery(
-    role: str, new_era: int, after_ms: int, text: str, event: type
+    role: str, new_era: int, after_ms: int, cause: str, event: type
 ) -> None:
     world = World()
     _, asked = world.ask(is_waiting=role != "tries")
@@ -84,6 +83,6 @@ def test_candidate_keeps_requesting_an_undeclared_lease_shortly_after_quorum_rec
     (asked,) = of(world.connect(replace(HELLO, era=new_era)), AcquireRequest)
     world.events.clear()
     world.pause(after_ms)
-    world.hear(Failed(asked.request, "refused", text))
+    world.hear(Failed(asked.request, "refused", "no", cause))
     assert [type(one) for one in world.events] == [event]
     assert bool(of(world.after(0), AcquireRequest)) is (event is Blocked)

@@ -226,6 +226,12 @@ def test_lost_disks_are_reported_whether_or_not_a_surviving_node_answers(world: 
     assert condition(lost, "QuorumAvailable") == ("False", "DisksLost")
 
 
+def test_nodes_that_wait_for_an_era_are_not_called_unreachable() -> None:
+    seen = WORLDS["quorum unreachable"]
+    waiting = msgspec.structs.replace(seen, quorum=msgspec.structs.replace(seen.quorum, awaits_era=True))
+    assert condition(waiting, "QuorumAvailable") == condition(waiting, "Ready") == ("False", "WaitingForEra")
+
+
 def test_status_term_does_not_decrease_after_quorum_recovery() -> None:
     """A recovered quorum has no record of a lease until the lease is granted again."""
     seen = done(observed(held(term=5)))

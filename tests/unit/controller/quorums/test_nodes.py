@@ -333,7 +333,7 @@ def test_update_is_complete_only_when_its_last_pod_is_ready() -> None:
 )
 def test_unwritable_volume_is_reported_even_if_quorum_is_unavailable(release: str, command: str) -> None:
     trouble = "exits with code 74: leaderlease: /data: cannot be used: Permission denied. Mount it read-write"
-    seen = nodes(*(node(i, "new", trouble=trouble, **DOWN) for i in range(3)))
+    seen = nodes(*(node(i, "new", trouble=trouble, is_unwritable=True, **DOWN) for i in range(3)))
     quorum = Quorum()
     seen = msgspec.structs.replace(seen, namespace="ops", release=release)
     assert quorum.check(QuorumView(), seen) == ["NodeFailing", "status"]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from leaderlease.background.json_log import LINE_BYTES_MAX, JsonLog
-from leaderlease.controller.quorums.pod_trouble import NOT_WRITABLE, SCHEDULED_S, STARTED_S, seconds, trouble_of
+from leaderlease.controller.quorums.pod_trouble import SCHEDULED_S, STARTED_S, is_unwritable, seconds, trouble_of
 from leaderlease.storage.directory import explain
 
 THEN = "2026-01-01T00:00:00Z"
@@ -54,7 +54,13 @@ def test_unschedulable_pod_is_reported_only_after_grace_period() -> None:
 
 
 def test_operator_recognizes_an_unwritable_volume_from_the_error_message_of_a_node() -> None:
-    assert NOT_WRITABLE in str(explain(Path("/data"), PermissionError(errno.EACCES, os.strerror(errno.EACCES))))
+    def ended(number: int) -> dict[str, object]:
+        error = explain(Path("/data"), OSError(number, os.strerror(number)))
+        terminated = {"exitCode": error.exit_code, "message": str(error)}
+        return {"containerStatuses": [{"lastState": {"terminated": terminated}}]}
+
+    assert is_unwritable(ended(errno.EACCES))
+    assert not is_unwritable(ended(errno.ENOSPC))
 
 
 @pytest.mark.parametrize("frames", [0, 500], ids=["whole record", "cut by the kubelet"])

@@ -336,7 +336,14 @@ async def test_document_shows_the_latest_refusal_until_a_write_is_accepted() -> 
             "claimant": "",
             "requests": 2,
             "last_request_ms": 500,
-            "refusal": {"code": "NotOpen", "status": 403, "message": NOT_OPEN.message, "age_ms": 2_500},
+            "refusal": {
+                "code": "NotOpen",
+                "status": 403,
+                "message": NOT_OPEN.message,
+                "age_ms": 2_500,
+                "field": "",
+                "least_duration_s": 0,
+            },
             "other_leases": [],
         },
     }

@@ -3,7 +3,8 @@
 import math
 from typing import Any, Final, Protocol
 
-from leaderlease.net.reasons import NO_MAJORITY
+from leaderlease.errors import CauseCode
+from leaderlease.net.reasons import OBSTACLES
 from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.lease import DURATION_MIN_MS, Holder
@@ -186,12 +187,12 @@ class Session:
         if not self.is_closed:
             self.outbox.push(message)
 
-    def send_away(self, now_ms: int, why: str = NO_MAJORITY) -> None:
+    def send_away(self, now_ms: int, cause: str = CauseCode.NO_MAJORITY) -> None:
         """Ask the client to reconnect to another node, unless doing so could cause a reconnect loop."""
         # This holder stays connected until another node answers, so it cannot get into a reconnect loop.
         is_listening = self.level >= RESUME_LEVEL and bool(self.tenures)
         if is_listening or now_ms - self.opened_ms >= SETTLED_MS:
-            self.push(GoAway(why))
+            self.push(GoAway(OBSTACLES[cause], cause))
 
     def only_awaits_change(self) -> bool:
         """Return whether the client is only waiting for the result of a membership change.

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 from itertools import chain
 from typing import Any, Final
 
+from leaderlease.errors import CauseCode, Refusal
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job, in_steps
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
@@ -123,7 +124,8 @@ class Leases:
     def refuse_released(self, key: str, nonce: str) -> None:
         """Refuse the queued requests of a nonce that was released through another session (H18)."""
         lease = self.states.get(key)
-        if lease is not None and (stale := tuple((one, HAS_RELEASED) for one in lease.queue.with_nonce(nonce))):
+        why = Refusal(CauseCode.REQUEST_REFUSED, HAS_RELEASED)
+        if lease is not None and (stale := tuple((one, why) for one in lease.queue.with_nonce(nonce))):
             self.take(key, events.CandidatesChanged((), refused=stale))
 
     def on_awaited_elsewhere(self, key: str) -> None:
@@ -572,7 +574,7 @@ class Leases:
             name = key[len(LEASE) :]
             if effect.code != "quorum" and not text.startswith(name):
                 text = f"{name}: {text}"
-            session.push(Failed(effect.candidate.request, effect.code, text))
+            session.push(Failed.of(effect.candidate.request, effect.code, text, cause=effect.cause, field=effect.field))
 
     def _remove_wait(self, candidate: state.Candidate) -> Session | None:
         session = self.sessions.get(candidate.session)

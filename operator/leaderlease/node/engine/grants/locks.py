@@ -18,7 +18,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from leaderlease.errors import ConfigError
+from leaderlease.errors import CauseCode, ConfigError, Refusal
 from leaderlease.node.engine.core.background import in_steps
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
@@ -87,14 +87,14 @@ class Locks:
         is_barred = who.duration_ms is None and not self.may_be_granted
         return who if who.is_barred == is_barred else replace(who, is_barred=is_barred)
 
-    def refusal(self, name: str) -> str:
-        """Return an error message that explains why a permanent lock is blocked and which command unblocks it."""
-        return f"{name}: {self._explanation()}"
+    def refusal(self, name: str) -> Refusal:
+        """Return why a permanent lock is blocked, and which command unblocks it."""
+        return Refusal(CauseCode.LOCKS_WAITING, f"{name}: {self._explanation()}")
 
     def explain(self, key: str, who: Candidate) -> None:
         """Notify a queued candidate if the permanent lock it requested awaits ``confirm-locks``."""
         if self.are_waiting and (who.is_barred or key in self._carried):
-            self._tell(who, self.refusal(key.removeprefix(LEASE)))
+            self._tell(who, self.refusal(key.removeprefix(LEASE)).text)
 
     def _tell(self, who: Candidate, text: str) -> None:
         session = self._leases.sessions.get(who.session)

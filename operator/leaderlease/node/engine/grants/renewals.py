@@ -29,8 +29,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from leaderlease.errors import ConfigError
-from leaderlease.net.reasons import DISK_STALLED, NO_MAJORITY
+from leaderlease.errors import CauseCode, ConfigError
+from leaderlease.net.reasons import OBSTACLES
 from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, LEASE, Session, answer_ms
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
@@ -100,7 +100,7 @@ class PendingKeepAlive:
         self.checksum = session.checksum
         self.listed = listed
         self.gather_ms = gather_ms
-        self.obstacle = DISK_STALLED if is_stalled else ""
+        self.obstacle = CauseCode.DISK_STALLED if is_stalled else ""
         self.rounds = 1
         self.failed: list[str] = []
 
@@ -110,7 +110,7 @@ class PendingKeepAlive:
 
     def lacks_majority(self, now_ms: int) -> None:
         """Redirect the client to another node because no majority responded to the renewal."""
-        self.obstacle = NO_MAJORITY
+        self.obstacle = CauseCode.NO_MAJORITY
         if self.failed:
             self.session.send_away(now_ms)
 
@@ -130,7 +130,8 @@ class PendingKeepAlive:
                 mark=self.checksum,
                 listed=self.listed,
                 gather_ms=self.gather_ms,
-                obstacle=self.obstacle,
+                obstacle=OBSTACLES.get(self.obstacle, ""),
+                cause=self.obstacle,
             )
             self.session.push(answer)
 

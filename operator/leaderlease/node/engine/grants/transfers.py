@@ -71,10 +71,6 @@ class Transfers:
         If ``term`` is 0, the current holder is asked. Otherwise the request applies only to the holder of that term.
         Once ``is_wanted`` returns False, the request is dropped: its caller may have repeated it at another node.
         """
-        spec = self.declarations.covering(name)
-        if spec is not None and spec.mode != "Active":
-            on_end(0, "refused", f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
-            return
         request = _Request(
             name=name,
             successor=successor,

@@ -108,7 +108,7 @@ def on_candidates_changed(step: Step, event: events.CandidatesChanged) -> None:
     lease.queue = lease.queue.without(refused).updated(event.changed).ranked(step.context.preference, lease.pinned)
     if isinstance(attempt, CandidateAttempt) and request_key(attempt.candidate) in map(request_key, refused):
         lease.attempt = with_cancel(attempt, is_final=False)
-    step.effects += [FailRequest(candidate, "refused", text) for candidate, text in event.refused]
+    step.effects += [FailRequest(who, "refused", why.text, why.cause, why.field) for who, why in event.refused]
 
 
 def serve(step: Step, candidate: Candidate, hints: Hints) -> None:

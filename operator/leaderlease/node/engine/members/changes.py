@@ -21,7 +21,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
+from leaderlease.errors import CauseCode, ConfigError, LeaderLeaseError, LeaseRefused, OutcomeUnknown, QuorumUnavailable
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
@@ -608,12 +608,12 @@ class MemberChanges:
         try:
             answer = self.answer(message)
         except LeaderLeaseError as error:
-            answer = Failed(message.request, error.code, str(error))
+            answer = Failed.of(message.request, error.code, str(error))
         session.push(answer)
         if message.add or message.remove:
             session.awaits_change = isinstance(answer, Members) and bool(answer.step)
             if not session.awaits_change and not self._membership.is_member:
-                session.push(GoAway("this node is no longer a member"))
+                session.push(GoAway("this node is no longer a member", CauseCode.REQUEST_REFUSED))
 
     def answer(self, message: MembersRequest) -> Members:
         """Start the requested change, if any, and return the current members along with the change's progress.

@@ -5,8 +5,7 @@ from typing import Final
 
 import msgspec
 
-from leaderlease.errors import ConfigError
-from leaderlease.net.reasons import NO_NEW_KEYS, NOT_DECLARED
+from leaderlease.errors import CauseCode, ConfigError, Refusal
 from leaderlease.node.engine.core.background import STEP_ITEMS
 from leaderlease.node.engine.core.client_session import LEASE, Session
 from leaderlease.node.engine.core.driver import Driver
@@ -130,7 +129,7 @@ class Admission:
         # and also the lease, because a holder continues regardless of the declaration until its term has expired (S4).
         def on_read(reading: Reading) -> None:
             spec = self._declarations.effective(message.name)
-            no_room = self._no_room(message.name, spec) if reading.value is None else ""
+            no_room = self._no_room(message.name, spec) if reading.value is None else None
             is_named = reading.value is not None and reading.value.nonce == message.holder.nonce
             # A request that names a term can only continue it, so its ballot may decide a lock whose end is not chosen.
             may_continue = not reading.is_over if message.term else is_named and not reading.is_vacant
@@ -140,7 +139,7 @@ class Admission:
                 self._refuse_without_quorum(session, message, self._driver.quorum.missing(reading.answered))
             elif why_not := _refusal_reason(session.principal, message.name, message.holder, spec) or no_room:
                 self.refusals.add(message.name, message.holder, why_not)
-                self._refuse(session, message, "refused", why_not)
+                self._fail(session, Failed.refused(message.request, why_not))
             else:
                 self._add_candidate(session, message, spec or AUTOMATIC)
 
@@ -148,12 +147,12 @@ class Admission:
             message.name, lambda *_: self._reads.read(LEASE + message.name, on_read), is_sure=True
         )
 
-    def _refuse(self, session: Session, message: AcquireRequest, code: str, text: str) -> None:
-        if session.waits.pop(message.request, ""):
-            session.push(Failed(message.request, code, text))
+    def _fail(self, session: Session, answer: Failed) -> None:
+        if session.waits.pop(answer.request, ""):
+            session.push(answer)
 
     def _refuse_without_quorum(self, session: Session, message: AcquireRequest, text: str) -> None:
-        self._refuse(session, message, "quorum", text)
+        self._fail(session, Failed(message.request, "quorum", text))
         if message.is_waiting:
             session.send_away(self._driver.ports.now_ms())
 
@@ -202,7 +201,7 @@ class Admission:
             # The declaration may have changed during the read.
             self._declarations.look_up(message.name, partial(self._admit, session, message))
         else:
-            self._refuse(session, message, "refused", self._locks.refusal(message.name))
+            self._fail(session, Failed.refused(message.request, self._locks.refusal(message.name)))
 
     def admit_again(self, name: str, held_by: str | None = None) -> None:
         """Recheck a lease's candidates after its declaration changes, and reject any that are no longer eligible.
@@ -265,30 +264,32 @@ class Admission:
             changed.append(self._readiness.marked(redeclared))
         return tuple(changed)
 
-    def _no_room(self, name: str, spec: Spec | None) -> str:
-        """Return why this node stores no register for a new key (P11), or an empty string."""
+    def _no_room(self, name: str, spec: Spec | None) -> Refusal | None:
+        """Return why this node stores no register for a new key (P11), or None."""
         acceptor = self._driver.acceptor
         if spec is None or not spec.keys or acceptor.vacant < VACANT_MAX:
-            return ""
+            return None
         if LEASE + name in acceptor.registers or acceptor.is_unloaded(LEASE + name):
-            return ""
-        return (
-            f"{name}: {NO_NEW_KEYS} while the nodes store {VACANT_MAX:,} vacant leases or more; drop them: "
+            return None
+        text = (
+            f"{name}: new keys are refused while the nodes store {VACANT_MAX:,} vacant leases or more; drop them: "
             "leaderlease quorum compact"
         )
+        return Refusal(CauseCode.NOT_ADMITTED, text, "keys")
 
 
-def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec | None) -> str:
-    """Return the reason why the candidate may not acquire the lease, or an empty string if it is eligible."""
+def _refusal_reason(principal: Principal, name: str, holder: Holder, spec: Spec | None) -> Refusal | None:
+    """Return why the candidate may not acquire the lease, or None if it is eligible."""
     if why_not := name_refusal(name, spec, is_pod=bool(principal.pod_uid)):
         return why_not
     if spec is None:
         how = "create its LeaderLease" if principal.pod_uid else f"leaderlease declare {name} --duration 3s"
-        return f"{name} {NOT_DECLARED}; declare it first: {how}"
+        return Refusal(CauseCode.NOT_DECLARED, f"{name} is not declared; declare it first: {how}")
     if spec.mode != "Active":
-        return f"{name} is {spec.mode}: the lease is not granted to a new holder"
+        return Refusal(spec.mode, f"{name} is {spec.mode}: the lease is not granted to a new holder")
     if spec.identities and holder.name not in spec.identities:
         identities = [plain_line(identity) for identity in spec.identities]
         if holder.name not in identities:
-            return f"{name} does not admit {holder.name}: its declaration allows only {', '.join(identities)}"
+            text = f"{name} does not admit {holder.name}: its declaration allows only {', '.join(identities)}"
+            return Refusal(CauseCode.NOT_ADMITTED, text, "identities")
     return admission_refusal(principal, name, spec)

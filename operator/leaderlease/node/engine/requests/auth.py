@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.errors import ConfigError
+from leaderlease.errors import CauseCode, ConfigError, Refusal
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
@@ -289,18 +289,20 @@ def with_previous_issuers(body: bytes, before: Value | None, now_s: float) -> by
     return _encode(msgspec.structs.replace(keys, previous=previous[:ISSUERS_MAX]))
 
 
-def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> str:
-    """Return the reason why the lease declaration excludes this pod, or an empty string if the pod is eligible."""
+def admission_refusal(principal: Principal, name: str, spec: wire.Spec) -> Refusal | None:
+    """Return why the lease declaration excludes this pod, or None if the pod is eligible."""
     if principal.is_admin:
-        return ""
+        return None
     if spec.service_accounts and principal.service_account not in spec.service_accounts:
-        return f"{name} admits only the service accounts {', '.join(spec.service_accounts)}, not {principal}"
+        text = f"{name} admits only the service accounts {', '.join(spec.service_accounts)}, not {principal}"
+        return Refusal(CauseCode.NOT_ADMITTED, text, "service_accounts")
     if spec.pods is not None and principal.pod_uid not in spec.pods:
-        return (
+        text = (
             f"{name}: {principal} is not a pod that candidates.podSelector matches, or the operator has not "
             "reported it yet"
         )
-    return ""
+        return Refusal(CauseCode.NOT_ADMITTED, text, "pods")
+    return None
 
 
 def _pod_of(kubernetes: dict[str, Any]) -> Principal:

@@ -1,13 +1,13 @@
 """Decides which names the declaration of a set provides (P1)."""
 
 from leaderlease.conventions.sets import seat_of, shard_of
-from leaderlease.net.reasons import IS_A_SET, NOT_A_SHARD, NOT_DECLARED
+from leaderlease.errors import CauseCode, Refusal
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import Spec
 
 
-def name_refusal(name: str, spec: Spec | None, *, is_pod: bool) -> str:
-    """Return why a name does not fit the kind of its declaration, or an empty string if it does."""
+def name_refusal(name: str, spec: Spec | None, *, is_pod: bool) -> Refusal | None:
+    """Return why a name does not fit the kind of its declaration, or None if it does."""
     parent, part = split_part(name)
     if spec is None:
         how = (
@@ -15,13 +15,16 @@ def name_refusal(name: str, spec: Spec | None, *, is_pod: bool) -> str:
             if is_pod
             else f"leaderlease declare {parent} --keys (or --shards N)"
         )
-        return f"{name} {NOT_DECLARED}; declare its set first: {how}" if part else ""
+        text = f"{name} is not declared; declare its set first: {how}"
+        return Refusal(CauseCode.NOT_DECLARED, text) if part else None
     if spec.keys and not part:
-        return f"{name} {IS_A_SET} keys, not a single lease; acquire {name}/KEY"
-    if spec.shards and not part:
-        return f"{name} {IS_A_SET} shards, not a single lease; use shards() of the SDK, or a sidecar with --shards"
-    if spec.shards and shard_of(part, spec.shards) is None and seat_of(part) is None:
-        return f"{name} {NOT_A_SHARD} {parent}; use a number from 0 to {spec.shards - 1}, without leading zeros"
-    if part and not spec.is_set:
-        return f"{name}: {parent} is a single lease, without keys or shards; acquire {parent}, or declare a set"
-    return ""
+        text = f"{name} is a set of keys, not a single lease; acquire {name}/KEY"
+    elif spec.shards and not part:
+        text = f"{name} is a set of shards, not a single lease; use shards() of the SDK, or a sidecar with --shards"
+    elif spec.shards and shard_of(part, spec.shards) is None and seat_of(part) is None:
+        text = f"{name} is not a shard of {parent}; use a number from 0 to {spec.shards - 1}, without leading zeros"
+    elif part and not spec.is_set:
+        text = f"{name}: {parent} is a single lease, without keys or shards; acquire {parent}, or declare a set"
+    else:
+        return None
+    return Refusal(CauseCode.SET_MISMATCH, text)

@@ -8,6 +8,7 @@ All parts of a set share its record, so that many keys cannot displace the recor
 from collections.abc import Callable
 from typing import Final
 
+from leaderlease.errors import Refusal
 from leaderlease.node.engine.core.relayed import plain_name
 from leaderlease.parsing.names import split_part
 from leaderlease.parsing.values import plain_line
@@ -29,9 +30,10 @@ class Refusals:
         self._leases: dict[str, dict[str, tuple[int, Applicant | EndpointRefusal]]] = {}
         """The time and the refusal, by lease name and identity. Both levels are ordered from oldest to newest."""
 
-    def add(self, name: str, holder: Holder, text: str) -> None:
+    def add(self, name: str, holder: Holder, why: Refusal) -> None:
         """Record that a request for the lease ``name`` was refused."""
-        self._keep(name, Applicant(holder.name, holder.pod_uid, refusal=text[:TEXT_CHARS_MAX]))
+        text = why.text[:TEXT_CHARS_MAX]
+        self._keep(name, Applicant(holder.name, holder.pod_uid, refusal=text, cause=why.cause, field=why.field))
 
     def note(self, name: str, reported: EndpointRefusal) -> None:
         """Record the refusal that a Lease endpoint reports, or withdraw its previous one if there is no code."""
@@ -42,6 +44,7 @@ class Refusals:
             message=_plain_text(reported.message),
             serve_as=_plain_text(reported.serve_as),
             other_lease=_plain_text(reported.other_lease),
+            least_duration_s=reported.least_duration_s,
         )
         if refusal.code:
             self._keep(name, refusal)

@@ -14,8 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from leaderlease.errors import ConfigError, RemoteProtocolError
-from leaderlease.net.reasons import DISK_STALLED
+from leaderlease.errors import CauseCode, ConfigError, Refusal, RemoteProtocolError
 from leaderlease.node.engine.core.client_session import Outbox, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
@@ -249,7 +248,7 @@ class Sessions:
         permission = route.for_viewer if session.principal.is_viewer else route.for_pod
         if not session.principal.is_admin and (text := permission(session.principal, message)):
             self.driver.stats.requests_refused[type(message).__name__] += 1
-            session.push(Failed(message.request, "refused", text[:SENTENCE_CHARS_MAX]))
+            session.push(Failed.refused(message.request, Refusal(CauseCode.NOT_ADMITTED, text[:SENTENCE_CHARS_MAX])))
             return
         try:
             route.handler(session, message)
@@ -269,7 +268,7 @@ class Sessions:
         if session.waits and not self.driver.is_quorum_connected():
             session.send_away(self.driver.ports.now_ms())
         elif not session.tenures and self.driver.is_disk_stalled():
-            session.send_away(self.driver.ports.now_ms(), DISK_STALLED)
+            session.send_away(self.driver.ports.now_ms(), CauseCode.DISK_STALLED)
         self.renewals.keepalive(session, message)
 
     def _record_activity(self, session: Session, seq: int) -> None:
@@ -320,6 +319,11 @@ class Sessions:
         on_end = _reply_callback(session, message.request)
 
         def ask(*_: object) -> None:
+            spec = self.declarations.covering(message.name)
+            if spec is not None and spec.mode != "Active":
+                text = f"{message.name} is {spec.mode}: it admits no new holder, so there would be no leader"
+                session.push(Failed.refused(message.request, Refusal(spec.mode, text)))
+                return
             self.transfers.ask(
                 message.name,
                 plain_name(message.successor),
@@ -373,6 +377,6 @@ class Sessions:
 
 def _reply_callback(session: Session, request: int) -> Callable[[int, str, str], None]:
     def on_end(term: int, code: str, text: str) -> None:
-        session.push(Failed(request, code, text) if code else Done(request, term))
+        session.push(Failed.of(request, code, text) if code else Done(request, term))
 
     return on_end

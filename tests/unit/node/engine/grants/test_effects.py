@@ -43,7 +43,7 @@ def test_replies_identify_their_request_and_lease() -> None:
     alice.release(ALICE)
     request = alice.acquire(ALICE)
     cluster.run()
-    refused = wire.Failed(request, "refused", f"{NAME}: {HAS_RELEASED}")
+    refused = wire.Failed(request, "refused", f"{NAME}: {HAS_RELEASED}", "RequestRefused")
     assert alice.inbox[1:] == [wire.Lost(NAME, ALICE.nonce, TEXT, 2), wire.Done(2, 1), refused]
     assert alice.session.waits == bob.session.waits == {}
 

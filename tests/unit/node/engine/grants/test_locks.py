@@ -160,7 +160,7 @@ def test_pending_nonblocking_acquire_fails_if_the_lease_is_made_permanent_after_
     declare(cluster, wire.Spec(2_000))
     assert bob.inbox == []
     declare(cluster, wire.Spec(None))
-    assert [failed.text for failed in bob.inbox] == [cluster[2].sessions.locks.refusal(NAME)]
+    assert [failed.cause for failed in bob.inbox] == ["LocksWaiting"]
     assert COMMAND in bob.inbox[0].text
 
 

@@ -7,6 +7,7 @@ from typing import get_args
 
 from msgspec.structs import replace
 
+from leaderlease.errors import Refusal
 from leaderlease.node.engine.lease import events
 from leaderlease.node.engine.lease.machine import HANDLERS, handle
 from leaderlease.node.engine.lease.phases import phase_of
@@ -41,7 +42,7 @@ def _possible_events(state: Lease) -> Iterator[events.Event]:
         if not state.queue.get(session, candidate.request):
             yield events.AcquireRequested(candidate)
         yield events.AcquireCancelled(session, candidate.request, is_final=True)
-        yield events.CandidatesChanged((), refused=((candidate, "not admitted"),))
+        yield events.CandidatesChanged((), refused=((candidate, Refusal("NotAdmitted", "no")),))
         yield events.SessionClosed(session)
         yield events.SessionResponded(session)
         yield events.LeaseAbandoned(session, nonce)

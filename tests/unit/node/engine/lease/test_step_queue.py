@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.errors import Refusal
 from leaderlease.node.engine.lease.advance import STAND_BY_AGAIN_MS
 from leaderlease.node.engine.lease.attempts import PROBE_TIMEOUT_MS
 from leaderlease.node.engine.lease.effects import (
@@ -88,6 +89,8 @@ ORDER = HandoverOrder(place=2, promised_place=0, step_ms=3, is_steady=True)
 STEADY = GUARDED | {"hints": Hints(is_announced=True), "order": ORDER}
 PROMISES = Prepared(NEWER, frozenset("12"), BALLOT, HELD)
 READY = Standby(BALLOT, TERM, 0, PROMISES, is_released=True)
+
+PAUSED = Refusal("Paused", "no more")
 
 
 def test_acquire_is_rejected_if_queue_is_full_or_nonce_belongs_to_released_lease() -> None:
@@ -214,7 +217,10 @@ def test_node_waits_for_a_better_candidate_on_another_node_only_once_per_term(
 
 
 def test_new_lease_declaration_is_applied_to_waiting_candidates() -> None:
-    event, failed = CandidatesChanged((PREFERRED,), ((ALICE, "no more"),)), FailRequest(ALICE, "refused", "no more")
+    event, failed = (
+        CandidatesChanged((PREFERRED,), ((ALICE, PAUSED),)),
+        FailRequest(ALICE, "refused", PAUSED.text, PAUSED.cause),
+    )
     own, other = (lease(ALICE, BOB, CAROL, attempt=Acquiring(who)) for who in (ALICE, BOB))
     assert on(own, event) == gives(failed, queue=(BOB, PREFERRED), attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
     assert on(other, event, preference="Priority") == gives(failed, queue=(PREFERRED, BOB))
@@ -364,5 +370,7 @@ def test_holder_can_abandon_its_lease_while_the_node_has_no_majority() -> None:
 def test_cancellation_marked_as_final_is_not_overridden_by_later_events() -> None:
     """If the cancelled candidate's ballot succeeds, the node must still release the lease immediately."""
     before = lease(attempt=Acquiring(ALICE, Cancel.FINAL))
-    assert on(before, CandidatesChanged((), ((ALICE, "no more"),))) == gives(FailRequest(ALICE, "refused", "no more"))
+    assert on(before, CandidatesChanged((), ((ALICE, PAUSED),))) == gives(
+        FailRequest(ALICE, "refused", PAUSED.text, PAUSED.cause)
+    )
     assert on(before, AcquireCancelled(ALICE.session, ALICE.request, False)) == gives()

@@ -187,13 +187,13 @@ def test_issuer_audience_and_verification_keys_survive_encoding_round_trip() -> 
 
 def test_only_declared_service_accounts_and_pods_may_acquire_lease() -> None:
     """By default, every pod in the namespace is allowed. If the list of pods is empty, only administrators are."""
-    admits = lambda **spec: admission_refusal(POD, "shop/lock", wire.Spec(3000, **spec)) == ""  # noqa: E731
+    admits = lambda **spec: admission_refusal(POD, "shop/lock", wire.Spec(3000, **spec)) is None  # noqa: E731
     assert admits()
     assert admits(service_accounts=("billing", "other"))
     assert not admits(service_accounts=("other",))
     assert admits(pods=("uid-1",))
     assert not admits(pods=())
-    assert admission_refusal(ADMIN, "shop/lock", wire.Spec(3000, pods=())) == ""
+    assert admission_refusal(ADMIN, "shop/lock", wire.Spec(3000, pods=())) is None
 
 
 def after_changes(*issuers: str, key: Any = KEY) -> bytes:

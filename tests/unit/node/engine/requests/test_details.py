@@ -2,6 +2,7 @@
 
 import msgspec
 
+from leaderlease.errors import Refusal
 from leaderlease.node.engine.requests.refusals import KEPT_MS, LEASES_MAX, TEXT_CHARS_MAX, Refusals
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
@@ -39,14 +40,17 @@ def test_refused_candidate_is_reported_until_it_is_admitted() -> None:
     assert [bool(one.refusal) for one in details(cluster).applicants] == [True]
 
 
+NO = Refusal("NotAdmitted", "no")
+
+
 def test_refusals_are_bounded_in_number_and_age() -> None:
     now_ms = 0
     refusals = Refusals(lambda: now_ms)
     for number in range(LEASES_MAX + 1):
-        refusals.add(f"a/{number}", BOB, "no")
+        refusals.add(f"a/{number}", BOB, NO)
     assert (len(refusals.of("a/0")), len(refusals.of("a/1"))) == (0, 1)
     for number in range(100):
-        refusals.add("a/1", Holder(str(number), "", BOB.nonce), "no")
+        refusals.add("a/1", Holder(str(number), "", BOB.nonce), NO)
     assert [one.identity for one in refusals.of("a/1")] == [str(n) for n in range(100 - wire.CANDIDATES_SHOWN, 100)]
     now_ms += KEPT_MS
     assert refusals.of("a/1") == ()
@@ -59,7 +63,8 @@ def test_refusal_of_an_endpoint_is_plain_and_bounded_until_its_own_pod_withdraws
     client.tell(wire.NoteRefusalRequest(2, NAME, wire.EndpointRefusal("web\x1b", "another-uid")))
     answer = details(cluster)
     (refusal,) = answer.endpoint_refusals
-    assert all(text.isprintable() and 0 < len(text) <= TEXT_CHARS_MAX for text in msgspec.structs.astuple(refusal))
+    *texts, _ = msgspec.structs.astuple(refusal)
+    assert all(text.isprintable() and 0 < len(text) <= TEXT_CHARS_MAX for text in texts)
     assert answer.applicants == ()
     client.tell(wire.NoteRefusalRequest(3, NAME, wire.EndpointRefusal("web\x1b", "uid")))
     assert details(cluster).endpoint_refusals == ()

@@ -74,9 +74,6 @@ def test_failed_step_down_request_returns_error_code_and_no_term() -> None:
         ends = _step_down(cluster, 1, successor)
         cluster.run(READ_MAX_MS)
         assert ends == [(0, "quorum", TEXT)]
-    cluster.loses = nowhere
-    declare(cluster, PAUSED)
-    assert _step_down(cluster, 1) == [(0, "refused", TEXT)]
 
 
 @pytest.mark.parametrize(
@@ -155,7 +152,7 @@ def test_candidate_is_rejected_if_lease_is_paused_before_its_first_ballot() -> N
     client = cluster[1].client()
     request = client.acquire(ALICE)
     declare(cluster, PAUSED)
-    assert client.inbox == [wire.Failed(request, "refused", TEXT)]
+    assert client.inbox == [wire.Failed(request, "refused", TEXT, "Paused")]
 
 
 @pytest.mark.parametrize("is_stalled", [False, True])
