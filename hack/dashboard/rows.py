@@ -281,10 +281,13 @@ def unowned_shards() -> Panel:
 
 def parts_held() -> Panel:
     """Nodes report this, so it includes programs that use the SDK."""
+    surplus = f"min by (namespace, lease) (leaderlease_shards_surplus{QUORUM_LEASE})"
     return graph(
         "Shards and locks that are held",
-        "For each set, as the nodes see it. Shards and locks in their lock delay count as held.",
+        "For each set, as the nodes see it, including those in their lock delay. Shards should move while their owner "
+        "has more than its share. If that lasts, the owner does not release them.",
         Query(f"max by (namespace, lease) (leaderlease_parts_held{QUORUM_LEASE})", LEASE_NAME),
+        Query(surplus, LEASE_NAME + " should move", ORANGE),
         unit="short",
         empty="No shards or locks by key",
     )
@@ -311,16 +314,18 @@ def locks() -> Panel:
         series = f'leaderlease_{counter}_total{{namespace=~"$namespace", lease=~"$lease", {label}=~"{values}"}}'
         return _per_minute(f"sum by (namespace, lease, {label})", series)
 
+    granted = _per_minute("max by (namespace, lease)", f"leaderlease_parts_granted_total{QUORUM_LEASE}")
     return graph(
-        "Lock requests and lost locks",
-        "As sidecars count them. `locked` is normal: somebody else has the key. `refused`, `too_many` and "
-        "`unavailable` are failed requests. A lock is `abandoned` if its caller stops refreshing it, and `lost` if "
-        "the sidecar cannot keep it.",
-        Query(total("lock_requests", "result", "granted|locked"), LEASE_NAME + " {{result}}"),
+        "Grants, failed requests and lost locks",
+        "Nodes count the grants of locks and shards, and sidecars the rest. `locked` is normal: somebody else has "
+        "the key. `refused`, `too_many` and `unavailable` are failed requests. A lock is `abandoned` if its caller "
+        "stops refreshing it, and `lost` if the sidecar cannot keep it.",
+        Query(granted, LEASE_NAME + " granted"),
+        Query(total("lock_requests", "result", "locked"), LEASE_NAME + " {{result}}"),
         Query(total("lock_requests", "result", "refused|too_many|unavailable"), LEASE_NAME + " {{result}}", RED),
         Query(total("locks_ended", "reason", "abandoned|lost"), LEASE_NAME + " {{reason}}", ORANGE),
         unit="cpm",
-        empty="No sidecars with locks by key",
+        empty="No shards or locks by key",
     )
 
 
@@ -332,6 +337,7 @@ def node_states() -> Panel:
     unreachable = f"max by (quorum, peer) (leaderlease_peer_connected{QUORUM}) == 0"
     conditions = {
         State(-3, "Disk stalled", RED): f"leaderlease_disk_stalled{QUORUM} == 1",
+        State(-4, "Waits for a new era", RED): f"leaderlease_waiting_for_era{QUORUM} == 1",
         NO_MAJORITY: f"{NODES} == 0",
         State(0, "Catching up", ORANGE): f"leaderlease_caught_up{QUORUM} == 0",
         State(1, "Working", GREEN): NODES,
@@ -339,8 +345,8 @@ def node_states() -> Panel:
     }
     return timeline(
         "State of each node",
-        "A node has no majority if it reaches too few others, has lost its disk, or waits for a recovery. It is down "
-        "if neither Prometheus nor any other node reaches it.",
+        "A node has no majority if it reaches too few others, or has lost its disk. It is down if neither Prometheus "
+        "nor any other node reaches it. A new era is the recovery after most disks were lost.",
         Query(_first(*(_when(state, when, by="quorum, pod") for state, when in conditions.items())), NODE_NAME),
         states=list(conditions),
     )

@@ -157,7 +157,14 @@ SITUATIONS = {
     "the majority is back": Situation(
         {**quorum(), **{named("can_lose", at(pod)): "-1x6 1 1" for pod in NAMES}}, {**ALL_LED, **SURVIVES_ONE}
     ),
-    "the nodes wait for a new era": Situation({named("quorum_available", at(pod)): 0 for pod in NAMES}, LOST),
+    "the nodes wait for a new era": Situation(
+        {
+            named(name, at(pod)): value
+            for pod in NAMES
+            for name, value in (("quorum_available", 0), ("waiting_for_era", 1))
+        },
+        {**LOST, NODES: nodes(*[(-4, "Waits for a new era", "red")] * 3)},
+    ),
     "all nodes are down": Situation(
         quorum(down=NAMES),
         {LEADERS: [Tile({}, -2, "No node answers", "red")], TOLERANCE: [Tile(QUORUM, -2, "No node answers", "red")]},
