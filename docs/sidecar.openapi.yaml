@@ -82,12 +82,13 @@ paths:
     get:
       operationId: verifyTerm
       summary: Ask a majority whether a term is current
+      description: The name can also be a key or shard of this sidecar's sets, such as `jobs/report-42` or `queues/3`.
       parameters:
         - $ref: "#/components/parameters/Name"
         - {name: term, in: query, required: true, schema: {type: integer, format: int64, minimum: 1}}
       responses:
         "200": {$ref: "#/components/responses/Verification", description: The term is current.}
-        "400": {$ref: "#/components/responses/Error", description: The term is missing or invalid.}
+        "400": {$ref: "#/components/responses/Error", description: "The term is missing, or the term, key or shard is invalid."}
         "404": {$ref: "#/components/responses/UnknownLease"}
         "409": {$ref: "#/components/responses/Verification", description: The term is not current.}
         "503": {$ref: "#/components/responses/Error", description: No majority answered within 3 s.}
@@ -197,7 +198,10 @@ paths:
               required: [name]
               additionalProperties: false
               properties:
-                name: {type: string, examples: [jobs/report-42, shop/jobs/report-42]}
+                name:
+                  type: string
+                  description: The key is any text of 1 to 512 bytes, without control characters or outer white space.
+                  examples: [jobs/report-42, shop/jobs/ann@example.org]
                 wait:
                   type: [string, number, "null"]
                   default: 0

@@ -22,7 +22,7 @@ SETS = ("--namespace", "shop", "--locks", "jobs", "--locks", "undeclared", "--sh
 OF_SETS = r"leaderlease_(locks?|shards|parts)_"
 """Matches the metrics that exist only with sets."""
 REFUSALS = [
-    ("POST", "/v1/locks", {"name": "jobs/no key"}, 400),
+    ("POST", "/v1/locks", {"name": "jobs/no\nkey"}, 400),
     ("POST", "/v1/locks", {"name": "undeclared/a"}, 403),
     ("POST", "/v1/locks", {"name": "nobody/a"}, 404),
     ("POST", "/v1/locks/unknown/refresh", None, 410),

@@ -117,7 +117,7 @@ def positive(name: str, most: int) -> Parsed:
 
 def _lease_or_parts(value: str, field: str) -> str:
     name = value.strip()
-    if name.endswith("/") and "/" in name[:-1]:
+    if name.endswith("/") and name.count("/") == 2:
         parse_declarable_name(name[:-1])
         return name
     return parse_lease(name)

@@ -22,9 +22,9 @@ from leaderlease.parsing.names import (
     KEY_CHARS_MAX,
     NAME_CHARS_MAX,
     parse_declarable_name,
-    parse_name,
     parse_nonce,
     plain_identity,
+    stored_name,
 )
 from leaderlease.parsing.times import parse_duration, parse_seconds
 from leaderlease.parsing.values import (
@@ -42,7 +42,7 @@ from leaderlease.parsing.values import (
 from leaderlease.paxos.lease import TERM_MAX
 
 LEASE_CHARS_MAX: Final = 2 * NAME_CHARS_MAX + KEY_CHARS_MAX + 2
-"""The maximum length of a ``namespace/name/key`` lease name."""
+"""The maximum length of a stored ``namespace/name/key``."""
 ARGUMENT_CHARS_MAX: Final = 128 << 10
 """The length limit for strings with no server-side limit. It ensures that even multibyte text fits in one frame."""
 KEYS_BYTES_MAX: Final = 256 << 10
@@ -124,17 +124,15 @@ def choice(value: object, field: ChoiceField) -> str:
 
 @_remembered
 def lease_name(value: object) -> str:
-    """Validate and return a lease name of the form ``namespace/name`` or ``namespace/name/part``."""
-    name = parse_text(value, "lease name", LEASE_CHARS_MAX)
-    parse_name(name)
-    return name
+    """Validate ``namespace/name`` or ``namespace/name/part``, and return the name that nodes store."""
+    return parse_text(stored_name(value) if isinstance(value, str) else value, "lease name", LEASE_CHARS_MAX)
 
 
 def declarable_name(value: object) -> str:
     """Like :func:`lease_name`, where a key or shard is not allowed."""
-    name = lease_name(value)
-    parse_declarable_name(name)
-    return name
+    if isinstance(value, str):
+        parse_declarable_name(value)
+    return lease_name(value)
 
 
 def switch(value: object, field: str) -> bool:

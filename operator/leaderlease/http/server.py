@@ -514,7 +514,7 @@ def parse_head(head: h11.Request) -> tuple[Request, str]:
         authority, slash, rest = target.partition("://")[2].partition("/")
         target = slash + rest if slash else "/" + "".join(authority.partition("?")[1:])
     headers = {name.decode("ascii").lower(): value.decode("latin-1") for name, value in head.headers.raw_items()}
-    path = unquote(target.partition("?")[0])
+    path = unquote(target.partition("?")[0], errors="surrogateescape")  # replacing a byte could name another key
     return Request(method=head.method.decode("ascii"), path=path, query={}, headers=headers, body=b""), target
 
 

@@ -21,7 +21,11 @@ from leaderlease.parsing.values import (
 NAME_CHARS_MAX: Final = 63
 """Maximum length of the namespace, and of the name, in ``namespace/name``."""
 KEY_CHARS_MAX: Final = 128
+"""Maximum length of a key as nodes store it."""
 KEY_FORM: Final = f"1 to {KEY_CHARS_MAX} ASCII letters, digits, '.', '_', ':' and '-', beginning with a letter or digit"
+TEXT_KEY_BYTES_MAX: Final = 512
+"""Maximum length of a key as users give it."""
+TEXT_KEY_FORM: Final = f"1 to {TEXT_KEY_BYTES_MAX} bytes of UTF-8, without control characters or outer white space"
 NAMES_KEPT: Final = 1_024
 """Size of the cache of valid lease names. Clients and nodes validate the name in every request."""
 IDENTITY_CHARS_MAX: Final = TEXT_CHARS_MAX
@@ -30,8 +34,10 @@ LABEL_FORM: Final = (
 )
 UUID_HINT: Final = "this command prints a new one: cat /proc/sys/kernel/random/uuid"
 
+_NAME_FORM: Final = f"namespace/name, where each part has {LABEL_FORM} (for example shop/billing)"
 _LABEL: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\Z")
 _KEY: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._:-]{{0,{KEY_CHARS_MAX - 1}}}\Z")
+_TEXT_KEY: Final = re.compile(r"(?!\s)[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+(?<!\s)\Z")
 _NONCE: Final = re.compile(rf"[0-9a-f]{{{NONCE_HEX}}}\Z")
 
 
@@ -42,7 +48,7 @@ def is_label(name: str) -> bool:
 
 @lru_cache(maxsize=NAMES_KEPT)
 def parse_name(name: str) -> tuple[str, str]:
-    """Validate ``namespace/name`` or ``namespace/name/part`` (P1), and return the namespace and the rest.
+    """Validate a stored ``namespace/name`` or ``namespace/name/part`` (P1), and return the namespace and the rest.
 
     Raises:
         ConfigError: The name has neither form. All parsers in this module raise this error type.
@@ -50,28 +56,60 @@ def parse_name(name: str) -> tuple[str, str]:
     namespace, _, short = name.partition("/")
     label, slash, key = short.partition("/")
     if not _LABEL.match(namespace) or not _LABEL.match(label):
-        refuse("lease name", name, f"namespace/name, where each part has {LABEL_FORM} (for example shop/billing)")
+        refuse("lease name", name, _NAME_FORM)
     if slash and not _KEY.match(key):
         refuse("lease name", name, f"namespace/name, or namespace/name/key with a key of {KEY_FORM}")
     return namespace, short
 
 
+def stored_name(name: str) -> str:
+    """Validate a lease name whose key may be any text, and return the name under which nodes store it (P1).
+
+    A key that nodes accept is unchanged, so the result is an alias of the same lock. Any other key becomes its readable
+    beginning, ``-``, and the SHA-256 of its UTF-8 bytes.
+
+    No result may ever change: two releases would grant the same key to two holders at once.
+    """
+    namespace, _, short = name.partition("/")
+    label, slash, key = short.partition("/")
+    if not _LABEL.match(namespace) or not _LABEL.match(label):
+        refuse("lease name", name, _NAME_FORM)
+    if not slash or _KEY.match(key):
+        return name
+    if not _TEXT_KEY.match(key) or len(key.encode()) > TEXT_KEY_BYTES_MAX:
+        refuse("lease name", name, f"namespace/name, or namespace/name/key with a key of {TEXT_KEY_FORM}")
+    import hashlib  # It is large, and ``leaderlease run`` parses its options before it forks the watchdog.
+
+    return f"{namespace}/{label}/{_readable(key) or 'key'}-{hashlib.sha256(key.encode()).hexdigest()}"
+
+
+def _readable(key: str) -> str:
+    """Return as much of a key as fits before its hash, with ``_`` for each run of characters that nodes refuse."""
+    return re.sub(r"[^A-Za-z0-9._:-]+", "_", key).lstrip("._:-")[:63]
+
+
+def stored_prefix(prefix: str) -> str:
+    """Return how the stored names of the keys that begin with ``prefix`` begin. Other names may begin so, too."""
+    *parent, key = prefix.split("/", 2)
+    return "/".join((*parent, _readable(key))) if len(parent) == 2 and not _KEY.match(key) else prefix
+
+
 def parse_declarable_name(name: str, field: str = "lease name") -> tuple[str, str]:
     """Like :func:`parse_name`, where a key or shard is not allowed."""
-    namespace, short = parse_name(name)
-    if "/" in short:
-        refuse(field, name, f"namespace/name, without a key or shard (for example {split_part(name)[0]})")
-    return namespace, short
+    parent, part = split_part(stored_name(name))
+    if part:
+        refuse(field, name, f"namespace/name, without a key or shard (for example {parent})")
+    return parse_name(name)
 
 
 def split_part(name: str) -> tuple[str, str]:
-    """Return the name whose declaration covers a lease, and its part, which is empty outside a set."""
+    """Return the name whose declaration covers a stored name, and its part, which is empty outside a set."""
     parent, _, part = name.rpartition("/")
     return (parent, part) if "/" in parent else (name, "")
 
 
 def parse_lease(text: str, namespace: str = "") -> str:
-    """Return the full ``namespace/name`` of a lease from user input.
+    """Return the stored name of a lease from user input.
 
     Args:
         namespace: The default namespace; if empty, the name must include one.
@@ -79,8 +117,7 @@ def parse_lease(text: str, namespace: str = "") -> str:
     name = text.strip()
     if namespace and "/" not in name:
         name = f"{namespace}/{name}"
-    parse_name(name)
-    return name
+    return stored_name(name)
 
 
 def parse_leases(texts: Iterable[str], namespace: str = "") -> tuple[str, ...]:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import dataclasses
 import os
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, Final
 
 import click
@@ -19,11 +19,12 @@ from leaderlease.cli.connection import Connection
 from leaderlease.cli.output import show
 from leaderlease.diagnosis.explanation import Explanation
 from leaderlease.errors import ConfigError, LeaderLeaseError
-from leaderlease.parsing.names import is_label, split_part
+from leaderlease.parsing.names import parse_lease, split_part
+from leaderlease.parsing.values import refuse
 from leaderlease.plugin.access import connect
 from leaderlease.plugin.adopt import adopt_workload, manifest
 from leaderlease.plugin.advice import Adviser
-from leaderlease.plugin.kubectl import NAMESPACE_DEFAULT, KubectlError
+from leaderlease.plugin.kubectl import NAMESPACE_DEFAULT, Forbidden, KubectlError, NotFound
 from leaderlease.plugin.quorums import DEFAULT, LEASES, choose_quorum
 from leaderlease.plugin.settings import Settings, shared_options
 from leaderlease.plugin.why import explain_in_cluster
@@ -85,25 +86,44 @@ def _call(command: click.Command, about: str = "", *, is_administrator: bool = F
 
 
 @contextlib.contextmanager
-def _lease(settings: Settings, text: str) -> Iterator[str]:
-    """Yield the full name of a lease. If the command fails, and the user may have meant SET/KEY, say how to name it."""
+def _lease(settings: Settings, text: str, parse: Callable[[str], str] = parse_lease) -> Iterator[str]:
+    """Yield the stored name of a lease. If the command fails, and the user may have meant SET/KEY, say so."""
+    name = asyncio.run(settings.lease(text, parse))
+    first, slash, _ = text.strip().partition("/")
+    if slash and not settings.has_namespace(text):
+        asyncio.run(_check_set(settings, text, first))
     try:
-        yield asyncio.run(settings.lease(text))
+        yield name
     except KubectlError:
         raise
     except (LeaderLeaseError, click.exceptions.Exit):
-        with contextlib.suppress(LeaderLeaseError):
-            asyncio.run(_warn_if_key(settings, text.strip()))
+        if slash and settings.has_namespace(text):
+            with contextlib.suppress(LeaderLeaseError):
+                asyncio.run(_warn_if_set(settings, first))
         raise
 
 
-async def _warn_if_key(settings: Settings, text: str) -> None:
-    first = text.partition("/")[0]
-    if text.count("/") != 1 or not is_label(first) or (namespace := await settings.chosen_namespace()) in ("", first):
-        return
-    spec = (await settings.kubectl.json("get", f"--namespace={namespace}", "--", LEASES, first)).get("spec") or {}
-    if spec.get("keys") or spec.get("shards"):
-        cli.warn(f"{text} is read as NAMESPACE/NAME; for the set {first} in {namespace}, use {namespace}/{text}")
+async def _check_set(settings: Settings, text: str, first: str) -> None:
+    """Refuse SET/KEY without such a set. It may be a mistaken NAMESPACE/NAME, whose answer would then be wrong."""
+    namespace = await settings.chosen_namespace()
+    with contextlib.suppress(Forbidden):
+        if not await _is_set(settings, namespace, first):
+            allowed = f"a lease in the namespace {namespace}, which has no LeaderLease {first} with keys or shards"
+            refuse("lease name", text, f"{allowed}; correct the name or -n")
+
+
+async def _warn_if_set(settings: Settings, first: str) -> None:
+    namespace = await settings.chosen_namespace()
+    if namespace not in ("", first) and await _is_set(settings, namespace, first):
+        cli.warn(f"{first} is read as a namespace; for the set {first} in {namespace}, add -n {namespace}")
+
+
+async def _is_set(settings: Settings, namespace: str, name: str) -> bool:
+    try:
+        spec = (await settings.kubectl.json("get", f"--namespace={namespace}", "--", LEASES, name)).get("spec") or {}
+    except NotFound:
+        return False
+    return bool(spec.get("keys") or spec.get("shards"))
 
 
 @click.group(cls=cli.Program, context_settings=cli.root.context_settings)
@@ -112,8 +132,8 @@ async def _warn_if_key(settings: Settings, text: str) -> None:
 def root() -> None:
     """Show who leads and why, and operate the quorum, with the rights of your kubeconfig.
 
-    A lease is NAME or NAMESPACE/NAME, and a key or shard is NAMESPACE/NAME/KEY. Options can come before or after the
-    command. `leaderlease help kubectl` says how to grant the rights.
+    A lease is NAME or NAMESPACE/NAME. A key or shard is NAMESPACE/NAME/KEY, or NAME/KEY with -n. Options can come
+    before or after the command. `leaderlease help kubectl` says how to grant the rights.
     """
 
 
@@ -134,9 +154,8 @@ def get(settings: Settings, name: str | None, is_watching: bool) -> None:
     kubectl leaderlease get billing -n shop -w
     """
     if name is not None:
-        slash = "/" if name.endswith("/") and name.count("/") > 1 else ""
-        with _lease(settings, name.removesuffix(slash)) as lease:
-            _call(leases.get, lease, name=types.LEASE_OR_PARTS(lease + slash), is_watching=is_watching)
+        with _lease(settings, name, types.LEASE_OR_PARTS) as lease:
+            _call(leases.get, lease, name=lease, is_watching=is_watching)
         return
     namespace = asyncio.run(settings.chosen_namespace())
     prefix = namespace and f"{namespace}/"

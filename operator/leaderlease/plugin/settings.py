@@ -12,7 +12,7 @@ from leaderlease.cli.connection import TIMEOUT_DEFAULT, TIMEOUT_MAX_S, TIMEOUT_M
 from leaderlease.cli.output import FORMATS
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.names import LABEL_FORM, is_label, parse_lease
-from leaderlease.parsing.values import refuse
+from leaderlease.parsing.values import refuse, shown
 from leaderlease.plugin.access import TIMEOUT_S
 from leaderlease.plugin.kubectl import Kubectl
 
@@ -42,22 +42,25 @@ class Settings:
         """Return the namespace of ``-n`` or of the context, or an empty string for ``-A``."""
         return "" if self.all_namespaces else self.namespace or await self.kubectl.namespace()
 
-    async def lease(self, text: str) -> str:
-        """Return the full name of a lease given as ``NAME``, ``NAMESPACE/NAME`` or ``NAMESPACE/NAME/PART``.
+    def has_namespace(self, text: str) -> bool:
+        """Return whether a name can be read as ``NAMESPACE/NAME`` or ``NAMESPACE/NAME/PART``, given ``-n``."""
+        first, _, rest = text.strip().partition("/")
+        return is_label(rest.partition("/")[0]) and self.namespace in ("", first)
+
+    async def lease(self, text: str, parse: Callable[[str], str] = parse_lease) -> str:
+        """Return the stored name of a lease. If ``text`` has no namespace, it is ``NAME`` or ``NAME/PART``.
 
         Raises:
-            ConfigError: The name is invalid, or contradicts ``-n`` or ``-A``.
+            ConfigError: The name is invalid, or contradicts ``-A``.
         """
-        if "/" in text:
-            name = parse_lease(text)
-            if self.namespace and not name.startswith(f"{self.namespace}/"):
-                raise ConfigError(f"the lease {name} is not in the namespace {self.namespace}; omit -n, or correct one")
-            return name
-        if not is_label(text.strip()):
+        name = text.strip()
+        if not is_label(name.partition("/")[0]):
             refuse("lease name", text, f"NAME or NAMESPACE/NAME, where each part has {LABEL_FORM}")
+        if self.has_namespace(name):
+            return parse(name)
         if self.all_namespaces:
-            raise ConfigError(f"-A cannot be used with the name {text.strip()}; use -n, or NAMESPACE/{text.strip()}")
-        return parse_lease(text, await self.chosen_namespace())
+            raise ConfigError(f"-A cannot be used with the name {shown(name)}; use -n, or begin it with NAMESPACE/")
+        return parse(f"{await self.chosen_namespace()}/{name}")
 
 
 def shared_options(command: Command) -> Command:

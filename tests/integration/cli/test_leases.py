@@ -349,7 +349,7 @@ def test_revoke_rejects_a_lease_that_is_not_a_permanent_lock(ask: Cli) -> None:
         (["get", "shop/Billing"], ("'shop/Billing'", "namespace/name")),
         (["get", f"shop/{'a' * 64}"], "63"),
         (["get", NAME, "--prefix", "shop/"], ("NAME", "--prefix")),
-        (["verify", "a/b/c/d", "1"], ("'a/b/c/d'", "namespace/name")),
+        (["verify", "a/B/c", "1"], ("'a/B/c'", "namespace/name")),
         (["verify", NAME, "0"], "TERM"),
         (["verify", NAME], ("'TERM'", "--help")),
         (["declare", NAME, "--duration", "50ms"], ("duration", "'50ms'", "from 100ms to 1h")),

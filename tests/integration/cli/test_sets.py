@@ -17,6 +17,7 @@ from leaderlease.diagnosis.sets import PAGES_MAX
 from leaderlease.local.quorum import LocalQuorum
 from support.commands import Candidate, Cli
 from support.durations import LONG_LEASE
+from support.keys import BAD_KEYS, refusal_of
 from support.refusals import names, refused
 from support.waiting import PATIENCE_S, until
 
@@ -61,9 +62,9 @@ def test_declare_ignores_the_variable_of_the_sidecar(ask: Cli, monkeypatch: pyte
         ("declare bad/a --keys --duration never", ("keys", "never")),
         ("declare bad/a/key", "'bad/a/key'"),
         ("withdraw bad/a/key", "'bad/a/key'"),
-        ("get bad/a/key/", "bad/a/key"),
+        ("get bad/A/", "bad/A"),
         ("why bad/a/", "'bad/a/'"),
-        ("why bad/a/-key", ("'bad/a/-key'", "128")),
+        ("why bad/a/k\x01y", ("bad/a/k", "512")),
     ],
 )
 def test_bad_input_is_named_and_declares_nothing(ask: Cli, client: blocking.Client, line: str, what: str) -> None:
@@ -108,6 +109,19 @@ def test_key_is_a_lease_and_its_set_is_not(ask: Cli, client: blocking.Client, en
     refused(ask("release", "keys/jobs", "--nonce", nonce), 77, "locks by key")
     assert ask("release", "keys/jobs/A:1", "--nonce", nonce, "--ended").code == 0
     until_reason(ask, "keys/jobs/A:1", endpoints, "Free")
+
+
+def test_commands_take_any_text_as_a_key(ask: Cli, client: blocking.Client, endpoints: str) -> None:
+    name = "text/jobs/-\u202e<b> https://example.org/"
+    client.declare("text/jobs", keys=True, duration=LONG_LEASE)
+    lease = client.acquire(name, "alice")
+    assert ask("get", f" {name}\n", "-o", "name").out == f"{lease.name}\n"
+    assert why(ask, name, endpoints)["holder"]["name"] == "alice"
+    assert ask("verify", name, str(lease.term)).code == 0
+    assert ask("transfer", name, "--wait", "0").code == 0
+    assert ask("release", name, "--nonce", lease.nonce, "--ended").code == 0
+    for key in BAD_KEYS:
+        refused(ask("why", f"text/jobs/{key}"), 2, refusal_of(f"text/jobs/{key}"))
 
 
 def test_why_counts_the_shards_of_each_owner(ask: Cli, client: blocking.Client, endpoints: str) -> None:

@@ -14,8 +14,11 @@ from leaderlease import blocking
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.transport import pod_directory
 from leaderlease.local.quorum import LocalQuorum
+from leaderlease.parsing.names import stored_name
 from support.durations import LONG_LEASE
 from support.holder_fixtures import own_nodes, runs
+from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of
+from support.refusals import names
 from support.served import ServedCluster, endpoint, simulate
 from support.wrappers import Runs, end
 
@@ -23,9 +26,10 @@ __all__ = ["own_nodes", "runs"]
 KEY = "Report_4.2:" + "x" * 117
 
 
-def test_longest_name_works_in_every_call(own_nodes: LocalQuorum) -> None:
+@pytest.mark.parametrize("key", [KEY, "https://example.org/" + "\u00e9" * 245 + "a/"], ids=["plain", "text"])
+def test_longest_name_works_in_every_call(own_nodes: LocalQuorum, key: str) -> None:
     jobs = f"{'n' * 63}/{'j' * 63}"
-    name = f"{jobs}/{KEY}"
+    name = f"{jobs}/{key}"
     with blocking.connect(own_nodes.endpoints) as client:
         client.declare(jobs, keys=True, duration=LONG_LEASE)
         assert client.declaration(name) == client.declaration(jobs)
@@ -40,17 +44,71 @@ def test_longest_name_works_in_every_call(own_nodes: LocalQuorum) -> None:
         terms = []
         blocking.elect(client, name, "b", on_started=lambda won: terms.append(won.term))
         assert terms[0] > lease.term
+        for release in (client.release_for, lambda name, nonce: client.release(name, nonce=nonce)):
+            held = client.acquire(name, "a")
+            assert release(name, held.nonce)
 
 
-def test_run_holds_a_key(runs: Runs, tmp_path: Path) -> None:
+def test_each_text_is_its_own_lock_and_its_stored_name_is_an_alias() -> None:
+    async def scenario(cluster: ServedCluster) -> None:
+        client = await cluster.client("a", endpoint("1"))
+        await client.declare("shop/jobs", keys=True)
+        for key in TEXT_KEYS:
+            lease = await client.try_acquire(f"shop/jobs/{key}", "a")
+            assert lease.name == stored_name(f"shop/jobs/{key}")
+            assert not await client.try_acquire(lease.name, "b")
+        assert len(await client.list("shop/jobs/")) == len(TEXT_KEYS)
+        for key in BAD_KEYS:
+            with pytest.raises(leaderlease.ConfigError) as caught:
+                await client.acquire(f"shop/jobs/{key}", "a")
+            assert str(caught.value) == refusal_of(f"shop/jobs/{key}")
+
+    simulate(scenario)
+
+
+def test_prefix_that_cannot_match_names_the_one_that_does_once(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(cluster: ServedCluster) -> None:
+        client = await cluster.client("a", endpoint("1"))
+        await client.declare("shop/jobs", keys=True)
+        lease = await client.acquire("shop/jobs/data/a.csv", "a")
+        assert [info.name for info in await client.list("shop/jobs/data_")] == [lease.name]
+        assert not caplog.messages
+        assert await client.list("shop/jobs/data/") == await client.list("shop/jobs/data/") == []
+
+    simulate(scenario)
+    (message,) = caplog.messages
+    names(message, "'shop/jobs/data/'", "'shop/jobs/data_'")
+
+
+def test_elect_reports_the_leader_of_a_key_that_looks_like_a_prefix() -> None:
+    async def scenario(cluster: ServedCluster) -> None:
+        client = await cluster.client("a", endpoint("1"))
+        await client.declare("shop/jobs", keys=True)
+        await client.acquire("shop/jobs/ab", "other")
+        leaders = []
+        await leaderlease.elect(
+            client,
+            "shop/jobs/a*",
+            "a",
+            on_started=lambda _: asyncio.sleep(1),
+            on_new_leader=lambda who, _: leaders.append(who),
+        )
+        assert leaders == ["a"]
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("key", [KEY, "-a b/\u202e$(x)"], ids=["plain", "text"])
+def test_run_holds_a_key(runs: Runs, tmp_path: Path, key: str) -> None:
     runs.declare(keys=True)
-    runs.lease += f"/{KEY}"
+    runs.lease += f"/{key}"
+    stored = stored_name(runs.lease)
     status = tmp_path / "status"
     code, output, _ = end(
         runs.start("sh", "-c", 'echo "$LEASE_NAME"; cat "$0"', status, options=("--status-file", str(status)))
     )
     name, content = output.splitlines()
-    assert (code, name, json.loads(content)["name"]) == (0, runs.lease, runs.lease)
+    assert (code, name, json.loads(content)["name"]) == (0, stored, stored)
 
 
 @pytest.mark.parametrize("state", ["withdrawn", "paused", "labelled"])
@@ -65,7 +123,9 @@ def test_elect_waits_for_the_set_of_its_key(state: str, tmp_path: Path, monkeypa
             await client.declare("shop/jobs", keys=True, mode="Paused")
         if state == "withdrawn":
             await client.withdraw("shop/jobs")
-        call = asyncio.create_task(leaderlease.elect(client, "shop/jobs/a", "a", on_started=lambda _: asyncio.sleep(0)))
+        call = asyncio.create_task(
+            leaderlease.elect(client, "shop/jobs/a@b", "a", on_started=lambda _: asyncio.sleep(0))
+        )
         await asyncio.sleep(3)
         assert not call.done()
         await client.declare("shop/jobs", keys=True)

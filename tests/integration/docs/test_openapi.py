@@ -112,6 +112,9 @@ def check_shards(quorum: LocalQuorum, sidecars: Sidecars, expect: Callable[..., 
     expect(200, owner.port, SHARDS, name="test/queues")
     expect(404, owner.port, SHARDS)
     expect(400, owner.port, RELEASE, name="queues")
+    for status, name in ((200, "queues/0"), (200, "test/queues/0"), (400, "queues/1"), (400, "queues/00")):
+        expect(status, owner.port, VERIFY, f"?term={held['term']}", name=name)
+    expect(409, owner.port, VERIFY, f"?term={held['term'] + 1}", name="queues/0")
     with closing(HTTPConnection("127.0.0.1", owner.port, timeout=PATIENCE_S)) as connection:
         connection.request("GET", "/v1/events?lease=queues")
         with connection.getresponse() as stream:

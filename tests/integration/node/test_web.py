@@ -142,7 +142,9 @@ async def test_lease_endpoints_show_holder_but_hide_nonce(quorum: LocalQuorum) -
     [
         ("/v1/leases/shop/nobody", 404, "shop/nobody"),
         ("/v1/leases/Shop/billing", 400, "'Shop/billing'"),
-        ("/v1/leases/shop/jobs/-a", 400, "'shop/jobs/-a'"),
+        ("/v1/leases/shop/jobs/%20a", 400, "'shop/jobs/ a'"),
+        ("/v1/leases/shop/jobs/%FF", 400, "512 bytes"),
+        ("/v1/leases/shop/%FF/", 404, "prefix=shop/"),
         ("/v1/leases/shop/jobs/", 404, "prefix=shop/jobs/"),
         ("/v2", 404, "'/v2'"),
     ],

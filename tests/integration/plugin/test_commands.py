@@ -9,9 +9,11 @@ import click
 import pytest
 
 from leaderlease import cli
+from leaderlease.parsing.names import stored_name
 from leaderlease.plugin.commands import PROGRAM, root
 from leaderlease.plugin.settings import Settings
 from support.commands import Cli, Ran
+from support.keys import TEXT_KEYS
 from support.refusals import refused
 
 
@@ -74,10 +76,19 @@ async def test_lease_is_a_name_with_or_without_its_namespace(settings: Settings,
     assert await settings.lease(text) == "shop/billing"
 
 
+@pytest.mark.parametrize("key", ["report-42", "data/a.csv", "shop/a", *TEXT_KEYS], ids=ascii)
+async def test_key_is_named_with_its_namespace_or_with_the_option(key: str) -> None:
+    name = stored_name(f"shop/jobs/{key}")
+    assert await Settings().lease(f"shop/jobs/{key}") == name
+    for text in (f"jobs/{key}", f" shop/jobs/{key}\n"):
+        assert await Settings(namespace="shop").lease(text) == name
+
+
 @pytest.mark.parametrize(
     ("line", "what"),
     [
-        ("get shop/billing -n other", ("shop/billing", "other", "-n")),
+        ("why jobs/a@b -A", ("-A", "jobs/a@b")),
+        ("why jobs/a\x01 -n shop", ("shop/jobs/a", "512 bytes")),
         ("why billing -A", ("-A", "billing")),
         ("get -- --raw=x", ("lease name", "--raw=x")),
         ("transfer -- -shop/billing", ("lease name", "-shop/billing")),

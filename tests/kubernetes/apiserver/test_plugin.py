@@ -1,5 +1,6 @@
 """The plugin with the real kubectl and an API server without nodes: settings, the choice of a quorum, and errors."""
 
+import json
 import os
 import socket
 import subprocess
@@ -111,6 +112,17 @@ async def test_quorum_is_that_of_the_leaderlease_or_else_the_default(
     assert capsys.readouterr().err == ""
     assert await choose_quorum(Kubectl(), namespace=namespace, lease="other") == "default"
     assert "west" in capsys.readouterr().err
+    api.request("DELETE", f"{API}/namespaces/{namespace}/leaderleases")
+
+
+def test_name_without_a_namespace_is_a_key_only_if_there_is_such_a_set(
+    api: ApiServer, plugin: Cli, namespace: str
+) -> None:
+    body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderLease", "metadata": {"name": "jobs"}}
+    api.apply({**body, "spec": {"keys": True}}, f"{API}/namespaces/{namespace}/leaderleases")
+    answer = json.loads(plugin("why", "jobs/report-42", "-n", namespace, "-o", "json").out)
+    assert answer["name"] == f"{namespace}/jobs/report-42"
+    refused(plugin("verify", "shop/billing", "7", "-n", namespace), 2, ("shop/billing", namespace, "-n"))
     api.request("DELETE", f"{API}/namespaces/{namespace}/leaderleases")
 
 

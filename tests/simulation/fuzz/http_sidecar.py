@@ -54,6 +54,8 @@ PATHS = (
     "/v1/shards/queues",
     "/v1/shards/first",
     "/v1/leases/jobs",
+    "/v1/leases/jobs/a%ff/verify",
+    "/v1/leases/shop/queues/0/verify",
     "/v1/leases/queues/release",
 )
 BODIES = (b"", b"{}", b'{"successor": "pod-b"}', b'{"successor": 3}', b"[]", b"\xff", b'{"other": 1}', b"   ")
@@ -65,7 +67,8 @@ QUERIES = ("", "term=1", "term=0", "term=9999999999999999", "lease=first", "leas
 
 
 def _give_back(request: Request) -> Response:
-    content = [request.method, request.path, request.query, dict(request.headers), request.body]
+    path = request.path.encode(errors="replace").decode()  # JSON has no form for invalid UTF-8
+    content = [request.method, path, request.query, dict(request.headers), request.body]
     return Response(200, msgspec.json.encode(content))
 
 

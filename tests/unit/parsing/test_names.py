@@ -14,10 +14,14 @@ from leaderlease.parsing.names import (
     parse_nonce,
     parse_term,
     parse_uuid,
+    stored_name,
+    stored_prefix,
 )
+from support.keys import BAD_KEYS
 from support.refusals import raises
 
 LABELS = st.from_regex(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?", fullmatch=True)
+TEXT_KEYS = st.text(st.characters(exclude_categories=["Cc", "Cs"]), max_size=100).map(str.strip).filter(bool)
 
 
 @pytest.mark.parametrize("name", ["a/b", "shop/billing", "0/9", f"{'a' * 63}/{'b' * 63}", "a-b/c--d"])
@@ -41,9 +45,38 @@ def test_p1_name_of_a_part_may_end_in_a_key(key: str) -> None:
 
 
 @pytest.mark.parametrize("key", ["", "-a", "..", "a/b", "a b", "a\n", "ä", "k" * 129])
-def test_p1_error_for_an_invalid_key_shows_what_is_allowed(key: str) -> None:
+def test_p1_error_for_an_invalid_stored_key_shows_what_is_allowed(key: str) -> None:
     with raises(ConfigError, "namespace/name/key", "128"):
         parse_name(f"shop/jobs/{key}")
+
+
+@given(TEXT_KEYS)
+def test_p1_any_text_has_a_stored_name_that_is_its_own_alias(key: str) -> None:
+    name = stored_name(f"shop/jobs/{key}")
+    assert "/".join(parse_name(name)) == stored_name(name) == name
+
+
+@given(TEXT_KEYS, TEXT_KEYS)
+def test_p1_keys_with_the_same_readable_beginning_are_different_locks(one: str, other: str) -> None:
+    names = {stored_name(f"shop/jobs/{'a' * 63}@{key}") for key in (one, other)}
+    assert len(names) == len({one, other})
+
+
+@given(TEXT_KEYS, st.integers(0, 100))
+def test_stored_prefix_matches_every_key_that_begins_with_the_text(key: str, length: int) -> None:
+    name = stored_name(f"shop/jobs/{key}")
+    assert name.startswith(stored_prefix(f"shop/jobs/{key[: min(length, 63)]}"))
+
+
+@pytest.mark.parametrize("prefix", ["", "sh", "shop/", "shop/jobs/", "shop/jobs/report-", "a b/c d"])
+def test_prefix_that_can_match_or_has_no_key_is_unchanged(prefix: str) -> None:
+    assert stored_prefix(prefix) == prefix
+
+
+@pytest.mark.parametrize("key", [*BAD_KEYS, "a ", "a\n", "a\u00a0", "\u3000a", "a\x00b", "a\x7fb", "a\x9fb"], ids=ascii)
+def test_p1_error_for_invalid_text_shows_what_is_allowed(key: str) -> None:
+    with raises(ConfigError, "lease name", "shop/jobs/", "512 bytes"):
+        stored_name(f"shop/jobs/{key}")
 
 
 @given(st.lists(st.tuples(LABELS, LABELS), max_size=4), st.sampled_from([",", " ", "\n", "; "]))

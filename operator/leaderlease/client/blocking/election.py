@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from leaderlease.background.greenlets import start_thread
 from leaderlease.background.threads import call_on_loop
-from leaderlease.client import callbacks, mixing
+from leaderlease.client import arguments, callbacks, mixing
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lead, Lease
 from leaderlease.client.blocking.ticket import Ticket
@@ -43,6 +43,7 @@ def elect(
     if not hasattr(client, "acquire"):
         refuse("client", client, "a client from leaderlease.blocking.connect()")
     callbacks.check_blocking(on_started=on_started, on_stopped=on_stopped, on_new_leader=on_new_leader)
+    name = arguments.lease_name(name)
     candidacy = Candidacy(client._inner, name, identity, duration)
 
     def acquire(ticket: Ticket) -> Lease:

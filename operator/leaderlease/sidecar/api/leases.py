@@ -33,12 +33,13 @@ from leaderlease.http.messages import (
 from leaderlease.http.origin import check_origin
 from leaderlease.http.router import GET, POST, Route, Router, split_path
 from leaderlease.http.server import Server
-from leaderlease.parsing.names import parse_term
+from leaderlease.parsing.names import parse_term, split_part
 from leaderlease.pod import exposition
 from leaderlease.sidecar.api import metrics
 from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_event_id
 from leaderlease.sidecar.api.handover import named_successor, successor_if_valid, term_if_valid
-from leaderlease.sidecar.api.shards import shard_and_term
+from leaderlease.sidecar.api.parts import SetNames
+from leaderlease.sidecar.api.shards import parse_shard, shard_and_term
 from leaderlease.sidecar.candidate import Candidate
 from leaderlease.sidecar.config import QUORUM_TIMEOUT_S, SidecarConfig
 from leaderlease.sidecar.health import HealthMonitor
@@ -91,6 +92,7 @@ class Api:
         self._first = next(iter(parts.candidates), "")
         self._owners = parts.owners | {name.partition("/")[2]: owner for name, owner in parts.owners.items()}
         """The sets of shards, by full and by short name."""
+        self._sets = SetNames([*parts.owners, *(parts.locks.names if parts.locks else ())])
         routes: list[Route[Answer | Awaitable[Answer]]] = [
             Route(READ, "/", self._index),
             Route(READ, "/leader", self._leader),
@@ -122,7 +124,7 @@ class Api:
     # --- reading ---------------------------------------------------------------------------------------------
 
     def _split(self, path: str) -> list[str]:
-        """Split a URL path into segments, treating a lease's ``namespace/name`` as a single segment.
+        """Split a URL path into segments, treating the name of a lease, key or shard as a single segment.
 
         If the two segments could also be a short lease name followed by an action, they remain separate.
         """
@@ -133,7 +135,10 @@ class Api:
             return parts
         name = "/".join(parts[3:5])
         is_short = parts[3] in self._parts.candidates or parts[3] in self._owners
-        is_full = name in self._parts.owners or any(one.view.name == name for one in self._parts.candidates.values())
+        is_full = name in self._parts.owners or self._is_lease(name)
+        verified = "/".join(parts[3:-1]) if parts[-1] == "verify" else ""
+        if not self._is_lease(name) and (verified in self._sets or self._sets.find_part(verified)):
+            return [*parts[:3], verified, "verify"]
         if is_full and not (is_short and parts[4] in ACTIONS):
             parts[3:5] = [name]
         elif not is_short and len(parts) > 4 and parts[4] not in ("", *ACTIONS):
@@ -143,6 +148,9 @@ class Api:
         if parts[3] not in self._owners:
             self._named(parts[3])
         return parts
+
+    def _is_lease(self, name: str) -> bool:
+        return any(one.view.name == name for one in self._parts.candidates.values())
 
     def _named(self, name: str) -> Candidate:
         """Return the candidate for a lease, given its short or fully qualified name."""
@@ -215,11 +223,25 @@ class Api:
         return Response(200, body, exposition.CONTENT_TYPE)
 
     def _on_verify(self, request: Request, name: str) -> Awaitable[Answer]:
-        return self._verify(self._named(name).view, _term(request))
+        return self._verify(self._verified(name), _term(request))
 
-    async def _verify(self, view: View, term: int) -> Answer:
-        verification = await _ask(self._parts.client.verify(view.name, term))
-        content = {"lease": view.name, "is_current": verification.is_current, "term": verification.term}
+    def _verified(self, text: str) -> str:
+        """Return the stored name of a lease, key or shard."""
+        if text in self._sets:
+            raise HttpError(404, f"{text} is a set; name one key or shard: GET /v1/leases/{text}/KEY/verify?term=N")
+        if self._is_lease(text) or not (name := self._sets.find_part(text)):
+            return self._named(text).view.name
+        parent, part = split_part(name)
+        if parent in self._owners:
+            try:
+                parse_shard(part, self._owners[parent].balancer.count)
+            except ConfigError as error:
+                raise HttpError(400, str(error)) from None
+        return name
+
+    async def _verify(self, name: str, term: int) -> Answer:
+        verification = await _ask(self._parts.client.verify(name, term))
+        content = {"lease": name, "is_current": verification.is_current, "term": verification.term}
         return json_response(200 if verification.is_current else 409, content)
 
     # --- events ----------------------------------------------------------------------------------------------

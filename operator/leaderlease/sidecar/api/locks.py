@@ -5,7 +5,7 @@ node, is granted however short ``wait`` is, and does not count as waiting.
 """
 
 import asyncio
-import contextlib
+import json
 from collections import Counter
 from typing import Final
 
@@ -25,10 +25,11 @@ from leaderlease.errors import (
 from leaderlease.http.messages import QUOTED_CHARS_MAX, HttpError, Response, error_response, json_response
 from leaderlease.http.overload import Overloads
 from leaderlease.open_files import raise_limit
-from leaderlease.parsing.names import KEY_FORM, parse_name, split_part
+from leaderlease.parsing.names import split_part
 from leaderlease.parsing.times import parse_seconds
 from leaderlease.parsing.values import refuse
 from leaderlease.pod.exposition import Page, lease_labels
+from leaderlease.sidecar.api.parts import SetNames
 from leaderlease.sidecar.config import IDLE, QUORUM_TIMEOUT_S, SidecarConfig
 from leaderlease.sidecar.locks.promises import UNHEALTHY
 from leaderlease.sidecar.locks.table import ENDINGS, Ended, LockTable
@@ -63,9 +64,10 @@ class LocksApi:
 
     def __init__(self, table: LockTable, client: Client, config: SidecarConfig) -> None:
         self.table = table
+        self.names = config.locks
         self._client = client
         self._config = config
-        self._sets = {alias: name for name in config.locks for alias in (name, parse_name(name)[1])}
+        self._sets = SetNames(config.locks)
         self._with_keys: set[str] = set()
         self._requests = 0
         self._waiting: Counter[str] = Counter()
@@ -134,24 +136,24 @@ class LocksApi:
     def _parse(self, body: bytes) -> tuple[str, float]:
         """Return the full name and the seconds to wait. The content type is ignored, so that ``curl -d`` works."""
         try:
-            wanted = msgspec.json.decode(body, type=_Wanted)
+            # Unlike msgspec, this parser keeps invalid Unicode, so that the error can name the key.
+            wanted = msgspec.convert(json.loads(body.decode(errors="surrogateescape")), _Wanted)
             wait_s = 0.0 if wanted.wait is None else parse_seconds(wanted.wait, "wait", 0.0, WAIT_MAX_S)
             return self._full_name(wanted.name), wait_s
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        except (json.JSONDecodeError, msgspec.ValidationError, UnicodeError, RecursionError) as error:
             example = '{"name": "jobs/report-42", "wait": "5s"}'
             raise HttpError(400, f"invalid request body ({error}); expected JSON such as {example}") from None
         except ConfigError as error:
             raise HttpError(400, str(error)) from None
 
     def _full_name(self, text: str) -> str:
-        alias, _, key = text.rpartition("/")
-        if alias in self._sets:
-            with contextlib.suppress(ConfigError):
-                return "/".join(parse_name(f"{self._sets[alias]}/{key}"))
-        elif alias and not any(f"{text}/".startswith(f"{known}/") for known in self._sets):
+        if name := self._sets.find_part(text):
+            return name
+        alias = "/".join(text.split("/", 2)[:-1])
+        if alias and text not in self._sets:
             sets = ", ".join(self._config.locks)
             raise HttpError(404, f"name: this sidecar has no locks {alias[:QUOTED_CHARS_MAX]!r}; --locks lists {sets}")
-        refuse("name", text, f"name/key or namespace/name/key, with a key of {KEY_FORM}")
+        refuse("name", text, "name/key or namespace/name/key")
 
     def _check_admission(self) -> None:
         if self._config.is_idle:

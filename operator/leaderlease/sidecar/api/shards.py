@@ -1,4 +1,4 @@
-"""Parses the release of a shard."""
+"""Parses the requests about a shard."""
 
 from typing import Final
 
@@ -32,13 +32,18 @@ def shard_and_term(request: Request, count: int) -> tuple[int, int]:
         raise HttpError(400, f"invalid request body ({error}); {EXPECTED}") from None
     shard = _field(request, "shard", body.shard)
     term = _field(request, "term", body.term)
-    count = count or SHARDS_MAX
     try:
-        if (number := shard_of(shard, count)) is None:
-            refuse("shard", shard, f"from 0 to {count - 1}")
-        return number, parse_term(term)
+        return parse_shard(shard, count), parse_term(term)
     except ConfigError as error:
         raise HttpError(400, str(error)) from None
+
+
+def parse_shard(text: str, count: int) -> int:
+    """Return the number of a shard, or raise ``ConfigError``. ``count`` is 0 if it is not known yet."""
+    count = count or SHARDS_MAX
+    if (number := shard_of(text, count)) is None:
+        refuse("shard", text, f"from 0 to {count - 1}")
+    return number
 
 
 def _field(request: Request, name: str, in_body: int | None) -> str:

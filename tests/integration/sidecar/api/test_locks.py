@@ -9,6 +9,7 @@ import zlib
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
@@ -20,6 +21,7 @@ from leaderlease.local.quorum import LocalQuorum
 from leaderlease.open_files import raise_limit
 from leaderlease.sidecar.api.locks import LOCKS_MAX, REQUESTS_MAX, WAITING_MAX
 from support.durations import LONG_LEASE
+from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of
 from support.program import free_ports
 from support.refusals import refused
 from support.sidecars import Reply, Sidecar, Sidecars, ask
@@ -41,6 +43,12 @@ def post(port: int, path: str, lock_id: str = "", *, body: str | bytes = "", **h
 
 def lock(sidecar: Sidecar, name: str, **more: object) -> Reply:
     return post(sidecar.port, LOCKS, body=json.dumps({"name": name, **more}))
+
+
+def verify(sidecar: Sidecar, name: str, term: int, safe: str = "") -> Reply:
+    reply = sidecar.ask("GET", f"/v1/leases/{quote(name, safe, errors='surrogateescape')}/verify?term={term}")
+    check(reply, responses("/v1/leases/{name}/verify")[str(reply.status)])
+    return reply
 
 
 def begin_waiting(sidecar: Sidecar, name: str) -> HTTPConnection:
@@ -118,15 +126,42 @@ def test_lock_passes_to_the_caller_that_still_waits(sidecars: Sidecars, jobs: st
     assert "Report:42" not in two.output + two.ask("GET", "/metrics").body.decode()
 
 
+def test_any_text_is_the_same_lock_over_http_and_in_the_sdk(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
+    sidecar = start(sidecars, jobs)
+    with blocking.connect(nodes.endpoints) as client:
+        for key in ("plain", "verify", *TEXT_KEYS):
+            name = f"test/{jobs}/{key}"
+            term = lock(sidecar, f"{jobs}/{key}", wait="30s").json["term"]
+            stored = client.try_acquire(name, "other").name
+            assert client.verify(name, term)
+            assert lock(sidecar, name).status == lock(sidecar, stored).status == 423
+            for reply in (verify(sidecar, f"{jobs}/{key}", term), verify(sidecar, name, term, safe="/+@")):
+                assert (reply.status, reply.json["lease"]) == (200, stored)
+            assert verify(sidecar, name, term + 1).status == 409
+            assert ask(nodes.nodes[0].http_port, "GET", f"/v1/leases/{quote(name)}").json["name"] == stored
+    refused(verify(sidecar, jobs, 1), 404, f"{jobs}/KEY/verify")
+    refused(verify(sidecar, "unknown/a", 1), 404)
+
+
+def test_set_with_the_name_of_a_namespace_keeps_its_keys(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
+    declare(nodes, "test")
+    sidecar = start(sidecars, jobs, "--locks", "test")
+    for name, meant in ((f"test/{jobs}", f"test/{jobs}"), (f"test/{jobs}/a", f"{jobs}/a"), ("test/a/b", "test/a/b")):
+        assert lock(sidecar, name, wait="30s").status == 200
+        assert is_held(nodes, meant)
+
+
 def test_bad_requests_for_locks_are_refused(sidecars: Sidecars, jobs: str) -> None:
     sidecar = start(sidecars, jobs, "--locks", "undeclared", "--listen-pod", f"127.0.0.1:{free_ports(1)[0]}")
-    for key in ("", "-a", "a b", "a/b", "a\n", "é", "a" * 129):
-        refused(lock(sidecar, f"{jobs}/{key}"), 400, ("name", jobs, "128"))
+    for key in (*BAD_KEYS, "a\n", "a "):
+        refused(lock(sidecar, f"{jobs}/{key}"), 400, refusal_of(f"test/{jobs}/{key}"))
+        refused(verify(sidecar, f"{jobs}/{key}", 1), 400, refusal_of(f"test/{jobs}/{key}"))
+    refused(post(sidecar.port, LOCKS, body=b'{"name": "%s/\xff"}' % jobs.encode()), 400, "512 bytes")
     for name in ("", "/", jobs, f"test/{jobs}"):
         refused(lock(sidecar, name), 400, ("name", repr(name)))
     for wait in ("61s", -1, "soon", "never", "nan", "", True, [], 1e308, 10**400):
         refused(lock(sidecar, f"{jobs}/a", wait=wait), 400, "wait")
-    for body in (b"", b"{}", b"name=a", b'{"name": 1}', b'{"name": "\xff"}', b'{"name": "a", "ttl": 1}', b"[" * 4000):
+    for body in (b"", b"{}", b"name=a", b'{"name": 1}', b'{"\xff": 1}', b'{"name": "a", "ttl": 1}', b"[" * 4000):
         refused(post(sidecar.port, LOCKS, body=body), 400, "body")
     for name in ("unknown", f"other/{jobs}"):
         refused(lock(sidecar, f"{name}/a"), 404, (repr(name), "--locks", f"test/{jobs}"))
