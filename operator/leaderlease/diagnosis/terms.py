@@ -21,7 +21,7 @@ def terms_in(transitions: Iterable[Transition]) -> Iterator[Term]:
         if one.kind in _STARTS:
             yield Term(one.term, holder, acquired_at_ms=one.at_ms, leaderless_ms=one.leaderless_ms)
         elif one.kind in _ENDS:
-            yield Term(one.term, holder, ended_at_ms=one.at_ms, ended_by=one.kind)
+            yield Term(one.term, holder, ended_at_ms=one.at_ms if one.is_on_time else None, ended_by=one.kind)
         else:
             yield Term(one.term, holder)
         if one.kind == "transferred":
@@ -32,7 +32,7 @@ def combined(parts: Iterable[Term], current: int | None) -> tuple[Term, ...]:
     """Join the parts of each term, and return the latest terms, newest first.
 
     Args:
-        parts: If two parts disagree, the earlier one counts.
+        parts: If two parts disagree, the earlier one counts, unless only the later one knows when the term ended.
         current: The term that has a leader now, if any. All other terms have ended.
     """
     terms: dict[int, Term] = {}
@@ -48,7 +48,7 @@ def combined(parts: Iterable[Term], current: int | None) -> tuple[Term, ...]:
 
 
 def _joined(known: Term, other: Term) -> Term:
-    end = known if known.ended_by else other
+    end = max(known, other, key=lambda one: (bool(one.ended_by), one.ended_at_ms is not None))
     return Term(
         term=known.term,
         holder=known.holder or other.holder,

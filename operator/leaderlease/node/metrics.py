@@ -198,7 +198,8 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     is_single = partial(_is_single, sets)
     # A lease that was never granted has no register.
     asked_for = {key: registers.get(key) or Register() for key in filter(is_single, chain(waiting, refused))}
-    wanted = {key: register for key, register in asked_for.items() if not _has_leader(register, now_ms)}
+    view_of = sessions.chosen.view_of
+    wanted = {key: register for key, register in asked_for.items() if not _has_leader(register, view_of(key), now_ms)}
     vacant = acceptor.vacant + len(acceptor.guarded) - held
     states = [(held, {"state": "held"}), (vacant, {"state": "vacant"})]
     yield _gauge("leases", "Leases known to this node.", states)
@@ -243,9 +244,9 @@ def _holders(chosen: ChosenValues, registers: Mapping[str, Register], now_ms: in
     taken = []
     for key, register in registers.items():
         labels = _labels(key)
-        leaders.append((int(_has_leader(register, now_ms)), labels))
-        terms.append((register.value.term if register.value is not None else 0, labels))
         view = chosen.view_of(key)
+        leaders.append((int(_has_leader(register, view, now_ms)), labels))
+        terms.append((register.value.term if register.value is not None else 0, labels))
         if view is not None and (latest := _last_lost_term(view)) is not None:
             taken.append((latest, labels))
     yield _gauge("has_leader", "1 if the lease has a holder whose time has not run out, as seen by this node.", leaders)
@@ -281,7 +282,7 @@ def _surplus(driver: Driver, sets: Mapping[str, Spec], now_ms: int) -> Counter[s
         parent, _, part = key.rpartition("/")
         register = driver.acceptor.registers[key]
         holder = register.value.holder if parent in totals and register.value is not None else None
-        if holder is None or not _has_leader(register, now_ms):
+        if holder is None or not _has_leader(register, None, now_ms):
             continue
         if (seat := seat_of(part)) is not None:
             seats[parent][seat] = holder.name
@@ -294,10 +295,18 @@ def _surplus(driver: Driver, sets: Mapping[str, Spec], now_ms: int) -> Counter[s
     return Counter({key: sum(max(0, count) for count in counts.values()) for key, counts in owned.items()})
 
 
-def _has_leader(register: Register, now_ms: int) -> bool:
-    """Return whether a lease has a holder that may still work. During a lock delay it has none."""
+def _has_leader(register: Register, view: View | None, now_ms: int) -> bool:
+    """Return whether a lease has a holder that may still work. During a lock delay it has none.
+
+    A restart starts the timer of a holder that may be long gone, so only a known renewal counts.
+    """
+    value = register.value
     remaining_ms = register.remaining_ms(now_ms)
-    return register.value is not None and (remaining_ms is None or remaining_ms > register.value.lock_delay_ms)
+    if value is None or (remaining_ms is not None and remaining_ms <= value.lock_delay_ms):
+        return False
+    if value.duration_ms is None or view is None or view.signs is None or view.term != value.term:
+        return True
+    return now_ms <= max(view.signs.renewed_ms, view.signs.renewal_in(register)) + value.duration_ms
 
 
 def _previously_held(

@@ -70,6 +70,11 @@ def ceiling_ballot(counter: int) -> Ballot:
     return Ballot(counter + 1, "", 0) if counter else ZERO
 
 
+def is_ceiling(ballot: Ballot) -> bool:
+    """Return whether a ballot was made by ``ceiling_ballot``, and not by a proposer."""
+    return not ballot.member
+
+
 @lru_cache(maxsize=1)
 def _counters(epoch: int) -> tuple[int, int]:
     return first_counter(epoch), first_counter(epoch + 1) - 1

@@ -265,7 +265,7 @@ def _progress(info: LeaseInfo | Transition) -> tuple[int, bool]:
 
 
 def _changed(known: Row, change: Transition) -> Row:
-    since_ms = 0 if change.kind == "resync" else change.at_ms
+    since_ms = change.at_ms if change.is_on_time else 0
     return replace(known, holder=_leader(change), term=change.term, since_ms=since_ms, is_in_lock_delay=False)
 
 

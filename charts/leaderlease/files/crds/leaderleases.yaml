@@ -412,7 +412,7 @@ spec:
                       holder: {type: string, description: 'Identity of the holder.'}
                       grant: {type: string, description: 'Opaque ID of the grant. It differs if a recreated quorum grants the same term again.'}
                       acquireTime: {type: string, format: date-time, description: 'Time of the grant.'}
-                      endTime: {type: string, format: date-time, description: 'End of the term. Absent for the current term.'}
+                      endTime: {type: string, format: date-time, description: 'End of the term. Absent for the current term, and if the time is unknown, as after an outage.'}
                       reason: {type: string, description: 'Reason for the end: Released, Expired, Revoked, Transferred, or Unknown if the operator did not see it.'}
                 quorum:
                   type: object

@@ -74,7 +74,9 @@ def apply_transition(history: LeaseHistory, transition: Transition) -> LeaseHist
         return history
     if transition.holder is None:
         reason = _REASONS.get(transition.kind, "Unknown")
-        return _record_end(history, term=transition.term, reason=reason, at_ms=transition.at_ms)
+        return _record_end(
+            history, term=transition.term, reason=reason, at_ms=transition.at_ms if transition.is_on_time else 0
+        )
     is_news = transition.kind in ("acquired", "transferred")
     return _record_holder(
         history,
@@ -113,8 +115,9 @@ def _record_end(history: LeaseHistory, term: int, reason: str, at_ms: int) -> Le
 
 def _record_holder(history: LeaseHistory, term: int, holder: Holder, acquired_ms: int, kind: str) -> LeaseHistory:
     if history.term < term:
-        reason = "Transferred" if kind == "transferred" else "Unknown"
-        return _add_term(history, Term(term, holder, acquired_ms), reason=reason, at_ms=acquired_ms)
+        # Only a transfer ends one term as the next begins. After any other end, nobody may have led for a long time.
+        reason, ended_ms = ("Transferred", acquired_ms) if kind == "transferred" else ("Unknown", 0)
+        return _add_term(history, Term(term, holder, acquired_ms), reason=reason, at_ms=ended_ms)
     latest = history.terms[0]
     if latest.holder is not None and latest.holder.nonce != holder.nonce:
         # A quorum grants a term once, so this is a new quorum, and the known state belongs to the previous one.

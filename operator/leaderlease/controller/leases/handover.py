@@ -25,6 +25,7 @@ import datetime
 import logging
 import time
 from collections.abc import Iterable
+from itertools import pairwise
 from typing import Final
 
 import msgspec
@@ -124,8 +125,9 @@ def successor(holder: Pod, pods: Iterable[Pod], lease: str, history: Iterable[Js
     """
     former = {
         entry.get("holder")
-        for entry in history
-        if "endTime" in entry and now_s - datetime.datetime.fromisoformat(entry["endTime"]).timestamp() < FORMER_S
+        for newer, entry in pairwise([{}, *history])
+        if (ended := entry.get("endTime") or newer.get("acquireTime"))
+        and now_s - datetime.datetime.fromisoformat(ended).timestamp() < FORMER_S
     }
     able = [
         pod

@@ -121,7 +121,8 @@ class Transition(SessionMessage, frozen=True, tag="T"):
         kind: ``acquired``, ``released``, ``expired``, ``revoked`` or ``transferred``. The initial event has the kind
             ``state``. The kind ``resync`` means that transitions may have been missed since the previous event.
         leaderless_ms: At the start of a term, the time since the previous term was released, or was last renewed before
-            it expired. None if the node does not know it.
+            it expired. None if the node does not know it. At the end of a term, it is set only if the node does not
+            know when the term ended, as after an outage. It is then an estimate of the time without a leader so far.
     """
 
     request: int
@@ -131,6 +132,11 @@ class Transition(SessionMessage, frozen=True, tag="T"):
     holder: Holder | None
     at_ms: int
     leaderless_ms: int | None = None
+
+    @property
+    def is_on_time(self) -> bool:
+        """Whether ``at_ms`` is the time of the change, and not only the time at which the node learned of it."""
+        return self.kind not in ("state", "resync") and (self.holder is not None or self.leaderless_ms is None)
 
 
 class WatchPaused(SessionMessage, frozen=True, tag="WP"):

@@ -46,14 +46,14 @@ def terms(history: LeaseHistory) -> list[tuple[int, str, int, int, str]]:
         ([("acquired", 1, A, 5), ("expired", 1, None, 9)], [(1, "a", 5, 9, "Expired")]),
         ([("acquired", 1, A, 5), ("revoked", 1, None, 9)], [(1, "a", 5, 9, "Revoked")]),
         ([("acquired", 1, A, 5), ("transferred", 2, B, 9)], [(2, "b", 9, 0, ""), (1, "a", 5, 9, "Transferred")]),
-        ([("acquired", 1, A, 5), ("acquired", 3, B, 9)], [(3, "b", 9, 0, ""), (1, "a", 5, 9, "Unknown")]),
+        ([("acquired", 1, A, 5), ("acquired", 3, B, 9)], [(3, "b", 9, 0, ""), (1, "a", 5, 0, "Unknown")]),
         ([("state", 4, A, 5)], [(4, "a", 0, 0, "")]),
-        ([("state", 4, None, 5)], [(4, "", 0, 5, "Unknown")]),
+        ([("state", 4, None, 5)], [(4, "", 0, 0, "Unknown")]),
         ([("acquired", 2, A, 5), ("released", 1, None, 9)], [(2, "a", 5, 0, "")]),
         ([("acquired", 1, A, 5), ("released", 1, None, 9), ("expired", 1, None, 11)], [(1, "a", 5, 9, "Released")]),
         ([("acquired", 1, A, 5), ("resync", 1, None, 11), ("released", 1, None, 9)], [(1, "a", 5, 9, "Released")]),
-        ([("acquired", 1, A, 5), ("resync", 1, None, 9), ("resync", 1, None, 11)], [(1, "a", 5, 9, "Unknown")]),
-        ([("acquired", 1, A, 5), ("resync", 1, None, 9), ("expired", 1, None, 11)], [(1, "a", 5, 9, "Unknown")]),
+        ([("acquired", 1, A, 5), ("resync", 1, None, 9), ("resync", 1, None, 11)], [(1, "a", 5, 0, "Unknown")]),
+        ([("acquired", 1, A, 5), ("resync", 1, None, 9), ("expired", 1, None, 11)], [(1, "a", 5, 0, "Unknown")]),
         ([("acquired", 1, A, 5), ("state", 1, A, 7)], [(1, "a", 5, 0, "")]),
         ([("state", 0, None, 5)], []),
     ],
@@ -218,3 +218,8 @@ def test_quorum_view_is_built_from_status_of_one_node() -> None:
     ]
     assert (view.summary, view.can_lose, view.epoch, view.is_known) == ("2/3", 0, 2, True)
     assert view_of(msgspec.structs.replace(status, members_healthy=1, can_lose=-1), WELL).can_lose == 0
+
+
+def test_end_that_a_node_noticed_late_has_a_reason_and_no_time() -> None:
+    late = Transition(0, "shop/billing", "expired", 1, None, 70_000, leaderless_ms=65_000)
+    assert terms(apply_transition(told(("acquired", 1, A, 5)), late)) == [(1, "a", 5, 0, "Expired")]

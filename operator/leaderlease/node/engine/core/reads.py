@@ -8,7 +8,7 @@ import msgspec
 
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
-from leaderlease.paxos.ballot import ZERO, Ballot
+from leaderlease.paxos.ballot import ZERO, Ballot, is_ceiling
 from leaderlease.paxos.evidence import lifts_guard
 from leaderlease.paxos.lease import Value, digest
 from leaderlease.paxos.messages import CandidateInfo, Evidence, Peek, Peeked, Release
@@ -52,6 +52,7 @@ class Reading(msgspec.Struct, frozen=True):
         terms: The terms of all reported values, if the state is ``IN_TRANSITION``.
         may_be_locked: Whether a majority may still hold a permanent lock. Evidence of its end lifts the guards (R1),
             but the lock continues if that end is never chosen.
+        renewed_for_ms: The longest time left on a timer of ``value`` that was not started by a restart (R5), or 0.
     """
 
     state: ReadState
@@ -69,6 +70,7 @@ class Reading(msgspec.Struct, frozen=True):
     behind: frozenset[str] = frozenset()
     terms: frozenset[int] = frozenset()
     may_be_locked: bool = False
+    renewed_for_ms: int = 0
 
     @property
     def is_over(self) -> bool:
@@ -243,6 +245,7 @@ class Reads:
                 is_unsaid=any(answer.serves is None for answer in answers.values()),
                 is_written=any(answer.value is not None for answer in answers.values()),
                 is_released=any(answer.released and answer.accepted == reading.ballot for answer in answers.values()),
+                renewed_for_ms=max((_renewed_for_ms(answer, reading.value) for answer in answers.values()), default=0),
             )
             read.on_read(reading)
 
@@ -313,6 +316,13 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
         terms=frozenset(answer.value.term for answer in answers.values() if answer.value is not None),
         may_be_locked=_may_be_locked(answers, quorum, best.accepted),
     )
+
+
+def _renewed_for_ms(answer: Peeked, value: Value | None) -> int:
+    """Return the time left on a member's timer, or 0 if it still has the promise with which it restarted."""
+    if not answer.remaining_ms or answer.value != value or is_ceiling(answer.promised):
+        return 0
+    return answer.remaining_ms
 
 
 def _may_be_locked(answers: dict[str, Peeked], quorum: Quorum, highest: Ballot) -> bool:

@@ -13,6 +13,7 @@ import msgspec
 
 from leaderlease.log_fields import about
 from leaderlease.node.engine.core.stats import Stats
+from leaderlease.node.engine.views.signs import UNSEEN, Signs, timer_start_ms
 from leaderlease.node.engine.views.watches import Watch as Watch
 from leaderlease.node.engine.views.watches import Watches
 from leaderlease.parsing.names import split_part
@@ -52,6 +53,7 @@ class View(msgspec.Struct, eq=False, gc=False):
     value: Value | None = None
     """The value of ``ballot``, or None if the view was made from this member's register."""
     recorded_at_ms: int = 0
+    signs: Signs | None = None
 
 
 class ChosenValues:
@@ -68,6 +70,8 @@ class ChosenValues:
 
         An entry stands in for the local register up to its ``accepted`` ballot, until a later ballot is announced.
         """
+        self.joined_ms = UNSEEN
+        """When this node last came to reach a majority. It may have missed anything before."""
         self._on_recorded = on_recorded
         self._watches = Watches()
         self.names = SortedNames(self.views)
@@ -88,6 +92,7 @@ class ChosenValues:
         view.holder = value.holder
         view.ended = "released" if value.holder is None or is_released else ""
         view.ended_at_ms = self._now_ms()
+        view.signs = None if view.ended else Signs(copied_ms=self._now_ms())
 
     def record(self, name: str, ballot: Ballot, value: Value, reason: str) -> None:
         """Record a chosen value and notify watchers, unless the same or a higher ballot is already known.
@@ -106,8 +111,11 @@ class ChosenValues:
             self.replace(name, ballot, value)
         correction = self.corrections.pop(name, None)
         if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
-            # The next term has begun before a majority could confirm the expiry.
-            self.ended(name, view.term, "expired", last_renewal_ms(correction))
+            # The next term has begun before a majority could confirm the expiry. If this node was away and has missed
+            # that beginning too, the holder may as well have released the lease.
+            is_next = reason == "acquired" and value.term == view.term + 1
+            if is_next or self._has_seen_last_renewal(view):
+                self.expired(name, view.term, correction)
         self._on_recorded(name)
         before = view.term
         was_held = view.holder is not None and not view.ended
@@ -118,29 +126,42 @@ class ChosenValues:
             if was_held or value.term > before:
                 # A term has ended whose start this node missed.
                 is_missed = value.term > max(before, 1)
-                self._end(name, view, term=value.term, kind=reason or "released", is_missed=is_missed)
+                self._end(
+                    name, view, term=value.term, kind=reason or "released", is_missed=is_missed, is_late=not reason
+                )
         elif value.term > before:
-            self._count_gap(name, view)
-            leaderless_ms = self._leaderless_ms(view, reason) if value.term == before + 1 else None
-            view.term = value.term
-            view.holder = value.holder
-            view.ended = ""
-            self._count_grant(name, reason)
-            # This node missed some terms, so watchers learn that they missed something, too.
-            kind = "resync" if value.term not in (before + 1, self.floor + 1) else reason or "acquired"
-            self._emit(name, view, kind=kind, holder=value.holder, leaderless_ms=leaderless_ms)
+            self._begin(name, view, value, reason)
 
-    def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None) -> None:
+    def ended(self, name: str, term: int, kind: str, renewed_ms: int | None = None, *, is_late: bool = False) -> None:
         """Record the end of a lease term. ``kind`` is either ``released`` or ``expired``.
 
-        For an expired lease, ``renewed_ms`` is the time of its last renewal.
+        For an expired lease, ``renewed_ms`` is the time of its last renewal. ``is_late`` means that this node does not
+        know when the term ended.
         """
         view = self._view(name)
         if view.term == term and view.holder is not None and not view.ended:
-            self._end(name, view, term=term, kind=kind)
-            if renewed_ms is not None:
-                # The lease counts as leaderless from the last renewal, not from its expiry.
-                view.ended_at_ms = min(renewed_ms, view.ended_at_ms)
+            self._end(name, view, term=term, kind=kind, renewed_ms=renewed_ms, is_late=is_late)
+
+    def expired(self, name: str, term: int, timer: Register) -> None:
+        """Record that a term has expired with ``timer``, which counts only if no renewal has been noted."""
+        view = self._view(name)
+        renewed_ms = view.signs.renewed_ms if view.signs is not None else UNSEEN
+        since_ms = timer_start_ms(timer) if renewed_ms == UNSEEN else renewed_ms
+        self.ended(name, term, "expired", since_ms, is_late=not self._has_seen_last_renewal(view))
+
+    def note_renewal(self, view: View, register: Register) -> Signs:
+        """Note the last renewal of the local register, before another term overwrites it. Return the term's signs."""
+        signs = view.signs = view.signs or Signs()
+        if register.value is not None and register.value.term == view.term:
+            signs.own_ms = max(signs.own_ms, signs.renewal_in(register))
+            signs.renewed_ms = max(signs.renewed_ms, signs.own_ms)
+        return signs
+
+    def is_behind(self, view: View) -> bool:
+        """Return whether a view has not been confirmed since this node was last without a majority."""
+        if view.value is not None and view.recorded_at_ms >= self.joined_ms:
+            return False
+        return view.signs is None or view.signs.checked_ms < self.joined_ms
 
     def resumed(self, name: str) -> None:
         """Record that a majority guards the holder of a term that was reported as ended."""
@@ -154,7 +175,7 @@ class ChosenValues:
         # A later term may be chosen that this member has not accepted yet.
         if view is not None and view.term <= self.floor:
             if not view.ended:
-                self.ended(name, view.term, "expired")
+                self.ended(name, view.term, "expired", is_late=True)
             self._remove(name)
 
     def unload(self, name: str) -> None:
@@ -177,6 +198,7 @@ class ChosenValues:
             view.term = term
             view.holder = holder
             view.history = None
+            view.signs = Signs(copied_ms=self._now_ms())
             view.ended = "released" if holder is None else ""
             view.ended_at_ms = self._now_ms()
             self._emit(name, view, kind="resync", holder=holder)
@@ -308,13 +330,50 @@ class ChosenValues:
         self.corrections.pop(name, None)
         self.names.removed(name)
 
-    def _end(self, name: str, view: View, term: int, kind: str, *, is_missed: bool = False) -> None:
+    def _has_seen_last_renewal(self, view: View) -> bool:
+        return view.signs is not None and view.signs.own_ms != UNSEEN and view.signs.own_ms >= self.joined_ms
+
+    def _begin(self, name: str, view: View, value: Value, reason: str) -> None:
+        leaderless_ms: int | None = 0 if reason == "transferred" else None
+        late_ms = 0
+        if value.term in (view.term + 1, self.floor + 1):
+            kind = reason or "acquired"
+            if not reason and value.acquired_at_ms:
+                late_ms = max(0, self._wall_ms() - value.acquired_at_ms)
+            if view.ended:
+                leaderless_ms = self._close_gap(name, view, late_ms)
+        else:
+            # This node missed some terms, so watchers learn that they missed something, too.
+            kind = "resync"
+        if value.term != view.term + 1:
+            leaderless_ms = None
+        view.term = value.term
+        view.holder = value.holder
+        view.ended = ""
+        view.signs = None
+        self._count_grant(name, reason)
+        self._emit(name, view, kind=kind, holder=value.holder, leaderless_ms=leaderless_ms, late_ms=late_ms)
+
+    def _end(
+        self,
+        name: str,
+        view: View,
+        term: int,
+        kind: str,
+        *,
+        renewed_ms: int | None = None,
+        is_missed: bool = False,
+        is_late: bool = False,
+    ) -> None:
+        now_ms = self._now_ms()
         view.term = term
         view.ended = kind
-        view.ended_at_ms = self._now_ms()
+        # The lease counts as leaderless from the last renewal, not from its expiry.
+        view.ended_at_ms = now_ms if renewed_ms is None else min(renewed_ms, now_ms)
         if kind == "expired":
             self._stats.expired += 1
-        self._emit(name, view, kind="resync" if is_missed else kind, holder=None)
+        estimate_ms = now_ms - view.ended_at_ms if is_late else None
+        self._emit(name, view, kind="resync" if is_missed else kind, holder=None, leaderless_ms=estimate_ms)
 
     def _count_grant(self, name: str, reason: str) -> None:
         parent, part = split_part(name)
@@ -323,21 +382,29 @@ class ChosenValues:
         else:
             self._stats.leader_changes[reason or "acquired"] += 1
 
-    def _count_gap(self, name: str, view: View) -> None:
+    def _close_gap(self, name: str, view: View, late_ms: int) -> int | None:
+        """Count the time without a leader that ended ``late_ms`` ago. Return it if this node saw the last term end.
+
+        Otherwise it is an estimate if a renewal is known, and else only the part that this node has seen.
+        """
+        gap_ms = max(0, self._now_ms() - late_ms - view.ended_at_ms)
+        has_seen_end = view.history and view.history[-1].is_on_time
         # The time between two uses of a key or a seat is not a failover.
-        if view.ended and not split_part(name)[1]:
-            gap_ms = self._now_ms() - view.ended_at_ms
+        if not split_part(name)[1]:
             self._stats.leaderless_ms += gap_ms
-            self._stats.failover_seconds.observe(gap_ms / 1000)
+            if has_seen_end or (view.ended == "expired" and view.signs and view.signs.renewed_ms != UNSEEN):
+                self._stats.failover_seconds.observe(gap_ms / 1000)
+        return gap_ms if has_seen_end else None
 
-    def _leaderless_ms(self, view: View, reason: str) -> int | None:
-        """Return how long the lease has been without a leader, or None if this node did not see the last term end."""
-        if not view.ended:
-            return 0 if reason == "transferred" else None
-        has_seen_end = view.history and view.history[-1].kind != "resync"
-        return self._now_ms() - view.ended_at_ms if has_seen_end else None
-
-    def _emit(self, name: str, view: View, kind: str, holder: Holder | None, leaderless_ms: int | None = None) -> None:
+    def _emit(
+        self,
+        name: str,
+        view: View,
+        kind: str,
+        holder: Holder | None,
+        leaderless_ms: int | None = None,
+        late_ms: int = 0,
+    ) -> None:
         if view.history:
             # All of a lease's transitions share one string.
             name = view.history[0].name
@@ -347,7 +414,7 @@ class ChosenValues:
             kind=kind,
             term=view.term,
             holder=holder,
-            at_ms=self._wall_ms(),
+            at_ms=self._wall_ms() - late_ms if late_ms else self._wall_ms(),
             leaderless_ms=leaderless_ms,
         )
         # A tuple: there is one of these for every lease, and the garbage collector would visit each list.
@@ -356,13 +423,6 @@ class ChosenValues:
             watch.push(_addressed(transition, watch.request))
         if logger.isEnabledFor(logging.DEBUG):
             _log_transition(transition, view)
-
-
-def last_renewal_ms(register: Register) -> int | None:
-    """Return when the timer of a register was last started, or None if it has been stopped."""
-    if register.value is None or register.expires_ms <= 0:
-        return None
-    return register.expires_ms - expiry(register.value, 0)
 
 
 def _log_transition(transition: Transition, view: View) -> None:

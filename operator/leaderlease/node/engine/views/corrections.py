@@ -22,10 +22,11 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.listed import is_hidden
 from leaderlease.node.engine.core.reads import DISPUTED_MS, Reading, Reads, ReadState
 from leaderlease.node.engine.lease.state import Hints
-from leaderlease.node.engine.views.chosen import ChosenValues, last_renewal_ms, released_term
+from leaderlease.node.engine.views.chosen import ChosenValues, View, released_term
+from leaderlease.node.engine.views.signs import Signs
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.register import NEVER, RELEASED, Record, Register
+from leaderlease.paxos.register import NEVER, RELEASED, Record, Register, expiry
 
 CHECK_MS: Final = 500
 """Interval between checks for lost announcements. An accepted value must be announced by the second check."""
@@ -83,6 +84,7 @@ class Views:
         self._is_planned = False
         self._has_majority = driver.is_quorum_connected()
         self.chosen.floor = driver.configuration.floor
+        self.chosen.joined_ms = driver.ports.now_ms()
         for key in driver.acceptor.registers:
             self.on_loaded(key)
 
@@ -108,7 +110,7 @@ class Views:
                 if name in chosen.views and chosen.views[name].ballot > record.accepted:
                     chosen.replace(name, record.accepted, record.value)
                 chosen.record(name, record.accepted, record.value, reason="")
-                self._end_if_over(record.key, record.value.term)
+                self._end_if_over(record.key, record.value.term, is_late=True)
             else:
                 chosen.restore(
                     name, record.accepted, record.value, is_released=record.key not in self._driver.acceptor.guarded
@@ -150,7 +152,7 @@ class Views:
             value = view.value
         # Two candidates can be proposed for one term, and the one that was not chosen can release its value, too.
         if value is not None and value.holder == view.holder and not value.is_permanent:
-            self.chosen.ended(key[len(LEASE) :], value.term, "released")
+            self.chosen.ended(key[len(LEASE) :], value.term, "released", is_late=self.chosen.is_behind(view))
 
     def hints(self, key: str) -> Hints:
         """Return what the view of a lease says about the time for a ballot."""
@@ -189,23 +191,38 @@ class Views:
         assert register.value is not None
         if view is not None and not view.ended and view.term == register.value.term:
             is_suspect = register.since is None or name in chosen.corrections or key in self._doubts
+            chosen.note_renewal(view, register)
             if is_suspect or chosen.is_watched(name):
-                overdue = Register(accepted=register.accepted, value=register.value, expires_ms=register.expires_ms)
-                chosen.corrections.setdefault(name, overdue)
+                self._note_overdue(name, register)
             else:
                 # No client sees this before the read, and the lease can leave memory without one.
-                chosen.ended(name, view.term, "expired", last_renewal_ms(register))
+                chosen.expired(name, view.term, register)
         self._doubt(key)
+
+    def _note_overdue(self, name: str, register: Register) -> None:
+        overdue = Register(accepted=register.accepted, value=register.value, expires_ms=register.expires_ms)
+        self.chosen.corrections.setdefault(name, overdue)
 
     def on_peer_change(self, member: str, is_up: bool) -> None:
         """Doubt every lease with a timer when this node reaches a majority again."""
         driver = self._driver
         had_majority, self._has_majority = self._has_majority, driver.is_quorum_connected()
         if self._has_majority and not had_majority:
+            self.chosen.joined_ms = driver.ports.now_ms()
             self._doubts |= driver.acceptor.guarded
-            driver.background.run(in_steps(list(self._doubts), self._hurry_if_wanted))
+            driver.background.run(in_steps(list(self._doubts), self._on_joined))
             self._plan()
         self._read_next()
+
+    def _on_joined(self, key: str) -> None:
+        """Note a timer that has ended without a majority, because the next term may begin before it is checked."""
+        register = self._driver.acceptor.registers.get(key)
+        view = self.chosen.view_of(key)
+        if key in self._doubts and register is not None and view is not None and not view.ended:
+            self.chosen.note_renewal(view, register)
+            if view.ballot == register.accepted and 0 < register.expires_ms <= self._driver.ports.now_ms():
+                self._note_overdue(key[len(LEASE) :], register)
+        self._hurry_if_wanted(key)
 
     # --- for clients -------------------------------------------------------------------------------------------
 
@@ -363,7 +380,11 @@ class Views:
                 chosen.replace(name, reading.ballot, value)
             elif value is not None:
                 # The value does not say whether a vacant lease was released or revoked.
+                is_missed = view is None or (view.term < value.term and chosen.is_behind(view))
                 chosen.record(name, reading.ballot, value, reason="" if value.holder else "resync")
+                if is_missed and value.holder is not None:
+                    # Catch-up may be about to store this value, with a full timer.
+                    chosen.views[name].signs = Signs(copied_ms=driver.ports.now_ms() + CHECK_MS)
         register = driver.acceptor.registers.get(key)
         is_ahead = accepted > reading.ballot or reading.state is ReadState.IN_TRANSITION
         may_be_chosen = register is not None and is_ahead and register.is_live(driver.ports.now_ms())
@@ -384,11 +405,13 @@ class Views:
         value = reading.value
         is_stored = register.value == value
         is_vacant = reading.is_vacant or (register.accepted == reading.ballot and register.is_released)
+        if view is not None and not (view.ended and is_vacant):
+            self._note_signs(view, register, reading)
         if view is not None and is_vacant:
             if view.ballot == reading.ballot and (reading.is_released or not reading.is_vacant):
-                chosen.ended(name, view.term, "released")
+                chosen.ended(name, view.term, "released", is_late=True)
             else:
-                chosen.ended(name, view.term, "expired", last_renewal_ms(timer))
+                chosen.expired(name, view.term, timer)
         elif view is not None and (view.ended == "expired" or (view.ended and is_stored and register.is_live(now_ms))):
             # A read that began before a release still reports the holder. The local timer has stopped in that case.
             chosen.resumed(name)
@@ -407,16 +430,25 @@ class Views:
             if reading.remaining_ms is not None:
                 driver.ports.call_later(_due_ms(value, reading.remaining_ms), partial(self._on_due, key, correction))
 
+    def _note_signs(self, view: View, register: Register, reading: Reading) -> None:
+        signs = self.chosen.note_renewal(view, register)
+        value = reading.value
+        if value is not None and value.term == view.term and not reading.is_vacant:
+            signs.checked_ms = self._driver.ports.now_ms()
+            if reading.renewed_for_ms:
+                signs.renewed_ms = max(signs.renewed_ms, signs.checked_ms + reading.renewed_for_ms - expiry(value, 0))
+
     def _on_due(self, key: str, correction: Register) -> None:
         if self.chosen.corrections.get(key[len(LEASE) :]) is correction:
             self._doubt(key)
             if self._queues.is_awaited(key):
                 self.hurry(key)
 
-    def _end_if_over(self, key: str, term: int) -> None:
+    def _end_if_over(self, key: str, term: int, *, is_late: bool = False) -> None:
         acceptor = self._driver.acceptor
         if key not in acceptor.guarded:
-            self.chosen.ended(key[len(LEASE) :], term, "expired" if key in acceptor.expired else "released")
+            kind = "expired" if key in acceptor.expired else "released"
+            self.chosen.ended(key[len(LEASE) :], term, kind, is_late=is_late or kind == "expired")
 
 
 def _due_ms(value: Value, remaining_ms: int) -> int:

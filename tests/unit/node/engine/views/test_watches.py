@@ -90,7 +90,7 @@ def test_resumed_watch_either_replays_all_missed_events_or_requests_a_resync(
     known.choose(3, None)
     known.choose(4, ALICE)
     known.choose(5, BOB, "transferred")
-    known.choose(5, None)
+    known.choose(5, None, "released")
     known.choose(6, ALICE)
     assert known.watch(since) == expected
     assert known.stats.leader_changes == {"acquired": 2, "transferred": 1}
@@ -110,7 +110,8 @@ def test_watchers_are_notified_when_compaction_removes_a_lease() -> None:
     known.choose(2, ALICE)
     present = known.watch()
     assert known.watch(is_exact=False) == present
-    for floor, expected in ((1, []), (2, [_told("expired", 2)]), (2, [_told("expired", 2)])):
+    dropped = _told("expired", 2, gap_ms=0)
+    for floor, expected in ((1, []), (2, [dropped]), (2, [dropped])):
         known.values.floor = floor
         known.values.forget(NAME)
         assert present[1:] == expected
@@ -176,5 +177,5 @@ def test_resumed_prefix_watch_replays_history_of_every_matching_lease() -> None:
     known, leases = Known(), ("shop/a", "shop/b")
     for name in leases:
         known.choose(1, ALICE, name=name)
-        known.choose(1, None, name=name)
+        known.choose(1, None, "released", name)
     assert known.watch(1, "shop/", is_exact=False) == [_told("released", 1, name=name) for name in leases]

@@ -1,0 +1,41 @@
+"""What a node knows about when a holder was last alive. It serves histories and metrics, and decides nothing.
+
+A lease timer alone does not tell. A restart or a copied value starts it without a renewal (R5), and a node without a
+majority cannot know whether the holder renews at the other members.
+"""
+
+from typing import Final
+
+import msgspec
+
+from leaderlease.paxos.register import NEVER, Register, expiry
+
+UNSEEN: Final = -NEVER
+
+
+class Signs(msgspec.Struct, eq=False, gc=False):
+    """The signs of life in one term, on this node's clock. Only a term that has been in doubt has them.
+
+    Attributes:
+        copied_ms: A local timer that has started by this time may stem from the disk or a copy.
+        own_ms: The latest renewal of the local timer.
+        renewed_ms: The latest renewal at any member.
+        checked_ms: When a majority last reported the term as held.
+    """
+
+    copied_ms: int = UNSEEN
+    own_ms: int = UNSEEN
+    renewed_ms: int = UNSEEN
+    checked_ms: int = UNSEEN
+
+    def renewal_in(self, register: Register) -> int:
+        """Return when the timer of a local register was last renewed, or ``UNSEEN``."""
+        started_ms = timer_start_ms(register)
+        return started_ms if started_ms is not None and started_ms > self.copied_ms else UNSEEN
+
+
+def timer_start_ms(register: Register) -> int | None:
+    """Return when the timer of a register was last started, or None if it has been stopped or never ends."""
+    if register.value is None or not 0 < register.expires_ms < NEVER:
+        return None
+    return register.expires_ms - expiry(register.value, 0)

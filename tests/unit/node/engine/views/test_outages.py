@@ -1,0 +1,189 @@
+"""What the history and the metrics say about the time without a leader, when nodes were down or cut off."""
+
+from itertools import permutations
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from leaderlease.diagnosis.explanation import Term
+from leaderlease.diagnosis.terms import combined, terms_in
+from leaderlease.paxos.lease import Holder
+from leaderlease.wire import session as wire
+from support.core import ALICE, BOB
+from support.nodes import NAME, Client, Cluster, between, holding, nowhere, renew_for
+from support.scrapes import scrape_node
+
+DURATION_MS = 10_000
+OUTAGE_MS = 60_000
+
+
+def metric(cluster: Cluster, name: str) -> list[float]:
+    """Return the value of a metric at each node."""
+    families = (one for node in cluster.nodes.values() for one in text_string_to_metric_families(scrape_node(node)))
+    return [one.value for family in families for one in family.samples if one.name == f"leaderlease_{name}"]
+
+
+def told(cluster: Cluster, order: str = "123") -> tuple[Term, ...]:
+    """Return the terms that ``why`` shows if it asks these nodes, newest first."""
+    return combined((term for at in order for term in terms_in(cluster[at].chosen.history(NAME))), None)
+
+
+def set_links(cluster: Cluster, *pairs: str, is_up: bool) -> None:
+    cluster.loses = nowhere if is_up else between(*pairs)
+    for pair in pairs:
+        for one, other in permutations(pair):
+            cluster[one].driver.peer_changed(other, is_up)
+
+
+def leading(duration_ms: int | None = DURATION_MS, member: int = 1) -> tuple[Cluster, Client]:
+    """Return a cluster in which Alice has led for a while, and has just renewed."""
+    cluster = Cluster()
+    alice = holding(cluster, member, duration_ms)
+    renew_for(cluster, alice, 30_000, period_ms=3_000)
+    alice.keepalive()
+    cluster.run()
+    return cluster, alice
+
+
+def elect_bob(cluster: Cluster, member: int = 1) -> int:
+    """Return the time at which Bob is elected."""
+    bob = cluster[member].client("bob")
+    bob.acquire(BOB, duration_ms=DURATION_MS)
+    cluster.run()
+    for _ in range(2 * DURATION_MS // 100):
+        if bob.got(wire.Granted):
+            return cluster.now_ms
+        bob.keepalive()
+        cluster.run(100)
+    raise AssertionError("Bob was not elected")
+
+
+def outage(cluster: Cluster, *members: int) -> None:
+    for member in members:
+        cluster.crash(member)
+    cluster.run(OUTAGE_MS)
+    for member in members:
+        cluster.restart(member)
+
+
+@pytest.mark.parametrize("idle_ms", [0, 30_000])
+@pytest.mark.parametrize("member", [1, 2])
+def test_survivor_counts_the_whole_outage_and_no_node_reports_a_part_of_it(member: int, idle_ms: int) -> None:
+    cluster, alice = leading()
+    renewed_ms = cluster.now_ms
+    alice.cut()
+    outage(cluster, 2, 3)
+    cluster.run(idle_ms)
+    gap_s = (elect_bob(cluster, member) - renewed_ms) / 1_000
+    assert max(metric(cluster, "leaderless_seconds_total")) == pytest.approx(gap_s, abs=0.1)
+    assert metric(cluster, "failover_seconds_sum") == pytest.approx([gap_s, 0, 0], abs=0.1)
+    second, first = told(cluster)
+    assert (second.leaderless_ms, first.ended_by, first.ended_at_ms) == (None, "expired", None)
+
+
+def test_outage_of_all_nodes_has_an_unknown_length() -> None:
+    cluster, _ = leading()
+    outage(cluster, 1, 2, 3)
+    elect_bob(cluster)
+    second, first = told(cluster)
+    assert (second.leaderless_ms, first.ended_at_ms) == (None, None)
+    assert metric(cluster, "failover_seconds_count") == [0, 0, 0]
+
+
+@pytest.mark.parametrize("members", [(2, 3), (1, 2, 3)])
+def test_restart_does_not_bring_a_leader_back(members: tuple[int, ...]) -> None:
+    cluster, alice = leading()
+    alice.cut()
+    outage(cluster, *members)
+    for _ in range(4):
+        assert metric(cluster, "has_leader") == [0, 0, 0]
+        cluster.run(3_000)
+
+
+def test_restarted_node_learns_from_the_others_that_the_lease_has_a_leader() -> None:
+    cluster, _ = leading()
+    cluster.restart(3)
+    cluster.run(1_000)
+    assert metric(cluster, "has_leader") == [1, 1, 1]
+
+
+def test_partition_counts_although_the_next_term_begins_as_it_heals() -> None:
+    cluster, alice = leading()
+    renewed_ms = cluster.now_ms
+    alice.cut()
+    set_links(cluster, "12", "13", "23", is_up=False)
+    cluster.run(OUTAGE_MS + 100)
+    set_links(cluster, "12", "13", "23", is_up=True)
+    gap_s = (elect_bob(cluster) - renewed_ms) / 1_000
+    assert metric(cluster, "leaderless_seconds_total") == pytest.approx([gap_s] * 3, abs=0.1)
+    assert metric(cluster, "expired_total") == [1, 1, 1]
+    second, first = told(cluster)
+    assert (second.leaderless_ms, first.ended_by, first.ended_at_ms) == (None, "expired", None)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+@pytest.mark.parametrize("returns", ["before the end", "in the gap", "after the gap"])
+@pytest.mark.parametrize("end", ["released", "expired"])
+def test_node_that_was_away_does_not_spoil_what_the_others_saw(end: str, returns: str, is_restarted: bool) -> None:
+    def come_back(when: str) -> None:
+        if when == returns and is_restarted:
+            cluster.restart(3)
+        elif when == returns:
+            set_links(cluster, "13", "23", is_up=True)
+        cluster.run(2_000)
+
+    cluster, alice = leading()
+    if is_restarted:
+        cluster.crash(3)
+    else:
+        set_links(cluster, "13", "23", is_up=False)
+    renew_for(cluster, alice, OUTAGE_MS, period_ms=3_000)
+    alice.keepalive()
+    cluster.run()
+    since_ms = cluster.now_ms
+    come_back("before the end")
+    if end == "released":
+        alice.release(ALICE)
+        since_ms = cluster.now_ms
+    alice.cut()
+    cluster.run(3_000)
+    come_back("in the gap")
+    elected_ms = elect_bob(cluster)
+    cluster.run(3_000)
+    come_back("after the gap")
+    second, first = told(cluster, "321")
+    ended_ms = since_ms + DURATION_MS * (end == "expired")
+    assert (first.ended_by, first.ended_at_ms) == (end, pytest.approx(ended_ms, abs=100))
+    assert (second.acquired_at_ms, second.leaderless_ms) == pytest.approx((elected_ms, elected_ms - since_ms), abs=100)
+    assert 1_000 * max(metric(cluster, "leaderless_seconds_total")) == pytest.approx(elected_ms - since_ms, abs=100)
+
+
+def test_node_that_missed_whole_terms_does_not_count_them_as_time_without_a_leader() -> None:
+    cluster, alice = leading()
+    alice.release(ALICE)
+    cluster.run()
+    set_links(cluster, "13", "23", is_up=False)
+    bob = holding(cluster, duration_ms=DURATION_MS, who=BOB)
+    renew_for(cluster, bob, OUTAGE_MS, period_ms=3_000)
+    bob.release(BOB)
+    cluster.run()
+    holding(cluster, who=Holder("carol", "", "c" * 32))
+    set_links(cluster, "13", "23", is_up=True)
+    cluster.run(2_000)
+    assert metric(cluster, "leaderless_seconds_total") == [0, 0, 0]
+
+
+@pytest.mark.parametrize("duration_ms", [120_000, None])
+def test_leader_that_outlasts_an_outage_leaves_no_gap(duration_ms: int | None) -> None:
+    cluster, alice = leading(duration_ms)
+    outage(cluster, 2, 3)
+    assert metric(cluster, "has_leader")[0] == 1
+    renew_for(cluster, alice, 6_000, period_ms=3_000)
+    assert metric(cluster, "has_leader") == [1, 1, 1]
+    released_ms = cluster.now_ms
+    alice.release(ALICE)
+    cluster.run(700)
+    elect_bob(cluster)
+    second, first = told(cluster, "321")
+    assert (first.ended_at_ms, second.leaderless_ms) == (released_ms, 700)
+    assert metric(cluster, "leaderless_seconds_total") == [0.7] * 3
