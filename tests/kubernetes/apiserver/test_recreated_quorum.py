@@ -59,7 +59,7 @@ def test_lease_history_is_reset_when_quorum_is_recreated(
                 lease.release()
             reason = until("the end is told", lambda: world.status()["history"][0].get("reason"))
             # An operator that is moving to another node does not see how the term ends.
-            ended = {"Released": "LeaderStepDown", "Unknown": "LeaderLost"}[reason]
+            ended = {"Released": "LeaderStepDown", "Unknown": "LeaderTermEnded"}[reason]
             assert world.reasons()[told:] == ["LeaderElected", ended]
         finally:
             for one in replicas:

@@ -182,6 +182,9 @@ def _build_end_event(body: Json, entry: Json, pods: dict[str, Pod], now: str) ->
         verb = "released" if reason == "Released" else "handed over"
         note = f"{holder} {verb} term {term}"
         return event(body, reason="LeaderStepDown", action="StepDown", note=note, key=key, now=now, pod=pod)
-    how = {"Expired": "it was not renewed", "Revoked": "it was revoked"}.get(reason, "the reason is unknown")
+    how = {"Expired": "it was not renewed", "Revoked": "it was revoked"}.get(reason)
+    if how is None:
+        note = f"{holder} no longer holds term {term}; the operator did not see whether it was released or lost"
+        return event(body, reason="LeaderTermEnded", action="End", note=note, key=key, now=now, pod=pod)
     note = f"{holder} lost term {term}: {how}"
     return event(body, reason="LeaderLost", action="Lose", note=note, key=key, now=now, pod=pod, kind="Warning")

@@ -15,7 +15,7 @@ from support.observations import AT_MS, LATER, done, ended, held, holder, observ
         ("Transferred", "LeaderStepDown"),
         ("Expired", "LeaderLost"),
         ("Revoked", "LeaderLost"),
-        ("Unknown", "LeaderLost"),
+        ("Unknown", "LeaderTermEnded"),
     ],
 )
 def test_one_event_reports_why_a_term_ended(reason: str, told: str) -> None:
@@ -24,7 +24,7 @@ def test_one_event_reports_why_a_term_ended(reason: str, told: str) -> None:
     assert reasons(after) == [told]
     (post,) = of(Post, plan(after))
     assert post.body["type"] == ("Warning" if told == "LeaderLost" else "Normal")
-    verb = {"Released": "released", "Transferred": "handed over"}.get(reason, "lost")
+    verb = {"Released": "released", "Transferred": "handed over", "Unknown": "no longer holds"}.get(reason, "lost")
     assert post.body["note"].startswith(f"billing-0 {verb} term 1")
     assert post.body["related"]["name"] == "billing-0"
     assert post.body["regarding"]["uid"] == "11111111-2222"
