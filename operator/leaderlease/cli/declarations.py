@@ -56,7 +56,7 @@ def declarations(files: tuple[Path, ...], connection: Connection, output: str) -
     After a recovery, a declaration is possibly out of date until you declare it again.
 
     \b
-    leaderlease declarations -o yaml > declarations.yaml
+    leaderlease declarations -o yaml > backup.new && mv backup.new declarations.yaml
     leaderlease declarations --apply declarations.yaml
     """
     if files:

@@ -83,6 +83,21 @@ def test_documented_compact_command_removes_vacant_leases(quorum: LocalQuorum) -
     assert re.match(r"vacant leases: 1 before, 0 now; ", output(printed("cli.md", "quorum compact"))[-1])
 
 
+def test_documented_backup_keeps_the_previous_one_without_a_majority(
+    quorum: LocalQuorum, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    backup = printed("cli.md", "declarations -o yaml")
+    assert backup in "\n".join(output("leaderlease declarations --help"))
+    output(f"leaderlease declare shop/x && {backup}", tmp_path)
+    before = (tmp_path / "declarations.yaml").read_text()
+    assert "shop/x" in before
+    for node in quorum.nodes[1:]:
+        quorum.kill(node)
+    monkeypatch.setenv("LEADERLEASE_TIMEOUT", "1s")
+    assert output(f"{backup} || echo failed", tmp_path)[-1] == "failed"
+    assert (tmp_path / "declarations.yaml").read_text() == before
+
+
 def test_documented_run_example_passes_arguments_to_command(quorum: LocalQuorum, tmp_path: Path) -> None:
     (tmp_path / "billing").symlink_to("/bin/echo")
     assert "--port 8080" in output(printed("run.md", "./billing"), tmp_path)
