@@ -86,7 +86,7 @@ def without_majority(nodes: Sequence[Seen]) -> str:
 
 
 def settings_warnings(standings: Iterable[Standing | None]) -> list[str]:
-    """Return the configuration warnings reported by the nodes, sorted and deduplicated."""
+    """Return the warnings reported by the nodes, sorted and deduplicated."""
     return sorted({warning for standing in standings if standing is not None for warning in standing.warnings})
 
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from leaderlease.http.server import Server
     from leaderlease.ui.probe import Probe
     from leaderlease.ui.quorum import Health
+    from leaderlease.wire.standing import Standing
 
 PORT_DEFAULT: Final = 7408
 """None of the default ports of ``leaderlease dev``, whatever its number of nodes."""
@@ -95,11 +96,17 @@ async def serve_page(
     from leaderlease.ui.monitor import Monitor
     from leaderlease.ui.server import Site
 
+    own_warnings: list[str] = []
+
+    async def inquire() -> "Sequence[Standing | None]":
+        own_warnings[:] = connection.certificate_warnings()
+        return await ask_standings(connection, connection.timeout_s)
+
     monitor = Monitor(
         connection.endpoints,
         connect=connection.connected,
-        ask_standings=partial(ask_standings, connection, connection.timeout_s),
-        judge=_judge,
+        ask_standings=inquire,
+        judge=partial(_judge, own_warnings=own_warnings),
         advise=connection.advise,
         prefix=prefix,
         own_prefix=_own_prefix(connection),
@@ -147,7 +154,7 @@ def _on_stop_signal(stop: Callable[[], object]) -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def _judge(probes: "Sequence[Probe]") -> "Health":
+def _judge(probes: "Sequence[Probe]", own_warnings: list[str]) -> "Health":
     """Return the verdict that ``leaderlease status`` would print."""
     from leaderlease.cli.status import summarize
     from leaderlease.cli.survey import Seen
@@ -155,9 +162,12 @@ def _judge(probes: "Sequence[Probe]") -> "Health":
 
     seen = [Seen(probe.endpoint, probe.status, probe.standing, failure=probe.failure) for probe in probes]
     if any(node.status is not None or node.standing is not None for node in seen):
-        return msgspec.convert(summarize(seen), Health)
+        health = msgspec.convert(summarize(seen), Health)
+        return msgspec.structs.replace(health, warnings=[*health.warnings, *own_warnings])
     reasons = "; ".join(f"{node.endpoint}: {node.reason}" for node in seen)
-    return Health(members_total=0, members_healthy=0, can_lose=-1, is_available=False, summary=reasons, warnings=[])
+    return Health(
+        members_total=0, members_healthy=0, can_lose=-1, is_available=False, summary=reasons, warnings=own_warnings
+    )
 
 
 def _own_prefix(connection: Connection) -> str:

@@ -11,6 +11,7 @@
 import dataclasses
 import logging
 import threading
+import time
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -20,6 +21,7 @@ from leaderlease.background.blocking_call import STUCK_S, BlockingCall
 from leaderlease.errors import ConfigError
 from leaderlease.net import tls
 from leaderlease.net.pems import Files, Pems
+from leaderlease.net.tls_expiry import ends_of, expiry_warnings
 
 if TYPE_CHECKING:
     from leaderlease.net.tls_context import RenewableContext
@@ -28,6 +30,7 @@ PERIOD_S: Final = 5.0
 """Polling interval for the TLS files. The kubelet takes longer than this to update them."""
 BUNDLES_MAX: Final = 32
 """Maximum number of versions of the CA file that remain trusted."""
+REFUSED: Final = "the renewed certificates are invalid, so the previous certificates remain in use"
 
 logger = logging.getLogger("leaderlease.tls")
 
@@ -142,7 +145,7 @@ class Reloader:
 
     def _refuse(self, stamp: tls.Stamp, why: str) -> None:
         if self._told != (stamp, why):
-            logger.error("the renewed certificates are invalid, so the previous certificates remain in use: %s", why)
+            logger.error("%s: %s", REFUSED, why)
         self._told = (stamp, why)
         self.is_refused = True
 
@@ -151,24 +154,17 @@ class Reloader:
         return self._in_use.cert if kind == "leaf" else self._in_use.ca.encode()
 
     def ends_s(self) -> dict[str, float]:
-        """Return the expiry times of the loaded certificates as Unix timestamps.
+        """Return the expiry times of the loaded certificates. See ``ends_of``."""
+        return ends_of(self._in_use)
 
-        The ``leaf`` entry refers to the first certificate in the certificate file. The ``authority`` entry refers to
-        the CA that expires last, because the CA file contains two CAs during a rotation. If a file cannot be parsed,
-        its entry is omitted.
-        """
-        # Import lazily, so that only processes that report expiry times pay for it.
-        from cryptography import x509
+    def expiry_warnings(self) -> list[str]:
+        """Return a warning for each loaded certificate that has expired or expires soon."""
+        return expiry_warnings(self._in_use, time.time())
 
-        found = {}
-        for kind in ("leaf", "authority"):
-            try:
-                chain = x509.load_pem_x509_certificates(self.pem(kind))
-            except ValueError:
-                continue
-            ends = [one.not_valid_after_utc.timestamp() for one in chain]
-            found[kind] = ends[0] if kind == "leaf" else max(ends)
-        return found
+    def warnings(self) -> list[str]:
+        """Return the warnings about expiry, and one if the files on disk were refused."""
+        told = self._told
+        return [*self.expiry_warnings(), *([f"{REFUSED}: {told[1]}"] if told is not None else [])]
 
 
 class ClientTls(Reloader):

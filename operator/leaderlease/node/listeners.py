@@ -1,13 +1,16 @@
 """Manages a node's peer and client listening sockets and their TLS certificates."""
 
 import asyncio
+import logging
 import ssl
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from leaderlease.background import hangup
 from leaderlease.net.listening import bind_address
 from leaderlease.net.reasons import cannot_listen
-from leaderlease.net.tls_reload import Reloader
+from leaderlease.net.tls_reload import PERIOD_S, Reloader
 from leaderlease.node.addresses import own_names
 from leaderlease.node.config import NodeConfig
 from leaderlease.node.connection import HELLO_TIMEOUT_S
@@ -18,6 +21,8 @@ LISTEN_BACKLOG: Final = 4096
 """The default maximum on Linux. If the backlog overflows, a client resends its SYN only after a second."""
 
 Accept = Callable[[], asyncio.Protocol]
+
+logger = logging.getLogger("leaderlease.tls")
 
 
 class Listeners:
@@ -38,6 +43,7 @@ class Listeners:
         self._client_tls: ssl.SSLContext | None = None
         self._handshakes: Handshakes | None = None
         self._following: asyncio.Task[None] | None = None
+        self._logged: list[str] = []
         if config.has_tls:
             self._load_tls()
 
@@ -103,7 +109,21 @@ class Listeners:
             tls.client_context(*files),
         )
         self.certificates = Reloader(files, contexts, names=own_names(config.address, config.listen_client))
-        self._following = asyncio.get_running_loop().create_task(self.certificates.run())
+        self._log_expiry(self.certificates)
+        check = partial(self._check_certificates, self.certificates)
+        self._following = asyncio.get_running_loop().create_task(hangup.repeat(check, PERIOD_S))
+
+    async def _check_certificates(self, certificates: Reloader) -> None:
+        await certificates.check()
+        self._log_expiry(certificates)
+
+    def _log_expiry(self, certificates: Reloader) -> None:
+        """Log once that a certificate expires soon, and once that it has expired."""
+        warnings = certificates.expiry_warnings()
+        for warning in warnings:
+            if warning not in self._logged:
+                logger.warning("%s", warning)
+        self._logged = warnings
 
 
 async def _listen(

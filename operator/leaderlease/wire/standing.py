@@ -48,7 +48,8 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
         is_inferred: Whether this state was inferred from the ``Hello`` of a node that runs an older release.
         reason: Why the node is not serving, and how to fix the problem. Empty if nothing is wrong. Sent only to
             clients.
-        warnings: Warnings about the settings of members that the node has been in contact with. Sent only to clients.
+        warnings: Warnings about the node's certificates, stalled disks, broken links, and the settings of members. Sent
+            only to clients.
         cause: The code for ``reason``. Read it with ``wire.causes``.
     """
 

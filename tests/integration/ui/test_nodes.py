@@ -34,6 +34,13 @@ def states(tab: Tab) -> dict[str, str]:
     return {node["name"]: node["state"] for node in tab.state["nodes"]}
 
 
+def test_member_at_a_wrong_endpoint_is_not_shown_as_unreachable(quorum: LocalQuorum, tmp_path: Path) -> None:
+    with Ui(tmp_path, [*quorum.endpoints[:2], f"127.0.0.1:{free_ports(1)[0]}"]) as ui:
+        tab = Tab(ui)
+        tab.until("live", lambda: states(tab) == {node.name: "voting" for node in quorum.nodes})
+        assert "other members reach it" in tab.state["nodes"][2]["reason"]
+
+
 def test_lease_is_listed_from_its_declaration_to_its_release(ui: Ui, client: blocking.Client) -> None:
     tab = Tab(ui)
     tab.until("live")

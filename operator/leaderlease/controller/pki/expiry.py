@@ -27,6 +27,7 @@ from leaderlease.controller.kube.resource import GROUP, LEADER_QUORUM
 from leaderlease.errors import ConfigError
 from leaderlease.net.dns import Names
 from leaderlease.net.tls_dial import dial_options
+from leaderlease.net.tls_expiry import SOON_S, describe_expiry
 from leaderlease.net.tls_reload import PERIOD_S, ClientTls, Reloader
 
 CONDITION: Final = "CertificateExpiresSoon"
@@ -34,8 +35,6 @@ ANNOTATION_MODE: Final = f"{GROUP}/tls-mode"
 """The LeaderQuorum annotation that holds the Helm chart's ``tls.mode`` value."""
 ANNOTATION_RENEW_BEFORE: Final = f"{GROUP}/renew-before"
 """The LeaderQuorum annotation that specifies how many seconds before expiry certificates are renewed (0 if unknown)."""
-SOON_S: Final = 14 * 86_400
-"""The maximum time before a certificate expires at which a warning can appear. The alerts use the same threshold."""
 HANDSHAKE_EVERY_S: Final = 60.0
 HANDSHAKE_TIMEOUT_S: Final = 3.0
 _HAS_EXPIRED: Final = 10
@@ -80,16 +79,11 @@ def plan_expiry(
             overdue.setdefault(name, one.ends_s)
     if not overdue:
         return None
-    sentences = [f"{name} {_describe_expiry(ends_s, now_s)}." for name, ends_s in overdue.items()]
+    sentences = [f"{name} {describe_expiry(ends_s, now_s)}." for name, ends_s in overdue.items()]
     sentences.append(_ADVICE.get(mode, "Renew it where you created it."))
     return Condition(
         CONDITION, TRUE, "Expired" if min(overdue.values()) <= now_s else "NotRenewed", " ".join(sentences)
     )
-
-
-def _describe_expiry(ends_s: float, now_s: float) -> str:
-    date = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(ends_s))
-    return f"expires at {date}" if ends_s > now_s else f"expired at {date}" if ends_s else "has expired"
 
 
 async def read_validity(endpoint: str, context: ssl.SSLContext) -> Validity | None:

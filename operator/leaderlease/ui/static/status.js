@@ -33,7 +33,9 @@ export function drawStatus(store, { showsQuorum }) {
       h("p", {}, sentence(message))));
 }
 
-function tolerance({ members_healthy, members_total, can_lose }) {
-  return h(members_healthy < members_total ? "span.tolerance.warn" : "span.tolerance.muted", {},
-    `${members_healthy} of ${plural(members_total, "member")}, tolerates ${plural(can_lose, "failure")}`);
+function tolerance({ members_healthy, members_total, can_lose, warnings }) {
+  // Only the view "Quorum" shows the warnings themselves.
+  const hint = warnings.length ? `, ${plural(warnings.length, "warning")}` : "";
+  return h(members_healthy < members_total || hint ? "span.tolerance.warn" : "span.tolerance.muted", {},
+    `${members_healthy} of ${plural(members_total, "member")}, tolerates ${plural(can_lose, "failure")}${hint}`);
 }
