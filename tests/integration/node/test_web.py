@@ -28,7 +28,7 @@ from support.waiting import PATIENCE_S, until, until_async
 @pytest.fixture(scope="module")
 def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalQuorum]:
     with LocalQuorum(tmp_path_factory.mktemp("quorum"), 3) as made:
-        until("the first node hears from all", lambda: read(made, "/v1/quorum")["members_healthy"] == 3)
+        until("the first node knows that all are connected", lambda: read(made, "/v1/quorum")["can_lose"] == 1)
         yield made
 
 
