@@ -1,0 +1,218 @@
+"""One fault pages at most once under the inhibition of docs/monitoring.md, however many leases and pods there are.
+
+A situation is a sequence of states. Each has all the symptoms of its fault, and the test lists every alert that fires.
+"""
+
+import json
+import shutil
+import subprocess
+from collections.abc import Mapping, Sequence
+from itertools import permutations, product
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+import yaml
+
+from support.alerts import QUORUM, named
+from support.dashboard import CHART_FILES
+from support.manual import block
+from support.prerequisites import require
+
+STEP_S = 30
+DAY_S = 86_400
+NODES = [{**QUORUM, "pod": f"node-{number}"} for number in range(3)]
+OPERATOR = {**QUORUM, "pod": "operator"}
+LEASES = [{"namespace": "shop", "lease": name} for name in ("billing", "carts")]
+SHARDS = {"namespace": "shop", "lease": "queues"}
+KEYS = {"namespace": "shop", "lease": "jobs"}
+
+State = Mapping[str, float]
+"""The value of each gauge, and the increase of each counter in one step."""
+
+
+def at_nodes(name: str, value: float, nodes: Sequence[Mapping[str, str]] = NODES, **labels: str) -> State:
+    return {named(name, node, **labels): value for node in nodes}
+
+
+def system(*, down: Sequence[int] = (), broken: Sequence[int] = (), has_operator: bool = True) -> State:
+    """Return the state while the nodes ``down`` do not run, and the link between the two nodes ``broken`` is cut."""
+    running = [number for number in range(3) if number not in down]
+    works = len(running) >= 2
+    state: dict[str, float] = {}
+    for pod, peer in permutations(range(3), 2):
+        if pod in running:
+            is_connected = peer in running and {pod, peer} != set(broken)
+            state[named("peer_connected", NODES[pod], peer=f"node-{peer}")] = is_connected
+    for number in running:
+        node = NODES[number]
+        state[named("can_lose", node)] = len(running) - 2 - (number in broken)
+        state[named("acceptors_total", node)] = 3
+        state[named("quorum_available", node)] = state[named("caught_up", node)] = works
+        state[named("proposals_committed_total", node)] = works
+        state[named("proposals_failed_total", node)] = 0 if works else 20
+        state[named("renew_failures_total", node, reason="quorum")] = 0 if works else 20
+        state[named("sessions_refused_total", node, reason="identity")] = 0 if works else 20
+        for lease in LEASES:
+            state[named("has_leader", node, **lease)] = works
+        for one in (*LEASES, SHARDS, KEYS):
+            state[named("candidates_waiting", node, **one)] = one in LEASES
+        for one in (SHARDS, KEYS):
+            state[named("parts_held", node, **one)] = 16 * (works and one is SHARDS)
+            state[named("parts_granted_total", node, **one)] = 0
+    for one, pod in product((*LEASES, SHARDS, KEYS), "ab"):
+        state[named("lease_fresh", one, pod=pod)] = works
+        if one in LEASES:
+            state[named("is_leader", one, pod=pod)] = works and pod == "a"
+    if has_operator:
+        state[named("reconcile_is_active", OPERATOR)] = works
+        state[named("reconcile_leases", OPERATOR)] = 4
+        state[named("reconcile_total", OPERATOR, kind="lease", result="ok")] = works
+        state[named("reconcile_total", OPERATOR, kind="lease", result="error")] = 0 if works else 20
+        state[named("operator_shards", OPERATOR, **SHARDS)] = 16
+        state[named("operator_shards_held", OPERATOR, **SHARDS)] = 16 * works
+        for lease in LEASES:
+            state[named("pods_without_leader", OPERATOR, **lease)] = 0 if works else 2
+    return state
+
+
+def without_leader(lease: Mapping[str, str]) -> State:
+    return {
+        **at_nodes("has_leader", 0, **lease),
+        named("is_leader", lease, pod="a"): 0,
+        named("pods_without_leader", OPERATOR, **lease): 2,
+    }
+
+
+def refused(one: Mapping[str, str]) -> State:
+    return {**at_nodes("candidates_refused", 2, **one), **at_nodes("candidates_waiting", 0, **one)}
+
+
+HEALTHY = system()
+FAILOVER = {**HEALTHY, **without_leader(LEASES[0]), **without_leader(LEASES[1])}
+BUSY = {
+    **HEALTHY,
+    **at_nodes("parts_granted_total", 100, **KEYS),
+    **at_nodes("candidates_refused", 1, **KEYS),
+    **at_nodes("parts_granted_total", 1, **SHARDS),
+    **at_nodes("shards_surplus", 2, **SHARDS),
+    named("shards_draining", SHARDS, pod="a"): 2,
+    named("drain_remaining_seconds", SHARDS, pod="a"): 20,
+}
+STALLED = {
+    **HEALTHY,
+    **at_nodes("can_lose", 0),
+    named("disk_stalled", NODES[0]): 1,
+    named("disk_stall_seconds_total", NODES[0]): STEP_S,
+    named("fsync_duration_seconds_bucket", NODES[0], le="8.192"): 0,
+    named("fsync_duration_seconds_bucket", NODES[0], le="+Inf"): 1,
+}
+ALL_DOWN = system(down=(0, 1, 2))
+NEW_ERA = {**ALL_DOWN, **at_nodes("quorum_available", 0), **at_nodes("waiting_for_era", 1)}
+EXPIRING = {
+    **HEALTHY,
+    **at_nodes("certificate_expiry_timestamp_seconds", DAY_S, [*NODES, OPERATOR], kind="leaf"),
+    **at_nodes("certificate_expiry_timestamp_seconds", DAY_S, [*NODES, OPERATOR], kind="authority"),
+    named("certificate_expiry_timestamp_seconds", OPERATOR, kind="webhook"): DAY_S,
+}
+SHARDS_REFUSED = {**refused(SHARDS), **at_nodes("parts_held", 0, **SHARDS)}
+
+
+class Situation(NamedTuple):
+    """The states with their minutes, the one alert that pages, if any, and the others that fire."""
+
+    states: Sequence[tuple[float, State]]
+    page: str = ""
+    others: Sequence[str] = ()
+
+
+SITUATIONS = {
+    "idle": Situation([(20, HEALTHY)]),
+    "busy keys and moving shards": Situation([(20, BUSY)]),
+    "failover": Situation([(0.5, FAILOVER), (20, HEALTHY)]),
+    "rolling upgrade": Situation(
+        [*(state for node in range(3) for state in ((2, system(down=[node])), (0.5, HEALTHY))), (20, HEALTHY)]
+    ),
+    "node down": Situation([(20, system(down=[2]))], others=["MemberDown", "QuorumDegraded"]),
+    "link down": Situation([(20, system(broken=(0, 1)))], others=["LinkDown", "QuorumDegraded"]),
+    "stalled disk": Situation([(20, STALLED)], "DiskStalled", ["FsyncSlow", "QuorumDegraded"]),
+    "short outage": Situation([(2, system(down=(1, 2))), (0.5, FAILOVER), (60, HEALTHY)], "QuorumLost"),
+    "long outage": Situation([(30, system(down=(1, 2))), (60, HEALTHY)], "QuorumLost", ["MemberDown"]),
+    "all nodes vanish": Situation([(20, ALL_DOWN), (60, HEALTHY)], "QuorumUnseen"),
+    "new era": Situation(
+        [(5, system(down=(1, 2))), (5, ALL_DOWN), (20, NEW_ERA), (20, HEALTHY)],
+        "QuorumLost",
+        ["MemberDown", "QuorumUnseen", "WaitingForEra"],
+    ),
+    "certificates": Situation([(20, EXPIRING)], "CertificateExpiresSoon", ["WebhookCertificateExpiresSoon"]),
+    "candidates refused": Situation(
+        [(20, {**HEALTHY, **without_leader(LEASES[0]), **refused(LEASES[0])})], "CandidatesBlocked"
+    ),
+    "keys refused": Situation([(20, {**HEALTHY, **refused(KEYS)})], "SetBlocked"),
+    "shards refused": Situation(
+        [(20, {**HEALTHY, **SHARDS_REFUSED, named("operator_shards_held", OPERATOR, **SHARDS): 0})],
+        "ShardsUnowned",
+        ["SetBlocked"],
+    ),
+    "shards refused on hosts": Situation([(20, {**system(has_operator=False), **SHARDS_REFUSED})], "SetBlocked"),
+    "drain hangs": Situation([(20, {**HEALTHY, **at_nodes("shards_surplus", 8, **SHARDS)})], others=["DrainStuck"]),
+}
+
+
+def _samples(name: str, steps: Sequence[State]) -> str:
+    is_counter = name.partition("{")[0].endswith(("_total", "_bucket")) and "acceptors_total" not in name
+    samples, value = [], 0.0
+    for state in steps:
+        value = (value if is_counter else 0.0) + state.get(name, 0)
+        samples.append(f"{value:f}" if name in state else "stale")
+    return " ".join(samples)
+
+
+def _paging() -> str:
+    """Return the query for the alerts that page. Alertmanager's matchers are also selectors of Prometheus."""
+
+    def firing(matchers: Sequence[str]) -> str:
+        return f'ALERTS{{alertstate="firing", {", ".join(matchers)}}}'
+
+    inhibited = (
+        f"({firing(rule['target_matchers'])} and on ({', '.join(rule['equal'])}) {firing(rule['source_matchers'])})"
+        for rule in yaml.safe_load(block("monitoring.md", "yaml", "inhibit_rules"))["inhibit_rules"]
+    )
+    return " unless ".join([firing(['severity="critical"']), *inhibited])
+
+
+def _expect(expression: str, alerts: Sequence[str], steps: int) -> dict[str, object]:
+    samples = [{"labels": f'{{alertname="LeaderLease{alert}"}}', "value": 1} for alert in alerts if alert]
+    return {"expr": expression, "eval_time": f"{(steps - 1) * STEP_S}s", "exp_samples": samples}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("situation", SITUATIONS.values(), ids=SITUATIONS)
+def test_fault_pages_at_most_once_and_fires_only_its_own_alerts(situation: Situation, tmp_path: Path) -> None:
+    """Two minutes of health come first. An alert that ends and fires again pages twice."""
+    require(shutil.which("promtool"), "no promtool (Debian: prometheus)")
+    start = system(has_operator=named("reconcile_is_active", OPERATOR) in situation.states[-1][1])
+    steps = [state for minutes, state in ((2, start), *situation.states) for _ in range(int(minutes * 60 / STEP_S))]
+    records = [{"record": "paging", "expr": _paging()}]
+    records.append({"record": "page", "expr": f"paging unless paging offset {STEP_S}s"})
+    (tmp_path / "pages.json").write_text(json.dumps({"groups": [{"name": "pages", "rules": records}]}))
+    rules = CHART_FILES / "rules.yaml"
+    fired = [situation.page, *situation.others]
+    test = {
+        "interval": f"{STEP_S}s",
+        "input_series": [{"series": name, "values": _samples(name, steps)} for name in sorted(set().union(*steps))],
+        "promql_expr_test": [
+            _expect("sum by (alertname) (count_over_time(page[1d]))", [situation.page], len(steps)),
+            _expect('group by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1d]))', fired, len(steps)),
+        ],
+    }
+    content = {
+        "rule_files": [str(rules), "pages.json"],
+        "group_eval_order": [*(group["name"] for group in yaml.safe_load(rules.read_text())["groups"]), "pages"],
+        "evaluation_interval": f"{STEP_S}s",
+        "tests": [test],
+    }
+    file = tmp_path / "tests.json"
+    file.write_text(json.dumps(content))
+    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True, timeout=240, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
