@@ -91,6 +91,15 @@ def outlook(healthy: int, total: int) -> str:
     return f"the quorum tolerates {failures}"
 
 
+def warnings_of(tolerance: Tolerance) -> list[str]:
+    """Return a warning for each stalled disk and broken link. Every node words them alike, so copies can be dropped."""
+    disks = (
+        f"the disk of {name} is stalled: that node grants no lease, and exits if the stall lasts"
+        for name in tolerance.stalled
+    )
+    return [*disks, *map(link_warning, tolerance.broken_links)]
+
+
 def link_warning(link: tuple[str, str]) -> str:
-    """Return the warning about a broken link. It is the same at every node, so that repetitions can be dropped."""
+    """Return the warning about a broken link."""
     return f"the link between {link[0]} and {link[1]} is broken: check the network between them, and their --peers"

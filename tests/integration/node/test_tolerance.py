@@ -71,9 +71,11 @@ async def test_stalled_disk_of_an_idle_node_is_named_everywhere(three: Three, mo
     """No request waits for the disk, and the operator polls another node."""
     async with operator_of_healthy_quorum(three) as watcher:
         monkeypatch.setattr(three.nodes[0].storage.stalls, "present_s", lambda: 3.0)
-        assert can_lose(three) == [0, 1, 1]
-        said = await output("status", three.endpoints)
-        names(said, "disk stalled", "warning: node-0: the disk", "2 of 3 nodes", "no more failures")
+        await until_async(lambda: can_lose(three) == [0, 0, 0])
+        for endpoints in (three.endpoints[2:], three.endpoints):
+            said = await output("status", endpoints)
+            names(said, "warning: the disk of node-0", "2 of 3 nodes", "no more failures")
+        assert (said.count("warning"), said.count("disk stalled")) == (1, 1)
         await until_async(lambda: watcher.settled_view.tolerance.stalled == ("node-0",))
         assert watcher.settled_view.can_lose == 0
         monkeypatch.undo()

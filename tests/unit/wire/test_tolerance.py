@@ -36,7 +36,7 @@ def troubled(size: int = 3, *, cut: str = "", stalled: str = "", down: str = "")
     for source, target in cut.split():
         cluster[source].driver.peer_changed(target, False)
     for name in stalled:
-        cluster[name].sessions.is_disk_stalled = lambda: True
+        cluster[name].driver.reports_stall = lambda: True
     for name in down:
         cluster.crash(name)
     ping(cluster)
@@ -83,6 +83,7 @@ def on_hosts(hosts: str) -> NodeSet:
         (5, {"cut": "21"}, 4, 1),
         (5, {"cut": "12 21 34 43"}, 4, 1),
         (5, {"cut": "12 13"}, 3, 0),
+        (5, {"stalled": "12"}, 3, 0),
         (5, {"cut": "12 21", "down": "3"}, 3, 0),
         (5, {"cut": "12 21", "stalled": "3"}, 3, 0),
         (5, {"cut": "12 21", "stalled": "1"}, 3, 0),
@@ -109,6 +110,14 @@ def test_any_nodes_are_enough_to_see_a_broken_link(size: int, cut: str) -> None:
             assert status_says(asked)["can_lose"] == size // 2 - 1
     assert {node.sessions.tolerance().broken_links for node in cluster.nodes.values()} == {(("1", "2"),)}
     assert status_says(statuses(cluster))["warnings"] == [link_warning(("1", "2"))]
+
+
+def test_every_node_knows_of_a_stalled_disk_until_it_answers_again() -> None:
+    cluster = troubled(stalled="1")
+    assert [status_says([one])["can_lose"] for one in statuses(cluster)] == [0, 0, 0]
+    assert {node.sessions.tolerance().stalled for node in cluster.nodes.values()} == {("1",)}
+    cluster.restart(1)
+    assert [one.can_lose for one in statuses(cluster)] == [1, 1, 1]
 
 
 def test_tolerated_failures_leave_every_remaining_majority_intact() -> None:

@@ -47,7 +47,7 @@ POLL_TIMEOUT_S: Final = 1.5
 MISSES_MAX: Final = 2
 """Consecutive failed polls after which a quorum counts as unreachable."""
 MEMBERS_EVERY: Final = 5
-"""Every node is queried once in this many status polls, because only a node itself reports its version and its disk."""
+"""Every node is queried once in this many status polls, for its version and for the names behind a lower tolerance."""
 RETRY_S: Final = 1.0
 """The delay before retrying a failed connection or read."""
 REPORT_EVERY_S: Final = 5.0

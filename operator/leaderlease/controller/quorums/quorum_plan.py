@@ -29,7 +29,7 @@ from leaderlease.controller.quorums.recovery import (
     disks_lost,
 )
 from leaderlease.conventions.eras import cluster_of
-from leaderlease.wire.tolerance import link_warning, outlook
+from leaderlease.wire.tolerance import outlook, warnings_of
 
 AVAILABLE = "Available"
 MEMBERSHIP_SETTLED = "MembershipSettled"
@@ -179,7 +179,7 @@ def _failing(nodes: NodeSet | None, old: Json) -> list[Condition]:
 def _impaired(view: QuorumView) -> list[Condition]:
     """Return the Impaired condition if a disk is stalled or a link is broken. The pods of such nodes stay ready."""
     found = view.tolerance
-    causes = [f"the disk of {name} is stalled" for name in found.stalled] + [*map(link_warning, found.broken_links)]
+    causes = warnings_of(found)
     if not view.is_available or not causes:
         return []
     return [Condition(IMPAIRED, TRUE, "DiskStalled" if found.stalled else "LinkBroken", "; ".join(causes))]

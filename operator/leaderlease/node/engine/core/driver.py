@@ -114,6 +114,8 @@ class Driver:
         storage: The durable store for acceptor records.
         ports: The interface to clocks, timers, sockets and randomness.
         upcalls: The other parts of the engine.
+        reports_stall: Returns whether to report a stalled disk. Unlike ``is_disk_stalled``, which is the default, it
+            may also know of writes that no request has caused.
     """
 
     def __init__(
@@ -124,8 +126,10 @@ class Driver:
         storage: Storage,
         ports: Ports,
         upcalls: Upcalls,
+        reports_stall: Callable[[], bool] | None = None,
     ) -> None:
         self.upcalls = upcalls
+        self.reports_stall = reports_stall or self.is_disk_stalled
         loaded = storage.load()
         self.configuration = configuration
         self.quorum = configuration.quorum()
@@ -448,7 +452,12 @@ class Driver:
         epoch = self.acceptor.latest_epoch
         reaches = tuple(sorted(self.reachable))
         pong = Pong(
-            request=message.request, sent_us=message.sent_us, clock_us=self.ports.now_us(), epoch=epoch, reaches=reaches
+            request=message.request,
+            sent_us=message.sent_us,
+            clock_us=self.ports.now_us(),
+            epoch=epoch,
+            reaches=reaches,
+            is_stalled=self.reports_stall(),
         )
         self.reply(origin, pong)
         self.upcalls.on_pinged(origin, message)
@@ -457,6 +466,7 @@ class Driver:
         now_us = self.ports.now_us()
         self.epochs[origin] = message.epoch
         self.reaches[origin] = message.reaches
+        self.stats.peer(origin).is_stalled = message.is_stalled
         if message.reaches is not None:
             self.stats.peer(origin).compared(frozenset((origin, *message.reaches)) ^ self.connected)
         self.round_trip_ms[origin] = max(0, now_us - message.sent_us) / 1000

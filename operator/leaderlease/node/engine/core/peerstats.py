@@ -88,14 +88,16 @@ class PeerStats:
     Attributes:
         disputed: The nodes that only one of this node and the peer reached, at both of the peer's last two answers. One
             answer is not enough, because two nodes never notice a start or a failure at the same time.
+        is_stalled: Whether the peer's last answer reported a stalled disk.
     """
 
-    __slots__ = ("_differences", "clock", "disconnects", "disputed", "round_trip_seconds")
+    __slots__ = ("_differences", "clock", "disconnects", "disputed", "is_stalled", "round_trip_seconds")
 
     def __init__(self) -> None:
         self.round_trip_seconds = Durations(ROUND_TRIP_S)
         self.disconnects = 0
         self.clock = ClockRate()
+        self.is_stalled = False
         self.disputed: frozenset[str] = frozenset()
         self._differences: frozenset[str] = frozenset()
 
@@ -112,5 +114,6 @@ class PeerStats:
     def disconnected(self) -> None:
         """Record that the connection to the peer was lost, and restart the clock drift measurement."""
         self.disconnects += 1
+        self.is_stalled = False
         self.compared(frozenset())
         self.clock = ClockRate()

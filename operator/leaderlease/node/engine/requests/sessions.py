@@ -96,8 +96,6 @@ class Sessions:
     changes: MemberChanges
     name: str
     version: str
-    is_disk_stalled: Callable[[], bool]
-    """For reports. Unlike the driver, it also knows of writes that no request has caused."""
 
     def __post_init__(self) -> None:
         self.open_sessions: dict[Session, Callable[[], bool]] = {}
@@ -178,16 +176,18 @@ class Sessions:
         return len(self.reads) + len(self.driver.attempts) + self.driver.background.waiting >= OPEN_MAX
 
     def tolerance(self) -> Tolerance:
-        """Return the quorum's tolerance, from the connections of this node and those that its peers report."""
+        """Return the quorum's tolerance, from the connections and the disk of this node, and what its peers report."""
         driver = self.driver
         names = {one.uuid: one.name for one in driver.configuration.members}
-        missed = {}
-        for member in driver.connected & names.keys():
-            disputed = driver.stats.peer(member).disputed if member != driver.member else frozenset()
-            reached = (driver.connected - disputed) | disputed.intersection(driver.reaches.get(member) or ())
+        missed = {self.name: {name for uuid, name in names.items() if uuid not in driver.connected}}
+        stalled = {self.name} if driver.reports_stall() else set()
+        for member in driver.connected - {driver.member}:
+            peer = driver.stats.peer(member)
+            reached = (driver.connected - peer.disputed) | peer.disputed.intersection(driver.reaches.get(member) or ())
             missed[names[member]] = {name for uuid, name in names.items() if uuid not in reached}
-        stalled = {names[driver.member]} if driver.member in names and self.is_disk_stalled() else set()
-        return judge(len(names), missed or {self.name: set(names.values())}, stalled)
+            if peer.is_stalled:
+                stalled.add(names[member])
+        return judge(len(names), missed, stalled)
 
     def can_lose(self) -> int:
         """Return how many more failures the quorum tolerates, or a negative number if this node has no majority."""
@@ -226,7 +226,7 @@ class Sessions:
             locks_wait=self.locks.are_waiting,
             carried=len(self.declarations.carried),
             longest_grant_ms=self.declarations.longest_grant_ms,
-            is_disk_stalled=self.is_disk_stalled(),
+            is_disk_stalled=driver.reports_stall(),
         )
 
     def close(self, session: Session) -> None:
