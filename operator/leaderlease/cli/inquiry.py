@@ -25,6 +25,7 @@ from leaderlease.errors import ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.net.reasons import NO_MAJORITY, reason_at
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import CANDIDATES_SHOWN, Applicant, Details, LeaseInfo, NodeStatus
+from leaderlease.wire.session.queries import ASKED
 
 STRAGGLERS_S: Final = 1.5
 NAMES_TIMEOUT_S: Final = 2.0
@@ -87,6 +88,7 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         endpoint_refusals=tuple(refusal for one in details for refusal in one.endpoint_refusals),
         names=names,
         terms=tuple(terms),
+        step_downs=tuple(asked for one in details for asked in one.transitions if asked.kind == ASKED),
         now_ms=round(time.time() * 1_000),
         notes=_notes(confirmed, unasked),
     )
@@ -128,7 +130,8 @@ async def _ask_node(connection: Connection, endpoint: str, name: str) -> _Answer
             spec = details.spec
             is_vacant = info is None or info.holder is None
             if spec is not None and (spec.shards and is_vacant if part else spec.is_set):
-                return _Answer(endpoint, status, info, details, parts=await read_parts(client, parent, spec))
+                parts = await read_parts(client, parent, spec, finds_stall=not part and spec.shards > 0)
+                return _Answer(endpoint, status, info, details, parts=parts)
             return _Answer(endpoint, status, info, details)
     except (ConfigError, LeaseRefused):
         raise

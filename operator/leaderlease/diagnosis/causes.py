@@ -27,6 +27,8 @@ NO_CANDIDATE: Final = "NoCandidate"
 HEALTHY: Final = "Healthy"
 FREE: Final = "Free"
 SET_MISMATCH: Final = "SetMismatch"
+OWNER_SILENT: Final = "OwnerSilent"
+DRAIN_STUCK: Final = "DrainStuck"
 
 # A lease that replaces a Kubernetes Lease.
 API_SERVER_ELECTS: Final = "ApiServerElects"
@@ -67,6 +69,8 @@ NO_PODS: Final = "NoPods"
 
 OUTAGES: Final = (UNREACHABLE, NO_MAJORITY, DISKS_LOST, WAITING_FOR_ERA, QUORUM_NOT_FOUND)
 """The reasons that the operator reports about a quorum."""
+STALLS: Final = (OWNER_SILENT, DRAIN_STUCK, LOCK_DELAY)
+"""The reasons that the operator reports about an owner of shards."""
 OBSTACLES: Final = (
     NOT_ADMITTED,
     HEALTH_CHECK_FAILING,

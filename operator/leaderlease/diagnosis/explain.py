@@ -30,6 +30,7 @@ from leaderlease.diagnosis.seal import (
 from leaderlease.diagnosis.sets import Parts, counted, is_seat, kind_of, provides
 from leaderlease.diagnosis.sidecars import SILENT
 from leaderlease.diagnosis.similar import similar_leases
+from leaderlease.diagnosis.stalls import unanswered
 from leaderlease.diagnosis.terms import combined
 from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS
@@ -93,8 +94,11 @@ def explain(facts: Facts) -> Explanation:
 def _endpoint_notes(facts: Facts, cause: Cause) -> list[str]:
     notes = []
     replacement = facts.replacement
-    if replacement is not None and replacement.is_deleting and DELETING not in cause.message:
-        notes.append(DELETING)
+    if replacement is not None and replacement.is_deleting:
+        is_permanent = facts.lease is not None and facts.lease.is_permanent
+        is_warned = cause.reason == causes.HELD and not (replacement.reason or is_permanent)
+        if not is_warned and cause.reason != causes.DELETING:
+            notes.append(DELETING)
     is_open_and_vacant = facts.lease is not None and not facts.is_closed and cause.reason != causes.HELD
     if replacement is not None and replacement.reason and is_open_and_vacant:
         notes.append(f"the condition Sealed says: {replacement.message}")
@@ -208,11 +212,14 @@ def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -
     if cause is None and spec.shards:
         if parts is None:
             return _unread_cause(facts)
-        cause = _unowned(facts, spec, parts, candidates) if parts.held < spec.shards else None
+        cause = _stalled(facts, lease, parts)
+        if cause is None and parts.held < spec.shards:
+            cause = _unowned(facts, spec, parts, candidates)
     elif cause is None and facts.pods and not any(one.reason in MAY_LOCK for _, one in candidates):
         cause = _commonest_obstacle(candidates)
     if cause is not None:
-        return replace(cause, message=f"{summary}; {cause.message}")
+        # The operator's message has its own summary.
+        return cause if cause is facts.reported else replace(cause, message=f"{summary}; {cause.message}")
     listing = () if lease.is_copy else ("To list the holders", commands.own(facts, "get", facts.name))
     return _despite(Cause(causes.HEALTHY, summary, *listing), candidates)
 
@@ -243,6 +250,19 @@ def _other_kind(facts: Facts, spec: Spec) -> Cause | None:
     )
 
 
+def _stalled(facts: Facts, lease: LeaseFacts, parts: Parts) -> Cause | None:
+    """Return why nobody works on some shards that have an owner."""
+    stall = parts.stall or unanswered(facts.step_downs, facts.now_ms)
+    if stall is None:
+        is_reported = lease.is_copy and facts.reported is not None and facts.reported.reason in causes.STALLS
+        return facts.reported if is_reported else None
+    if stall.reason == causes.DRAIN_STUCK:
+        advice = f"Read the log of {stall.owner.name}, and restart it if its work does not end"
+    else:
+        advice = f"Wait until these shards move, and find out whether {stall.owner.name} has crashed or is cut off"
+    return Cause(stall.reason, stall.message, f"{advice}. To check again", commands.own(facts, "why", facts.name))
+
+
 def _unowned(facts: Facts, spec: Spec, parts: Parts, candidates: Named) -> Cause:
     """Return why some shards have no owner."""
     again = commands.own(facts, "why", facts.name)
@@ -256,8 +276,7 @@ def _unowned(facts: Facts, spec: Spec, parts: Parts, candidates: Named) -> Cause
         advice = "If this lasts, read the log of the candidate with the fewest shards. To check again"
         return Cause(causes.ELECTING, "the candidates take vacant shards within seconds", advice, again)
     if (cause := _obstacle_or_unknown(facts, candidates)) is not None:
-        # The operator's message already begins with the summary that the caller adds.
-        return replace(cause, message=cause.message.removeprefix(f"{_holdings(spec, parts)}; "))
+        return cause
     message = "no candidate has a seat"
     if facts.is_kubectl or facts.is_managed:
         advice = f"Check that pods have the label {LABEL} and the annotation leaderlease.dev/shards: {facts.short_name}"
@@ -298,6 +317,9 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         message = f"the status names {holder.name} as the leader of term {lease.term}, but that pod {trouble}"
         describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
         return Cause(causes.UNKNOWN, message, "If this lasts, check that the operator is running", describe)
+    asked_ms = [one.at_ms for one in facts.step_downs if (one.name, one.term) == (facts.name, lease.term)]
+    if asked_ms and not served:
+        message += f", and was asked to step down {format_rounded(max(0, facts.now_ms - min(asked_ms)))} ago"
     obstacle = seal_warning(facts) or _holders_obstacle(facts, holder, pod)
     if obstacle is None and pod is not None and not pod.is_ready:
         describe = commands.kubectl(facts, "describe", "pod", pod.name)
@@ -464,6 +486,9 @@ def _candidates_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cau
         message = f"term {lease.term} {how}, and no candidate has acquired the lease since"
     if spec is None and not lease.term and (similar := similar_leases(facts.name, facts.names)):
         return _misspelt(facts, causes.NO_CANDIDATE, message, similar)
+    if facts.pods is None:
+        # An Elector refuses a permanent lock, and any client a recreated quorum, without telling the nodes.
+        message += "; a running program that does not compete says why in its log"
     if facts.is_kubectl or facts.is_managed:
         advice = f"Check that there are pods with the label {LABEL}={facts.short_name}, and no Event FailedCreate"
         return Cause(causes.NO_CANDIDATE, message, advice, commands.kubectl(facts, "get", "pods", "-L", LABEL))

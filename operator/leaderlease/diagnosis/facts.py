@@ -6,7 +6,7 @@ from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.explanation import Leader, Term
 from leaderlease.diagnosis.sets import Parts
 from leaderlease.parsing.names import split_part
-from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec
+from leaderlease.wire.session import Applicant, EndpointRefusal, NodeStatus, Spec, Transition
 from leaderlease.wire.standing import Standing
 
 
@@ -209,6 +209,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         workloads: The workloads of the namespace. They are read only if no pod explains why nobody leads.
         names: The names of other leases.
         terms: The recent terms. Each source may know other parts of the same term.
+        step_downs: The requests to step down that the holder, or an owner of shards, has not followed yet.
         reported: The cause that the operator has written to the LeaderLease.
         has_resource: Whether the lease has a LeaderLease. None if that is unknown.
         is_excluded: Whether the webhook's selector excludes the namespace. None if that is unknown.
@@ -233,6 +234,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     workloads: tuple[WorkloadFacts, ...] = ()
     names: frozenset[str] = frozenset()
     terms: tuple[Term, ...] = ()
+    step_downs: tuple[Transition, ...] = ()
     reported: Cause | None = None
     has_resource: bool | None = None
     is_excluded: bool | None = None

@@ -1,5 +1,6 @@
 """Describes sets of keys and shards, and reads who holds their parts."""
 
+import time
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
@@ -7,6 +8,7 @@ import msgspec
 
 from leaderlease.conventions.sets import seat_of, shard_of
 from leaderlease.diagnosis.explanation import Leader
+from leaderlease.diagnosis.stalls import Stall, find_stall
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.spec import Spec
 
@@ -25,12 +27,14 @@ class Parts(msgspec.Struct, frozen=True):
         seats: The number of held seats, or None if it is unknown.
         delayed: The number of shards whose owner's time has run out, but not their lock delay.
         has_more: Whether further keys were not counted.
+        stall: Why nobody works on some shards that have an owner, if that was looked for and found.
     """
 
     owners: dict[Leader, int]
     seats: int | None = None
     delayed: int = 0
     has_more: bool = False
+    stall: Stall | None = None
 
     @property
     def held(self) -> int:
@@ -43,7 +47,7 @@ class Parts(msgspec.Struct, frozen=True):
         return sorted(counts, key=lambda one: (-one[1], one[0]))
 
 
-async def read_parts(client: "Client", name: str, spec: Spec) -> Parts:
+async def read_parts(client: "Client", name: str, spec: Spec, *, finds_stall: bool = False) -> Parts:
     """Count the held parts of the set ``name``."""
     from leaderlease.client.queries import list_first
 
@@ -59,7 +63,8 @@ async def read_parts(client: "Client", name: str, spec: Spec) -> Parts:
         else:
             owners[Leader(info.holder.name, info.holder.pod_uid)] += is_work
             seats += not is_work
-    return Parts(owners, seats=seats, delayed=delayed, has_more=has_more)
+    stall = await find_stall(client, spec.shards, found, round(time.time() * 1_000)) if finds_stall else None
+    return Parts(owners, seats=seats, delayed=delayed, has_more=has_more, stall=stall)
 
 
 def is_seat(spec: Spec, name: str) -> bool:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from leaderlease.diagnosis.explanation import Term
 from leaderlease.wire.session import Transition
+from leaderlease.wire.session.queries import ASKED
 
 TERMS_MAX: Final = 10
 UNKNOWN_END: Final = "unknown"
@@ -17,6 +18,8 @@ _ENDS: Final = ("released", "expired", "revoked")
 def terms_in(transitions: Iterable[Transition]) -> Iterator[Term]:
     """Yield what each transition says about a term. ``combined`` joins these parts."""
     for one in transitions:
+        if one.kind == ASKED:
+            continue
         holder = one.holder.name if one.holder is not None else ""
         if one.kind in _STARTS:
             yield Term(one.term, holder, acquired_at_ms=one.at_ms, leaderless_ms=one.leaderless_ms)

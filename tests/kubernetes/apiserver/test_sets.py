@@ -154,3 +154,17 @@ def test_p17_owner_is_asked_to_step_down(
         until("it is asked", shard.ending.is_set)
         assert shard.remaining() > 0
         assert not any(lease.ending.is_set() for lease in kept)
+
+
+@pytest.mark.slow
+def test_cause_names_a_drain_that_hangs_until_it_ends(world: World, own_operator: Replica, client: Client) -> None:
+    name = create(world, shards=2)
+    for seat, owner in enumerate("ab"):
+        client.acquire(f"{name}/seat-{seat}", owner)
+    shards = [client.acquire(f"{name}/{shard}", "a") for shard in range(2)]
+    until("it hangs", lambda: world.status().get("cause") == "DrainStuck")
+    assert (world.status()["held"], condition(world.lease(), "FullyOwned")) == ("2/2", ("False", "DrainStuck"))
+    shards[0].release()
+    client.acquire(f"{name}/0", "b")
+    until("it has ended", lambda: condition(world.lease(), "FullyOwned") == ("True", "AllShardsHeld"))
+    assert "cause" not in world.status()

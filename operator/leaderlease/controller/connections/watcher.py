@@ -11,6 +11,7 @@
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -36,6 +37,7 @@ from leaderlease.controller.connections.quorum_view import (
     with_tolerance,
 )
 from leaderlease.controller.kube.specs import set_conflict
+from leaderlease.diagnosis.stalls import Stall, find_stall
 from leaderlease.errors import CauseCode, ConnectionFailed, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import about
 from leaderlease.wire.session import UNREADY_MAX, LeaseInfo, NodeStatus, Spec
@@ -287,6 +289,10 @@ class QuorumWatcher:
     async def parts(self, name: str) -> list[LeaseInfo]:
         """Return one node's view of the parts of a set. Raises ``LeaderLeaseError`` if no node answers."""
         return await self._require_client().list(f"{name}/", recent=True)
+
+    async def stall(self, total: int, parts: list[LeaseInfo]) -> Stall | None:
+        """Return the trouble of an owner in a list of ``parts``. Raises ``LeaderLeaseError`` if no node answers."""
+        return await find_stall(self._require_client(), total, parts, round(time.time() * 1_000))
 
     def _note_declared(self, name: str, spec: Spec | None) -> None:
         if self.declared is None:

@@ -10,6 +10,7 @@ from leaderlease.controller.kube.specs import LeaderService, LeaseSpec, set_conf
 from leaderlease.controller.leases.history import merged
 from leaderlease.controller.seals.values import Verdict
 from leaderlease.diagnosis.facts import SidecarReport
+from leaderlease.diagnosis.stalls import Stall
 from leaderlease.paxos.membership import ERA_BITS
 from leaderlease.wire.session import Spec
 
@@ -39,11 +40,13 @@ class Ownership(msgspec.Struct, frozen=True):
         counts: The number of shards of each owner, by identity.
         has_candidates: Whether a seat is held.
         is_known: False if the list has failed.
+        stall: Why nobody works on some shards that have an owner.
     """
 
     counts: dict[str, int] = {}
     has_candidates: bool = False
     is_known: bool = True
+    stall: Stall | None = None
 
     @property
     def held(self) -> int:

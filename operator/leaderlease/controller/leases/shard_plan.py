@@ -9,18 +9,24 @@ A candidate without a seat keeps its shards (P13). So the operator ends them whe
 """
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from leaderlease.client.core.balance import ShardView
 from leaderlease.controller.kube.pods import Pod, is_admitted
 from leaderlease.controller.leases.observed import Ownership
+from leaderlease.diagnosis import causes
+from leaderlease.diagnosis.stalls import Stall
 from leaderlease.wire.session import LeaseInfo, Spec
 
 
-def ownership_of(view: ShardView) -> Ownership:
+def ownership_of(view: ShardView, stall: Stall | None = None, pods: Iterable[Pod] = ()) -> Ownership:
     """Count the shards of each owner. Nobody works on a shard that is in its lock delay."""
     owners = (one.holder.name for one in view.owners.values() if one.holder and not one.is_in_lock_delay)
-    return Ownership(dict(Counter(owners)), has_candidates=any(not one.is_in_lock_delay for one in view.seats.values()))
+    has_candidates = any(not one.is_in_lock_delay for one in view.seats.values())
+    keeping = (pod.uid for pod in pods if pod.is_terminating and (pod.drains or pod.keeps))
+    if stall is not None and stall.reason == causes.DRAIN_STUCK and stall.owner.pod_uid in keeping:
+        stall = None  # This pod is meant to work on its shards until it ends.
+    return Ownership(dict(Counter(owners)), has_candidates=has_candidates, stall=stall)
 
 
 def hands_over(pod: Pod) -> bool:

@@ -116,12 +116,14 @@ class ShardLists:
         try:
             async with self._slots:
                 # With a conflict, the shards under this name belong to a former set.
-                view = view_of(seen.spec.shards, () if seen.conflict else await watcher.parts(seen.name))
+                parts = [] if seen.conflict else await watcher.parts(seen.name)
+                stall = await watcher.stall(seen.spec.shards, parts)
         except LeaderLeaseError as error:
             logger.warning("%s: could not list the shards: %s", seen.name, error, extra=about(seen.name))
             self._store(key, known, Ownership(is_known=False))
             return
-        self._store(key, known, ownership_of(view))
+        view = view_of(seen.spec.shards, parts)
+        self._store(key, known, ownership_of(view, stall, self.cache.pods(key[0])))
         pods = await self._find_pods(key[0], seen.wanted, view)
         known.gone = self._leaving(key) - {pod.uid for pod in pods.values()}
         # Until the nodes have these rules, they would grant the shards to the same pod again.

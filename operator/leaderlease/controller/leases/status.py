@@ -46,7 +46,7 @@ from leaderlease.controller.leases.history import events, holder_of, latest_term
 from leaderlease.controller.leases.observed import Foreign, Observed, slice_name
 from leaderlease.controller.leases.vacancy import keys_cause, unowned_condition, vacant_condition
 from leaderlease.controller.seals.views import served_lease
-from leaderlease.diagnosis.causes import NOT_DECLARED, PROGRAM_NOT_RUNNING, SET_MISMATCH
+from leaderlease.diagnosis.causes import NO_CANDIDATE, NOT_DECLARED, PROGRAM_NOT_RUNNING, SET_MISMATCH
 from leaderlease.diagnosis.seal import serving
 
 ELECTS_ELSEWHERE: Final = (SealReason.API_SERVER_ELECTS, SealReason.WAITING_FOR_HOLDER)
@@ -207,6 +207,8 @@ def _owned_condition(seen: Observed, ready: Condition) -> Condition:
     if found is None or not found.is_known:
         return Condition(FULLY_OWNED, UNKNOWN, "NotReadYet", "the operator has no current list of the shards")
     message = f"{found.held} of {total} shards have an owner"
+    if found.held == total and found.stall is not None and seen.spec.mode == "Active":
+        return unowned_condition(seen, found, found.stall.reason)
     if found.held == total:
         owner = next((pod for pod in seen.failing_pods if pod.name in found.counts), None)
         return _despite_failure(Condition(FULLY_OWNED, TRUE, "AllShardsHeld", message), owner)
@@ -215,7 +217,9 @@ def _owned_condition(seen: Observed, ready: Condition) -> Condition:
     if seen.spec.mode != "Active":
         return Condition(FULLY_OWNED, FALSE, seen.spec.mode, f"{message}; only the mode Active grants the others")
     if not found.has_candidates:
-        return unowned_condition(seen)
+        return unowned_condition(seen, found, NO_CANDIDATE)
+    if found.stall is not None:
+        return unowned_condition(seen, found, "ShardsVacant")
     advice = f"if that lasts, run: kubectl leaderlease why {seen.name}"
     return Condition(FULLY_OWNED, FALSE, "ShardsVacant", f"{message}; {advice}")
 

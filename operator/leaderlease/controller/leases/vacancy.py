@@ -18,7 +18,7 @@ from leaderlease.controller.leases.facts import (
     replacement_of,
     terms_of,
 )
-from leaderlease.controller.leases.observed import Observed
+from leaderlease.controller.leases.observed import Observed, Ownership
 from leaderlease.diagnosis import causes
 from leaderlease.diagnosis.candidates import SIDECARS, pods_to_ask
 from leaderlease.diagnosis.explain import explain
@@ -55,11 +55,11 @@ def vacant_condition(seen: Observed, sealed: Condition | None = None) -> Conditi
     return _explained(seen, facts, LEADER_ELECTED, _reason(seen))
 
 
-def unowned_condition(seen: Observed) -> Condition:
-    """Return the condition for a set with vacant shards, in which no candidate has a seat."""
-    counts = seen.ownership.counts if seen.ownership is not None else {}
-    parts = Parts({Leader(identity, ""): count for identity, count in counts.items()}, seats=0)
-    return _explained(seen, replace(facts_of(seen), parts=parts), FULLY_OWNED, causes.NO_CANDIDATE)
+def unowned_condition(seen: Observed, found: Ownership, reason: str) -> Condition:
+    """Return the condition for a set in which an owner has stalled, or shards are vacant and nobody has a seat."""
+    owners = {Leader(identity, ""): count for identity, count in found.counts.items()}
+    parts = Parts(owners, seats=0, stall=found.stall)
+    return _explained(seen, replace(facts_of(seen), parts=parts), FULLY_OWNED, reason)
 
 
 def keys_cause(seen: Observed) -> str:

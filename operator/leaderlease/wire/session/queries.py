@@ -8,6 +8,8 @@ from leaderlease.wire.spec import Spec
 
 CANDIDATES_SHOWN = 16
 """Maximum number of candidates listed in a ``LeaseInfo``."""
+ASKED = "asked"
+"""The kind of a transition that has only begun: the holder was asked to step down. Only ``Details`` has it."""
 
 
 class GetRequest(SessionMessage, frozen=True, tag="get"):
@@ -206,7 +208,8 @@ class Details(SessionMessage, frozen=True, tag="DE"):
     Attributes:
         spec: The declaration, as read from a majority. None if the lease is not declared.
         is_automatic: Whether this node grants leases that are not declared.
-        transitions: The recent transitions that this node has seen, oldest first.
+        transitions: The recent transitions that this node has seen, oldest first. They are followed by its open
+            requests to step down, also from the shards of a set.
         applicants: The first candidates in this node's queue, and those that it has recently refused.
         endpoint_refusals: The refusals that Lease endpoints have recently reported to this node.
     """

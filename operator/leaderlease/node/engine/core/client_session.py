@@ -10,7 +10,7 @@ from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.lease import DURATION_MIN_MS, Holder
 from leaderlease.paxos.messages import RenewItem
 from leaderlease.paxos.register import LEASE as LEASE
-from leaderlease.wire.session import RESUME_LEVEL, GoAway, nonce_hash
+from leaderlease.wire.session import RESUME_LEVEL, GoAway, StepDownRequested, nonce_hash
 
 SPEC = "s/"
 """Prefix of the registers that hold declarations."""
@@ -59,6 +59,8 @@ class Session:
         can_be_asked: Whether the client responds to ``KeptAlive.asks``. Older clients do not.
         asked: The leases that are waiting for this session's next message.
         waits: The register key of each pending acquire request, by request ID.
+        step_downs: The term of each held lease that the client was asked to step down from, and the wall-clock time of
+            the first request. Entries of ended terms stay until the next request.
         resumes: The count of pending ``ResumeRequest`` messages.
         lists: The count of lists that wait for a majority.
         awaits_change: Whether the client is waiting for the result of a membership change that it requested.
@@ -87,6 +89,7 @@ class Session:
         "principal",
         "resumes",
         "shortest_ms",
+        "step_downs",
         "tenures",
         "waits",
         "watches",
@@ -120,6 +123,7 @@ class Session:
         self.shortest_ms: int | None = None
         self.can_be_asked = False
         self.asked: set[str] = set()
+        self.step_downs: dict[str, tuple[int, int]] = {}
         self.waits: dict[int, str] = {}
         self.watches: dict[int, Any] = {}
         self.resumes = 0
@@ -150,6 +154,20 @@ class Session:
             self.items[key] = tenure.item
         else:
             self.items.pop(key, None)
+
+    def ask_to_step_down(self, key: str, tenure: Tenure, successor: str, wall_ms: int) -> None:
+        """Ask the client to end a term, and remember that for ``why``."""
+        self.step_downs = self.open_step_downs()
+        self.step_downs.setdefault(key, (tenure.value.term, wall_ms))
+        self.push(StepDownRequested(key[len(LEASE) :], tenure.nonce, successor))
+
+    def open_step_downs(self) -> dict[str, tuple[int, int]]:
+        """Return the entries of ``step_downs`` whose term is still held."""
+        return {
+            key: (term, at_ms)
+            for key, (term, at_ms) in self.step_downs.items()
+            if key in self.tenures and self.tenures[key].value.term == term
+        }
 
     def drop(self, key: str) -> None:
         """Stop renewing a lease."""

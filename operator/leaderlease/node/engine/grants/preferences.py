@@ -23,7 +23,6 @@ from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.preference import better_than
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.messages import CandidateInfo
-from leaderlease.wire.session import StepDownRequested
 
 FAILBACK_CHECK_MS: Final = 1_000
 FAILBACK_LEASES_MAX: Final = 200
@@ -100,6 +99,6 @@ class Preferences:
             session = self._leases.sessions.get(tenure.session)
             if best is not None and session is not None and tenure.nonce not in self._asked_until_ms:
                 self._asked_until_ms[tenure.nonce] = self._driver.ports.now_ms() + ASK_AGAIN_MS
-                session.push(StepDownRequested(name, tenure.nonce, plain_name(best.name)))
+                session.ask_to_step_down(key, tenure, plain_name(best.name), self._driver.ports.wall_ms())
 
         self._reads.read(key, on_read, is_complete=True)

@@ -26,7 +26,6 @@ from leaderlease.node.engine.grants.declarations import Declarations, OnEnd
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.paxos.messages import CandidateInfo, StepDown
-from leaderlease.wire.session import StepDownRequested
 
 LOOK_AGAIN_MS: Final = 250
 """Delay between attempts to find the node that serves a holder."""
@@ -194,7 +193,7 @@ class Transfers:
         holder = lease.tenure.value.holder
         # Older clients specify no term, so the successor may already hold the lease when their request arrives.
         if holder is None or holder.name != successor:
-            session.push(StepDownRequested(key[len(LEASE) :], served[0], successor))
+            session.ask_to_step_down(key, lease.tenure, successor, self.driver.ports.wall_ms())
         return served[1]
 
     def on_step_down(self, message: StepDown) -> None:

@@ -25,7 +25,7 @@ from leaderlease.node.engine.requests.freshness import Freshness
 from leaderlease.node.engine.requests.refusals import Refusals
 from leaderlease.node.engine.requests.replay import CONGESTED_MS, Replay
 from leaderlease.node.engine.views.chosen import ChosenValues, Watch
-from leaderlease.parsing.names import parse_name
+from leaderlease.parsing.names import parse_name, split_part
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.register import Register
 from leaderlease.wire.codec import MESSAGE_BYTES_MAX
@@ -49,6 +49,7 @@ from leaderlease.wire.session import (
     WatchRequest,
 )
 from leaderlease.wire.session import Leases as LeasesAnswer
+from leaderlease.wire.session.queries import ASKED
 from leaderlease.wire.spec import PREFERENCE
 
 WATCHES_MAX: Final = 64
@@ -272,17 +273,28 @@ class Queries:
 
         def answer(is_current: bool) -> None:
             queued = (Applicant(who.holder.name, who.holder.pod_uid, who.info.is_unready) for who in self._queue(name))
+            transitions = (*self.chosen.history(name), *self._step_downs(name))
             details = Details(
                 request=message.request,
                 spec=self.declarations.covering(name),
                 is_automatic=self.declarations.needs_none(name),
-                transitions=tuple(_hide_nonce(session, one) for one in self.chosen.history(name)),
+                transitions=tuple(_hide_nonce(session, one) for one in transitions),
                 applicants=(*queued, *self.refusals.of(name)),
                 endpoint_refusals=self.refusals.of_endpoints(name),
             )
             session.push(details)
 
         self.declarations.look_up(name, on_spec, is_sure=True)
+
+    def _step_downs(self, name: str) -> Iterator[Transition]:
+        """Yield this node's open requests to step down from a lease, or from the shards of a set."""
+        spec = self.declarations.declared.get(name)
+        has_shards = spec is not None and spec.shards > 0
+        for session in (one for one in self.open_sessions if one.step_downs):
+            for key, (term, at_ms) in session.open_step_downs().items():
+                asked = key[len(LEASE) :]
+                if asked == name or (has_shards and split_part(asked)[0] == name):
+                    yield Transition(0, asked, ASKED, term, session.tenures[key].value.holder, at_ms)
 
     def on_watch(self, session: Session, message: WatchRequest) -> None:
         """Start a watch, replacing any existing watch that has the same request ID."""
