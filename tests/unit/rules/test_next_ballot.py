@@ -1,5 +1,7 @@
 """The promise of the next ballot travels with the Accept (S15), and phase 1 runs while a declaration is read (S16)."""
 
+import asyncio
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -34,6 +36,7 @@ from support.nodes import (
     reacquire,
     renew_for,
 )
+from support.served import ServedCluster, endpoint, simulate
 from support.traffic import Traffic, deliver_held
 
 FIRST = Ballot(5, "1", 1)
@@ -415,6 +418,29 @@ def test_s15_client_that_acquires_again_and_again_does_not_starve_another_node(h
     """The rival arrives at every moment of the cycle. It waits for the current term and for one more at most."""
     counts = [_grants_before_a_rival(hop_ms, hold_ms, member, at_ms) for member in (2, 3) for at_ms in range(8)]
     assert max(counts) <= 2
+
+
+@pytest.mark.parametrize(("delay_ms", "write_ms", "hold_s"), [(1, 2, 0), (1, 1, 0.001), (3, 6, 0)])
+def test_s15_clients_at_all_nodes_take_turns_although_each_releases_at_once(
+    delay_ms: int, write_ms: int, hold_s: float
+) -> None:
+    async def scenario(cluster: ServedCluster) -> list[int]:
+        cluster.delay_ms, cluster.write_ms = delay_ms, write_ms
+        clients = [await cluster.client(f"client-{number}", endpoint(str(1 + number % 3))) for number in range(6)]
+        await clients[0].declare(NAME, duration=60)
+        await asyncio.sleep(3)  # In virtual time. The nodes measure their round trips.
+        turns: list[int] = []
+
+        async def take_turns(number: int) -> None:
+            while len(turns) < 60:
+                async with clients[number].lead(NAME, f"client-{number}"):
+                    turns.append(number)
+                    await asyncio.sleep(hold_s)
+
+        await asyncio.gather(*map(take_turns, range(6)))
+        return turns
+
+    assert Counter(simulate(scenario)[12:60]) == dict.fromkeys(range(6), 8)
 
 
 def test_s15_promise_of_next_ballot_is_not_taken_for_a_standby() -> None:

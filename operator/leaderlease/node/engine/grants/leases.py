@@ -248,7 +248,8 @@ class Leases:
         peers = driver.quorum.members - {driver.member}
         slowest_ms = max((driver.round_trip_ms.get(peer, 0) for peer in peers), default=0)
         # Versions that report no epoch refuse renewals after any newer promise.
-        keeps_renewing = register.since is not None and all(driver.epochs.get(peer) for peer in peers)
+        keeps_renewing = all(driver.epochs.get(peer) for peer in peers)
+        is_holder_undisturbed = register.since is not None or register.is_released
         place, promised_place = places(
             self._rank_of, driver.member, accepted=register.accepted, promised=register.prepared
         )
@@ -256,7 +257,7 @@ class Leases:
             place=place,
             promised_place=promised_place,
             step_ms=RANK_MS + min(slowest_ms, ROUND_TRIP_MAX_MS),
-            is_steady=keeps_renewing and slowest_ms <= ROUND_TRIP_MAX_MS,
+            is_steady=is_holder_undisturbed and keeps_renewing and slowest_ms <= ROUND_TRIP_MAX_MS,
         )
 
     def _silence(self, lease: Lease, now_ms: int) -> Silence | None:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from leaderlease.node.engine.lease import advance, events
-from leaderlease.node.engine.lease.state import Pause
+from leaderlease.node.engine.lease.state import HandoverOrder, Pause
 from leaderlease.node.engine.lease.step import (
     Step,
     end_tenure,
@@ -58,24 +58,42 @@ def yield_if_awaited(step: Step) -> None:
     """
     order = step.context.order
     if order is not None and step.lease.is_awaited_elsewhere and not step.lease.queue.size:
-        pause_queue(step, Pause.YIELDING, STANDBY_GRACE_STEPS * order.step_ms + step.context.yield_ms)
+        _yield_to_other_node(step, order)
 
 
 def _schedule_handover(step: Step, *, is_local: bool) -> None:
     """Schedule this node's ballot for the next holder after a release.
 
     The node that ran phase 1 in advance proposes immediately. The other nodes try after a delay, in case that node's
-    candidate has left.
+    candidate has left. If the holder has released before any node stood by, they start in the same order, a step apart.
     """
+    lease = step.lease
     order = step.context.order
-    if step.lease.is_awaited_elsewhere and step.lease.pause is Pause.YIELDING and not step.lease.queue.size:
+    if lease.is_awaited_elsewhere and lease.pause is Pause.YIELDING and not lease.queue.size:
         return
-    if order is None or not order.promised_place or not step.lease.queue.size:
+    if order is None or not lease.queue.size:
         schedule_next_ballot(step, is_local=is_local)
     elif order.promised_place == order.place:
-        step.lease.pause = None
+        lease.pause = None
+    elif order.promised_place:
+        _yield_to_other_node(step, order)
+    elif not order.is_steady or step.context.preference or (is_local and not lease.is_awaited_elsewhere):
+        schedule_next_ballot(step, is_local=is_local)
+    elif order.place == 1:
+        lease.pause = None
     else:
-        pause_queue(step, Pause.YIELDING, STANDBY_GRACE_STEPS * order.step_ms + step.context.yield_ms)
+        pause_queue(step, Pause.IN_TURN, (order.place - 1) * order.step_ms)
+
+
+def take_turn(step: Step) -> None:
+    """At this node's turn after a release, leave the lease to a node that has started a ballot meanwhile."""
+    order = step.context.order
+    if order is not None and order.promised_place not in (0, order.place):
+        _yield_to_other_node(step, order)
+
+
+def _yield_to_other_node(step: Step, order: HandoverOrder) -> None:
+    pause_queue(step, Pause.YIELDING, STANDBY_GRACE_STEPS * order.step_ms + step.context.yield_ms)
 
 
 def schedule_next_ballot(step: Step, *, is_local: bool) -> None:

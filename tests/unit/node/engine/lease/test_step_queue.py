@@ -28,6 +28,7 @@ from leaderlease.node.engine.lease.events import (
     ReadFinished,
     SessionResponded,
     TimersStopped,
+    WakeTimerFired,
 )
 from leaderlease.node.engine.lease.queue import DEFER_MS
 from leaderlease.node.engine.lease.state import (
@@ -351,8 +352,32 @@ def test_node_with_a_prepared_ballot_proposes_first_when_the_lease_is_released()
     mine, others = replace(ORDER, promised_place=ORDER.place), replace(ORDER, promised_place=1)
     assert on(before, event, order=mine) == tries(BOB, pause=None)
     assert on(before, event, order=others) == waits(Pause.YIELDING, STANDBY_GRACE_STEPS * ORDER.step_ms + YIELD_MS)
-    assert on(before, event, order=ORDER) == waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
     assert on(lease(), event, order=others) == NOTHING
+
+
+def test_nodes_start_a_step_apart_if_the_holder_releases_before_any_stood_by() -> None:
+    event, before = TimersStopped(BALLOT, HELD, False), lease(BOB, pause=Pause.LEASE_HELD)
+    assert on(before, event, order=replace(ORDER, place=1)) == tries(BOB, pause=None)
+    assert on(before, event, order=ORDER) == waits(Pause.IN_TURN, ORDER.step_ms)
+    unordered = waits(Pause.YIELDING, SETTLE_MS + YIELD_MS)
+    assert on(before, event, order=replace(ORDER, is_steady=False)) == unordered
+    assert on(before, event, order=ORDER, preference="Priority") == unordered
+
+
+def test_holders_node_comes_last_only_if_a_candidate_waits_elsewhere() -> None:
+    event, last = TimersStopped(BALLOT, HELD, True), replace(ORDER, place=3)
+    alone = lease(BOB, pause=Pause.LEASE_HELD, consecutive_grants=1)
+    assert on(alone, event, order=last) == tries(BOB, pause=None)
+    awaited = replace(alone, is_awaited_elsewhere=True)
+    assert on(awaited, event, order=last) == waits(Pause.IN_TURN, 2 * ORDER.step_ms, is_awaited_elsewhere=False)
+
+
+def test_node_uses_its_turn_unless_another_node_has_started_a_ballot() -> None:
+    due, event = lease(BOB, pause=Pause.IN_TURN, check_ms=NOW), WakeTimerFired(NOW)
+    assert on(due, event, order=ORDER) == tries(BOB, pause=None, check_ms=0)
+    others = replace(ORDER, promised_place=1)
+    assert on(due, event, order=others) == waits(Pause.YIELDING, STANDBY_GRACE_STEPS * ORDER.step_ms + YIELD_MS)
+    assert on(replace(due, pause=Pause.YIELDING), event, order=others) == tries(BOB, pause=None, check_ms=0)
 
 
 def test_handover_order_starts_with_the_node_after_the_one_serving_the_holder() -> None:
