@@ -8,7 +8,7 @@ import msgspec
 
 from peers.profiles import PROBE, PROFILES
 from peers.systems import RIVALS, LeaderLease
-from peers.work import CRASH_MS, LEASES_EACH, SCENARIOS, Figures, amounts
+from peers.work import CRASH_MS, LEASES_EACH, RIVAL_CLIENTS, SCENARIOS, Figures, amounts
 
 RATE: Final = "per s"
 
@@ -54,6 +54,8 @@ ROWS: Final = (
     Row("Acquire a new name, p50", "ms", "new", "p50"),
     Row("Handover, p50", "ms", "handover", "p50"),
     Row("Handover, p90", "ms", "handover", "p90"),
+    Row(f"{RIVAL_CLIENTS} clients take turns on one key", RATE, "turns", "per_second"),
+    Row("Wait for that key, p99", "ms", "turns", "p99"),
     Row("Acquire and release, {clients:,} clients", RATE, "library", "per_second", own="protocol"),
     Row("Acquire and release, {clients:,} clients, SDK", RATE, "library", "per_second"),
     Row("Acquire under that load, p99", "ms", "library", "p99"),

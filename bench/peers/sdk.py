@@ -130,9 +130,20 @@ async def handovers(work: Work, clients: Clients) -> Result:
 
 
 async def library(work: Work, clients: Clients) -> Result:
-    """Acquire and release in closed loops, after a warm-up. Cycles that have begun are awaited and counted."""
     connected = [await clients.connect(i) for i in range(work.clients)]
     names = await asyncio.gather(*(clients.declare(client, i, LONG_S) for i, client in enumerate(connected)))
+    return await _throughput(work, connected, names)
+
+
+async def turns(work: Work, clients: Clients) -> Result:
+    """Let all clients compete for one key."""
+    connected = [await clients.connect(i) for i in range(work.clients)]
+    await connected[0].declare(clients.name(0), duration=LONG_S, keys=True)
+    return await _throughput(work, connected, [f"{clients.name(0)}/key"] * work.clients)
+
+
+async def _throughput(work: Work, connected: Sequence[Client], names: Sequence[str]) -> Result:
+    """Acquire and release in closed loops, after a warm-up. Cycles that have begun are awaited and counted."""
 
     async def repeat(seconds: float) -> Result:
         start = time.monotonic()
@@ -209,7 +220,7 @@ def wrapper(endpoints: Sequence[str], name: str, duration_ms: int, command: Sequ
 
 
 KINDS: Final[dict[str, Callable[[Work, Clients], Awaitable[Result]]]] = {
-    kind.__name__: kind for kind in (again, new, handovers, library, sessions, failover)
+    kind.__name__: kind for kind in (again, new, handovers, library, turns, sessions, failover)
 }
 
 

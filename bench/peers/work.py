@@ -21,6 +21,8 @@ WRAPPED_MS: Final = 60_000
 """So long that an expiry cannot pass for a release."""
 SESSION_MS: Final = 9000
 """All clients renew after a third of this, which is the time for which the CPU is measured."""
+RIVAL_CLIENTS: Final = 6
+"""How many clients take turns on one key."""
 LEASES_EACH: Final = 100
 APPLICATION: Final = ("sh", "-c", "echo $$; exec cat")
 """It prints its process id, and runs until it is killed or the benchmark ends."""
@@ -93,6 +95,11 @@ def warm_up(trial: Trial) -> Figures:
 def _library(trial: Trial, seconds: float) -> Figures:
     result = trial.run("library", prefix=fresh("cycle"), clients=trial.work.clients, seconds=seconds)
     return {**_rate(result), **percentiles(result["took_ms"]), "peak_mib": trial.system.memory_mib("VmHWM")}
+
+
+def _turns(trial: Trial) -> Figures:
+    result = trial.run("turns", prefix=fresh("turn"), clients=RIVAL_CLIENTS, seconds=trial.work.seconds / 2)
+    return {**_rate(result), **percentiles(result["took_ms"])}
 
 
 def _protocol(trial: Trial) -> Figures:
@@ -182,6 +189,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
     "again": Scenario(lambda trial: _latency(trial, "again", 1), is_delayed=True),
     "new": Scenario(lambda trial: _latency(trial, "new", 1 / 2), is_delayed=True),
     "handover": Scenario(lambda trial: _latency(trial, "handovers", 1, queue_ms=QUEUE_MS), is_delayed=True),
+    "turns": Scenario(_turns, is_delayed=True),
     "holder": Scenario(lambda trial: {"p50": scenarios.crash(trial)["p50"] + CRASH_MS}),
     "application": Scenario(_killed_application),
     "renewals": Scenario(lambda trial: _renewals(trial, 1), is_delayed=True),

@@ -46,7 +46,7 @@ type work struct {
 }
 
 var kinds = map[string]func(context.Context, work) result{
-	"again": again, "new": newNames, "handovers": handovers, "library": library, "renewals": renewals,
+	"again": again, "new": newNames, "handovers": handovers, "library": library, "turns": turns, "renewals": renewals,
 	"holder": holder, "wrapper": wrapper, "candidates": candidates, "sessions": sessions, "failover": failover,
 }
 
@@ -126,15 +126,23 @@ func handovers(ctx context.Context, w work) result {
 }
 
 func library(ctx context.Context, w work) result {
-	return w.throughput(w.Clients, 1, func(c client, name string) timed {
-		return func() time.Duration {
-			start := time.Now()
-			release := must(c.acquire(ctx, name))
-			took := time.Since(start)
-			check(release(ctx))
-			return took
-		}
-	})
+	return w.throughput(w.Clients, 1, func(c client, name string) timed { return cycle(ctx, c, name) })
+}
+
+// turns lets all clients compete for one lock.
+func turns(ctx context.Context, w work) result {
+	return w.throughput(w.Clients, 1, func(c client, _ string) timed { return cycle(ctx, c, w.name(0)) })
+}
+
+// cycle acquires and releases. Its latency is that of the acquire.
+func cycle(ctx context.Context, c client, name string) timed {
+	return func() time.Duration {
+		start := time.Now()
+		release := must(c.acquire(ctx, name))
+		took := time.Since(start)
+		check(release(ctx))
+		return took
+	}
 }
 
 func renewals(ctx context.Context, w work) result {
