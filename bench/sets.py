@@ -1,7 +1,10 @@
 """Measures shards and locks by key: ``python bench/sets.py [--scale 0.1] [PART...]``.
 
-Each part starts three nodes of its own on 127.0.0.1. Leases last 3 s. A candidate for shards is either a process with
-the SDK, or a sidecar with the application of examples/shards.yaml. The time of a join includes their start.
+Each part starts three nodes of its own on 127.0.0.1. Leases last 3 s, or 15 s in ``rest``. Elsewhere, a candidate for
+shards is either a process with the SDK, or a sidecar with the application of examples/shards.yaml. The time of a join
+includes their start.
+
+To measure an earlier release, set PYTHONPATH to the folder ``operator`` of its checkout.
 """
 
 import argparse
@@ -30,8 +33,9 @@ import yaml
 import leaderlease
 from leaderlease import blocking
 from leaderlease.client.core.balance import view_of
-from leaderlease.conventions.sets import SHARDS_MAX
+from leaderlease.conventions.sets import SEATS_MAX, SHARDS_MAX
 from leaderlease.load.raw_load import summary
+from leaderlease.load.scenarios import cpu_seconds
 from leaderlease.local.ports import free_ports
 from leaderlease.local.quorum import LocalQuorum
 
@@ -46,6 +50,11 @@ LOCKS = 2_000
 KEYS = 200_000
 KEYS_AT_ONCE = 64
 READ_S = 10
+REST_DURATION = "15s"
+REST_CANDIDATES = (13, SEATS_MAX)
+CALM_S = 70
+"""After a contested attempt, a client repeats its release for about a minute."""
+REST_S = 45
 POLL_S = 0.05
 WAIT_MAX_S = 60
 EXAMPLE = Path(__file__).parents[1] / "examples" / "shards.yaml"
@@ -93,10 +102,10 @@ class Site:
 
 
 @contextlib.contextmanager
-def site_with(name: str, **kind: Any) -> Iterator[Site]:
+def site_with(name: str, duration: str = DURATION, **kind: Any) -> Iterator[Site]:
     with contextlib.ExitStack() as stack:
         site = Site(stack)
-        site.client.declare(name, duration=DURATION, **kind)
+        site.client.declare(name, duration=duration, **kind)
         yield site
 
 
@@ -199,6 +208,51 @@ def rollout(scale: float) -> None:
                 print(f"{kind}: moves for each shard in a {pace} rolling update: {moves:.2f}")
 
 
+async def start_and_rest(quorum: LocalQuorum, count: int, scale: float) -> None:
+    owned = [0] * count
+    attempts: list[str] = []
+
+    async def compete(number: int, client: leaderlease.Client) -> None:
+        try_acquire = client.try_acquire
+
+        async def counted(name: str, identity: str) -> Any:
+            attempts.append(name)
+            return await try_acquire(name, identity)
+
+        async def work(shard: int, lease: leaderlease.Lease) -> None:
+            owned[number] += 1
+            try:
+                await asyncio.Event().wait()
+            finally:
+                owned[number] -= 1
+
+        client.try_acquire = counted
+        await client.shards(QUEUES, f"candidate-{number}", work)
+
+    async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+        orders = (random.sample(quorum.endpoints, len(quorum.endpoints)) for _ in range(count))
+        clients = [await stack.enter_async_context(leaderlease.connect(order)) for order in orders]
+        began = time.monotonic()
+        calls = [group.create_task(compete(number, client)) for number, client in enumerate(clients)]
+        await asyncio.to_thread(wait, lambda: sum(owned) == SHARDS_MAX and max(owned) - min(owned) < 2)
+        seats = sum("/seat-" in name for name in attempts)
+        print(f"{count} candidates: even after {time.monotonic() - began:.1f} s, with {seats} attempts for seats")
+        await asyncio.sleep(CALM_S * scale)
+        before_s = cpu_seconds(quorum.nodes)
+        await asyncio.sleep(REST_S * scale)
+        share = (cpu_seconds(quorum.nodes) - before_s) / (REST_S * scale)
+        print(f"{count} candidates: CPU of all nodes at rest, % of a core: {100 * share:.1f}")
+        for call in calls:
+            call.cancel()
+
+
+def rest(scale: float) -> None:
+    """Start the candidates for the most shards together, each with a client of its own, and leave them alone."""
+    for count in REST_CANDIDATES:
+        with site_with(QUEUES, REST_DURATION, shards=SHARDS_MAX) as site:
+            uvloop.run(start_and_rest(site.quorum, count, scale))
+
+
 def sidecar_memory(scale: float) -> None:
     """Measure a sidecar whose application keeps asking."""
 
@@ -287,14 +341,21 @@ def keys(scale: float) -> None:
             print_memory(node.name, node.process)
 
 
-PARTS = {"balance": balance, "rollout": rollout, "sidecar": sidecar_memory, "latency": latency, "keys": keys}
+PARTS = {
+    "balance": balance,
+    "rollout": rollout,
+    "rest": rest,
+    "sidecar": sidecar_memory,
+    "latency": latency,
+    "keys": keys,
+}
 
 
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; default: all")
-    parser.add_argument("--scale", type=float, default=1, help="multiplies the numbers of trials, requests and keys")
+    parser.add_argument("--scale", type=float, default=1, help="multiplies the trials, requests, keys and rests")
     arguments = parser.parse_args()
     for part in arguments.parts:
         if part not in PARTS:
