@@ -1,4 +1,4 @@
-"""Keeps one candidate's share of a set of shards (P12 to P17), for both SDKs and the sidecar.
+"""Keeps one candidate's share of a set of shards (P12 to P19), for both SDKs and the sidecar.
 
 ``core.balance`` decides, and this module does the I/O. An ``Owner`` works on the shards and releases them.
 
@@ -17,12 +17,23 @@ import random
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple, Protocol
 
-from leaderlease.client.core.balance import Holdings, Moves, ShardView, counts_seat, step, vacant_seats, view_of
+from leaderlease.client.core.balance import (
+    ANSWER_MS,
+    Holdings,
+    Moves,
+    ShardView,
+    choose_seat,
+    counts_seat,
+    quota,
+    step,
+    vacant_seats,
+)
 from leaderlease.client.core.greeting import lacks_sets
 from leaderlease.client.core.session import SessionCore
 from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.queries import Declaration
-from leaderlease.conventions.sets import SEATS_MAX, seat_name, shard_name
+from leaderlease.client.set_view import SetView, ViewClient
+from leaderlease.conventions.sets import SEATS_MAX, seat_name, seat_of, shard_name
 from leaderlease.errors import (
     CauseCode,
     ConfigError,
@@ -33,10 +44,10 @@ from leaderlease.errors import (
     QuorumUnavailable,
 )
 from leaderlease.log_fields import about
-from leaderlease.wire.session import LeaseInfo
+from leaderlease.parsing.names import split_part
 
-LIST_PERIOD_S: Final = 1.0
-LIST_GAP_S: Final = 0.1
+STEP_PERIOD_S: Final = 1.0
+STEP_GAP_S: Final = 0.1
 """The usual and the shortest pause between two steps."""
 DECLARATION_PERIOD_S: Final = 10.0
 STEP_TIMEOUT_S: Final = 15.0
@@ -45,16 +56,13 @@ STEP_TIMEOUT_S: Final = 15.0
 logger = logging.getLogger("leaderlease.lease")
 
 
-class BalancerClient(Protocol):
+class BalancerClient(ViewClient, Protocol):
     """The part of ``Client`` that a ``Balancer`` uses."""
 
     _core: SessionCore
 
     async def declaration(self, name: str) -> Declaration:
         """Read a declaration from a majority."""
-
-    async def list(self, prefix: str = "", *, recent: bool = False) -> Sequence[LeaseInfo]:
-        """Return one node's view of the leases with this prefix."""
 
     async def try_acquire(self, name: str, identity: str) -> Lease | Denied:
         """Try to acquire a lease without waiting in the queue."""
@@ -95,7 +103,7 @@ class Balancer:
 
     Attributes:
         count: The number of shards, or 0 until it is known. It never changes afterwards.
-        view: The latest view, if any. It is kept while no node answers.
+        view: The candidate's view of the set.
         declaration: The latest declaration, if any was read.
         trouble: Why the latest step failed, or None. It is a ``ConfigError`` if the name is declared with another kind
             or count (P12). All shards are then drained.
@@ -107,7 +115,7 @@ class Balancer:
         self._identity = identity
         self._owner = owner
         self.count = 0
-        self.view: ShardView | None = None
+        self.view = SetView(client, name, self._note_change)
         self.declaration: Declaration | None = None
         self.trouble: LeaderLeaseError | None = None
         self._seat: _Seat | None = None
@@ -116,6 +124,8 @@ class Balancer:
         self._read_at_s = -math.inf
         self._warning = ""
         self._woken = asyncio.Event()
+        self._timer: asyncio.TimerHandle | None = None
+        self._answered_ms = -math.inf
 
     @property
     def seat(self) -> int | None:
@@ -137,13 +147,34 @@ class Balancer:
         try:
             while True:
                 self._woken.clear()
+                self._stop_timer()
                 self._report(await self._try_step())
-                await asyncio.sleep(LIST_GAP_S)
+                await asyncio.sleep(STEP_GAP_S)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(LIST_PERIOD_S - LIST_GAP_S):
+                    async with asyncio.timeout(STEP_PERIOD_S - STEP_GAP_S):
                         await self._woken.wait()
         finally:
             self._leave_seat()
+            self._stop_timer()
+            self.view.close()
+
+    def _note_change(self, name: str) -> None:
+        """Take an early step if a seat has changed, or this candidate lacks shards."""
+        if (view := self.view.latest) is None or self._seat is None:
+            return
+        if seat_of(split_part(name)[1]) is not None or len(self._owner.owned()) < quota(view, self._seat.number):
+            # All candidates together list no more often than a full set does without early steps.
+            self._step_by(asyncio.get_running_loop().time() + STEP_PERIOD_S * len(view.seats) / SEATS_MAX)
+
+    def _step_by(self, time_s: float) -> None:
+        if self._timer is None or time_s < self._timer.when():
+            self._stop_timer()
+            self._timer = asyncio.get_running_loop().call_at(time_s, self._woken.set)
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
 
     async def _try_step(self) -> LeaderLeaseError | None:
         try:
@@ -171,7 +202,7 @@ class Balancer:
         is_due = self.trouble is not None or age_s >= DECLARATION_PERIOD_S
         if is_due:
             await self._read_declaration()
-        self.view = view = view_of(self.count, await self._client.list(f"{self._name}/", recent=True))
+        view = await self.view.read(self.count, must_list=self._has_plans())
         if not is_due and self._moves(view) != Moves():
             await self._read_declaration()
         if self._mode != "Active":
@@ -187,6 +218,26 @@ class Balancer:
         for error in await asyncio.gather(*map(self._take_shard, moves.take), return_exceptions=True):
             if error is not None:
                 raise error
+        await self._answer_join(view)
+
+    def _has_plans(self) -> bool:
+        """Return whether the candidate would act on its latest view. It does so only on a new list."""
+        if (view := self.view.latest) is None or self._mode != "Active":
+            return False
+        if self._seat is None:
+            return self._owner.can_work() and bool(vacant_seats(view))
+        # The seat may be newer than the view, and the watch may be late.
+        return self._seat.number not in view.seats or self._moves(view) != Moves()
+
+    async def _answer_join(self, view: ShardView) -> None:
+        """Show that this seat is alive, and plan the step that counts the answers (P19)."""
+        if self._seat is None or self._seat.number not in view.unanswered:
+            return
+        if (count_at_s := (view.joined_ms + ANSWER_MS) / 1000) > asyncio.get_running_loop().time():
+            self._step_by(count_at_s)
+        if view.joined_ms > self._answered_ms:
+            self._answered_ms = view.joined_ms
+            await self._seat.lease.renew()
 
     def _moves(self, view: ShardView) -> Moves:
         own = Holdings(self.seat, tuple(self._owner.owned()), draining=frozenset(self._owner.draining()))
@@ -227,7 +278,7 @@ class Balancer:
             self.count = spec.shards
             return
         self._leave_seat()
-        self.view = None
+        self.view.latest = None
         for shard in tuple(self._owner.owned()):
             self._owner.drain(shard)
         if spec is None:
@@ -249,7 +300,11 @@ class Balancer:
         former = self._former_seat
         if not self._owner.can_work() or (former is not None and counts_seat(view, former.number, former.lease.term)):
             return
-        for number in vacant_seats(view):
+        if not (vacant := vacant_seats(view)):
+            raise LeaseRefused(f"{self._name} already has {SEATS_MAX} candidates; this one waits until another leaves")
+        denials = 0
+        while vacant:
+            number = choose_seat(vacant, denials=denials, chance=random.random())
             if lease := await self._client.try_acquire(seat_name(self._name, number), self._identity):
                 self._seat = _Seat(number, lease)
                 self._admitted_by = self.declaration
@@ -257,7 +312,8 @@ class Balancer:
                 # List again before taking shards: candidates that start together are missing from this view.
                 self.wake()
                 return
-        raise LeaseRefused(f"{self._name} already has {SEATS_MAX} candidates; this one waits until another leaves")
+            denials += 1
+            vacant = [one for one in vacant if one != number and seat_name(self._name, one) not in self.view.granted]
 
     async def _check_admission(self, seat: _Seat) -> None:
         try:

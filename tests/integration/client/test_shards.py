@@ -8,9 +8,11 @@ from typing import Any
 import pytest
 
 from leaderlease import Client, ConfigError, Lease, LeaseLost
+from leaderlease.client.core.requests import Watch
 from leaderlease.conventions.sets import SEATS_MAX
 from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.grants.declarations import _encode_spec
+from leaderlease.node.engine.requests import queries
 from leaderlease.wire import session as wire
 from support.refusals import names
 from support.served import ServedCluster, endpoint
@@ -47,10 +49,20 @@ class Team:
         finally:
             del self.owners[shard]
 
-    async def join(self, who: str) -> None:
+    async def join(self, who: str, identity: str = "") -> None:
         members = "12312"[len(self.clients) % 3 :][:3]
         self.clients[who] = client = await self.cluster.client(who, *map(endpoint, members))
-        self.calls[who] = asyncio.create_task(client.shards(NAME, who, self.work))
+        self.calls[who] = asyncio.create_task(client.shards(NAME, identity or who, self.work))
+
+    async def crash(self, who: str) -> None:
+        client = self.clients[who]
+        await client._session.close()
+        client._core.give_up("it has crashed", client._clock())
+        client._session.pump()
+        self.calls[who].cancel()
+
+    def sent(self, kind: type) -> list[Any]:
+        return [message for one in self.cluster.wires for message in one.requests if isinstance(message, kind)]
 
     async def start(self, candidates: str, shards: int = 4, **fields: Any) -> None:
         await self.admin.declare(NAME, shards=shards, **fields)
@@ -89,11 +101,91 @@ async def test_shards_become_even_after_a_join_and_after_a_crash(team: Team) -> 
     await asyncio.sleep(4)
     assert (team.counts("abcde"), team.starts - starts) == ([13, 13, 13, 13, 12], 12)
     assert {lease.shard_count for lease in team.owners.values()} == {64}
-    await team.clients["a"]._session.close()
-    team.clients["a"]._core.give_up("it has crashed", team.admin._clock())
-    team.clients["a"]._session.pump()
+    await team.crash("a")
     await asyncio.sleep(7)
     assert team.counts("bcde") == [16] * 4
+
+
+@pytest.mark.parametrize(
+    ("identity", "life_s", "pause_s"),
+    [
+        ("bad", 1, 0.3),
+        ("", 1, 0.3),
+        *(pytest.param(*row, marks=pytest.mark.slow) for row in (("", 0.1, 0.1), ("", 12, 0), ("bad", 3, 10))),
+    ],
+)
+async def test_p19_healthy_candidates_keep_their_share_beside_a_crash_loop(
+    team: Team, identity: str, life_s: float, pause_s: float
+) -> None:
+    await team.start("ab", 16, duration="30s")
+    team.drain_s = 0
+    for start in range(8):
+        await team.join(f"bad-{start}", identity)
+        await asyncio.sleep(life_s)
+        await team.crash(f"bad-{start}")
+        await asyncio.sleep(pause_s)
+        assert min(team.counts("ab")) >= 5
+    await team.join("c")
+    await asyncio.sleep(33)
+    assert sorted(team.counts("abc")) == [5, 5, 6]
+
+
+async def test_p19_candidates_with_one_identity_share_the_shards(team: Team) -> None:
+    await team.start("", 12, duration="30s")
+    for who in "abc":
+        await team.join(who, "alice")
+        await asyncio.sleep(2.1)
+    assert [sum(lease._client is team.clients[who] for lease in team.owners.values()) for who in "abc"] == [4] * 3
+
+
+async def test_p19_candidate_that_only_renews_as_usual_gets_its_share(team: Team) -> None:
+    """So does a candidate of an earlier release."""
+    await team.start("", 12, duration="30s")
+    await team.admin.acquire(f"{NAME}/seat-0", "earlier")
+    await team.join("a")
+    await asyncio.sleep(14)
+    assert team.counts("a") == [6]
+
+
+async def test_p18_candidate_lists_a_set_at_rest_only_for_repair(team: Team) -> None:
+    await team.start("abc", 16)
+    before = len(team.sent(wire.ListRequest))
+    await asyncio.sleep(30)
+    assert len(team.sent(wire.ListRequest)) - before == 3 * 3
+
+
+@pytest.mark.parametrize("rest_s", [0, 5.2])
+async def test_p18_change_that_the_watch_misses_is_repaired_within_10_s(
+    team: Team, monkeypatch: pytest.MonkeyPatch, rest_s: float
+) -> None:
+    await team.start("a", duration="30s")
+    await asyncio.sleep(rest_s)
+    monkeypatch.setattr(Watch, "take", lambda watch, transition: False)
+    await team.admin.acquire(f"{NAME}/seat-1", "other")
+    await asyncio.sleep(10)
+    assert len([lease for lease in team.owners.values() if not lease.ending.is_set()]) == 2
+
+
+async def test_p18_candidate_whose_watch_is_refused_lists_every_second(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queries, "WATCHES_MAX", 0)
+    await team.start("a")
+    await team.start("b")
+    assert team.counts("ab") == [2, 2]
+
+
+@pytest.mark.slow
+async def test_p13_full_set_that_starts_together_needs_few_attempts_for_its_seats(team: Team) -> None:
+    await team.start("", SEATS_MAX)
+    clients = [await team.cluster.client(f"c{one}", endpoint("123"[one % 3])) for one in range(SEATS_MAX)]
+    for number, client in enumerate(clients):
+        team.calls[f"c{number}"] = asyncio.create_task(client.shards(NAME, f"c{number}", team.work))
+    await asyncio.sleep(8)
+    assert len({lease.identity for lease in team.owners.values()}) == SEATS_MAX
+    assert sum("seat" in request.name for request in team.sent(wire.AcquireRequest)) < 1_000
+    for call in team.calls.values():
+        call.cancel()
 
 
 @pytest.mark.slow

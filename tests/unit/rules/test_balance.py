@@ -1,8 +1,23 @@
-"""How one candidate decides on its seat and its shards (P13 to P15)."""
+"""How one candidate decides on its seat and its shards (P13 to P15, P18, P19)."""
 
 import pytest
 
-from leaderlease.client.core.balance import Holdings, Moves, ShardView, counts_seat, quota, step, vacant_seats, view_of
+from leaderlease.client.core.balance import (
+    ANSWER_MS,
+    SEATS_IN_ORDER,
+    SILENCE_MAX_MS,
+    Holdings,
+    Moves,
+    ShardView,
+    choose_seat,
+    counts_seat,
+    is_at_rest,
+    quota,
+    step,
+    vacant_seats,
+    view_of,
+    with_answers,
+)
 from leaderlease.conventions.sets import SEATS_MAX
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire.session import LeaseInfo
@@ -20,6 +35,17 @@ def view(total: int, *held: object) -> ShardView:
     return view_of(total, map(info, held))
 
 
+def listed(earlier: ShardView | None, now_ms: int, *renewed_ms: int, term: int = TERM) -> ShardView:
+    """Return the next view of 12 vacant shards, given when each seat was last renewed."""
+    seats = [
+        LeaseInfo(
+            f"shop/queues/seat-{seat}", "held", ALICE, term, 30_000, 35_000 + at_ms - now_ms, 0, (), "", (), 5_000
+        )
+        for seat, at_ms in enumerate(renewed_ms)
+    ]
+    return with_answers(view_of(12, seats), earlier, now_ms=now_ms)
+
+
 def moves(seen: ShardView, own: Holdings, seed: float = 0.5) -> Moves:
     return step(seen, own, is_paused=False, seed=seed)
 
@@ -27,6 +53,11 @@ def moves(seen: ShardView, own: Holdings, seed: float = 0.5) -> Moves:
 def test_p13_lowest_vacant_seat_is_tried_first() -> None:
     assert vacant_seats(view(4, "seat-0", "seat-2"))[:3] == [1, 3, 4]
     assert vacant_seats(view(4, *(f"seat-{seat}" for seat in range(SEATS_MAX)))) == []
+
+
+def test_p13_candidate_that_is_denied_often_tries_any_vacant_seat() -> None:
+    chosen = [choose_seat([1, 3, 4], denials=denials, chance=0.9) for denials in range(SEATS_IN_ORDER + 1)]
+    assert chosen == [1] * SEATS_IN_ORDER + [4]
 
 
 def test_p13_candidate_without_a_seat_neither_takes_nor_drains() -> None:
@@ -75,3 +106,49 @@ def test_p15_draining_shards_do_not_count_and_are_not_tried() -> None:
 
 def test_p17_nobody_drains_while_the_set_is_paused() -> None:
     assert step(view(4, "seat-1"), Holdings(0, (0, 1, 2, 3)), is_paused=True, seed=0.5) == Moves()
+
+
+def test_p18_set_rests_only_without_vacant_shards_and_unanswered_seats() -> None:
+    owned = view(2, "seat-0", 0, 1)
+    assert is_at_rest(owned)
+    assert not is_at_rest(view(2, "seat-0", 0))
+    assert not is_at_rest(owned._replace(unanswered=frozenset({0})))
+
+
+def test_p19_seat_has_answered_when_it_is_renewed_after_the_latest_join() -> None:
+    before = listed(None, 1_000, 0, 0)
+    joined = listed(before, 3_000, 2_100, 1_900, 2_000)
+    assert (before.unanswered, joined.unanswered) == (set(), {1})
+    assert listed(joined, 4_000, 3_100, 1_900, 3_000).unanswered == {1}
+    assert listed(joined, 4_000, 2_100, 2_900, 3_000).unanswered == set()
+
+
+def test_p19_answer_stands_although_a_later_list_is_less_exact() -> None:
+    assert listed(listed(None, 1_000, 0, 0), 2_000, -5, -5).unanswered == set()
+
+
+def test_p19_new_term_of_a_seat_is_a_join() -> None:
+    assert listed(listed(None, 1_000, 0, 0), 3_000, 1_900, 2_000, term=TERM + 1).unanswered == {0}
+
+
+def test_p19_answers_are_counted_only_some_time_after_the_join() -> None:
+    early = listed(None, ANSWER_MS - 1, 0, 0)
+    assert (early.unanswered, listed(early, ANSWER_MS, 0, 0).unanswered) == ({0, 1}, set())
+
+
+def test_p19_nobody_drains_for_a_seat_that_has_not_answered() -> None:
+    own = Holdings(0, tuple(range(8)))
+    assert moves(listed(None, 2_000, 1_000, 0, 1_000), own) == Moves(drain=(0, 1))
+    assert moves(listed(None, 2_000, 1_000, 0, 1_000), Holdings(0, (0, 1, 2, 3, 4))) == Moves()
+    assert moves(listed(None, 2_000, 1_000, 1_000, 1_000), own) == Moves(drain=(0, 1, 2, 3))
+
+
+def test_p19_vacant_shards_are_left_for_an_unanswered_seat_until_it_is_silent() -> None:
+    taken = [len(moves(listed(None, SILENCE_MAX_MS + late, 100, 0), Holdings(0)).take) for late in (0, 1)]
+    assert taken == [6, 12]
+
+
+def test_p19_seat_that_has_answered_keeps_its_quota_at_a_node_that_misses_its_renewals() -> None:
+    """Otherwise its shards would be drained and taken back in turn."""
+    seen = listed(listed(None, 1_000, 0, 0), 20_000, 19_000, 0)
+    assert moves(seen, Holdings(0, tuple(range(6)))) == Moves()

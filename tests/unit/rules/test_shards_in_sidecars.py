@@ -384,6 +384,18 @@ async def test_p12_sidecar_keeps_its_count_and_shards_if_the_set_is_recreated_wi
     assert (pod.document()["count"], pod.document()["cause"], pod.mine()) == (4, "Paused", before)
 
 
+async def test_p18_owners_of_a_set_at_rest_are_reported_until_the_node_hangs(unstarted: Pod) -> None:
+    await unstarted.declare()
+    await unstarted.start(stale_after_s=2)
+    for _ in range(20):
+        await asyncio.sleep(0.5)
+        assert len(unstarted.document()["owners"]) == 4
+    unstarted.cluster.process("1").is_frozen = True
+    await asyncio.sleep(4)
+    assert unstarted.document()["owners"] == []
+    unstarted.cluster.heal()
+
+
 async def test_sidecar_without_a_majority_reports_neither_shards_nor_owners(pod: Pod) -> None:
     frames = pod.follow()
     pod.cluster.crash(2)

@@ -1,24 +1,40 @@
-"""Decides which shards a candidate takes and drains (P13 to P15).
+"""Decides which shards a candidate takes and drains (P13 to P15, P18, P19).
 
 Each candidate decides alone, from one node's view. A wrong view costs a move or a denial, never safety, because every
 shard is a lease. Rendezvous hashing needs no seats, but leaves the counts uneven; modulo moves most shards at a join.
 """
 
+import math
 import random
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from collections.abc import Container, Iterable, Mapping
+from typing import Final, NamedTuple
 
 from leaderlease.conventions.sets import SEATS_MAX, seat_of, shard_of
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import LeaseInfo
 
+ANSWER_MS: Final = 700
+"""How long after a join the answers are counted. In a rolling update, a leave often follows sooner, and saves moves."""
+SILENCE_MAX_MS: Final = 3_000
+"""How long vacant shards are left for a seat that has not answered. A live candidate renews every second (S17)."""
+SEATS_IN_ORDER: Final = 4
+"""How many seats a candidate tries in order. Gaps can cost a move, because a later candidate takes the remainder."""
+
 
 class ShardView(NamedTuple):
-    """One node's view of a set of shards. ``seats`` and ``owners`` have the held parts, by number."""
+    """One node's view of a set of shards.
+
+    Attributes:
+        seats, owners: The held parts, by number.
+        joined_ms: When the newest seat was taken, by the candidate's clock.
+        unanswered: The seats that have not been renewed since then. Until ``ANSWER_MS`` has passed, all seats.
+    """
 
     total: int
     seats: Mapping[int, LeaseInfo]
     owners: Mapping[int, LeaseInfo]
+    joined_ms: float = -math.inf
+    unanswered: frozenset[int] = frozenset()
 
 
 class Holdings(NamedTuple):
@@ -49,9 +65,40 @@ def view_of(total: int, parts: Iterable[LeaseInfo]) -> ShardView:
     return ShardView(total, seats, owners)
 
 
+def with_answers(view: ShardView, earlier: ShardView | None, *, now_ms: float) -> ShardView:
+    """Add to a new view which seats have been renewed since the latest join (P19).
+
+    A process that restarts takes a new seat, and its former one stays held until it expires. Identities cannot tell
+    those apart: replicas may share one, and a process may have a new one at each start. But only live seats answer.
+    """
+    earlier = earlier or ShardView(view.total, {}, {})
+    renewed_ms = {seat: now_ms - _silence_ms(info) for seat, info in view.seats.items()}
+    terms = {seat: info.term for seat, info in earlier.seats.items()}
+    joins_ms = [renewed_ms[seat] for seat, info in view.seats.items() if info.term != terms.get(seat)]
+    joined_ms = max([earlier.joined_ms, *joins_ms])
+    asked = view.seats.keys() if joins_ms else earlier.unanswered & view.seats.keys()
+    unanswered = frozenset(seat for seat in asked if now_ms < joined_ms + ANSWER_MS or renewed_ms[seat] < joined_ms)
+    return view._replace(joined_ms=joined_ms, unanswered=unanswered)
+
+
+def _silence_ms(seat: LeaseInfo) -> int:
+    """Return the time since the node saw a renewal of a seat. The parts of a set always have a duration (P4)."""
+    return (seat.duration_ms or 0) + seat.lock_delay_ms - (seat.remaining_ms or 0)
+
+
+def is_at_rest(view: ShardView) -> bool:
+    """Return whether only a transition can cause a move. Renewals and lock delays begin without one (P18)."""
+    return len(view.owners) == view.total and not view.unanswered
+
+
 def vacant_seats(view: ShardView) -> list[int]:
     """Return the seats to try, in order (P13)."""
     return [seat for seat in range(SEATS_MAX) if seat not in view.seats]
+
+
+def choose_seat(vacant: list[int], *, denials: int, chance: float) -> int:
+    """Return the seat to try next. A crowd spreads out, or its attempts would grow with its square (P13)."""
+    return vacant[0 if denials < SEATS_IN_ORDER else int(chance * len(vacant))]
 
 
 def counts_seat(view: ShardView, seat: int, term: int) -> bool:
@@ -74,9 +121,16 @@ def step(view: ShardView, own: Holdings, *, is_paused: bool, seed: float) -> Mov
     """Return the moves that bring a candidate to its quota (P15). ``seed`` selects among the vacant shards."""
     if own.seat is None or is_paused:
         return Moves()
-    lacking = quota(view, own.seat) - len(own.owned)
+    # Fewer seats never mean a lower quota, so no shard is taken that would then be drained (P19).
+    silent = {seat for seat in view.unanswered if _silence_ms(view.seats[seat]) > SILENCE_MAX_MS}
+    lacking = quota(_without(view, silent), own.seat) - len(own.owned)
     if lacking <= 0:
-        return Moves(drain=own.owned[:-lacking])
+        excess = len(own.owned) - quota(_without(view, view.unanswered), own.seat)
+        return Moves(drain=own.owned[: max(0, excess)])
     taken = {*view.owners, *own.owned, *own.draining}
     vacant = [shard for shard in range(view.total) if shard not in taken]
     return Moves(take=tuple(random.Random(seed).sample(vacant, min(lacking, len(vacant)))))
+
+
+def _without(view: ShardView, seats: Container[int]) -> ShardView:
+    return view._replace(seats={seat: info for seat, info in view.seats.items() if seat not in seats})

@@ -7,8 +7,7 @@ pod that is still pulling its image would take shards from pods that work.
 from collections.abc import Callable
 from typing import Any, Final
 
-from leaderlease.client.balancer import LIST_PERIOD_S, Balancer
-from leaderlease.client.core.balance import ShardView
+from leaderlease.client.balancer import STEP_PERIOD_S, Balancer
 from leaderlease.client.core.clock import Clock, elapsed_ms
 from leaderlease.client.lease import Lease
 from leaderlease.client.sdk import Client
@@ -60,8 +59,8 @@ class ShardOwner:
         self._is_port_closed = False
         self._stopped: Trouble | None = None
         self._rest_until_ms = 0.0
-        self._listed: ShardView | None = None
-        self._listed_at = clock()
+        self._reads = 0
+        self._read_at = clock()
         self._slow_drains = SlowDrains(name, "the application releases the shard, or its last deadline has passed")
 
     @property
@@ -125,18 +124,19 @@ class ShardOwner:
         }
 
     def _owners(self) -> list[dict[str, Any]]:
-        if self._listed is None or elapsed_ms(self._listed_at, self._clock()) > self._stale_after_ms:
+        listed = self.balancer.view.latest
+        if listed is None or elapsed_ms(self._read_at, self._clock()) > self._stale_after_ms:
             return []
         return [
             {"shard": number, "term": info.term, "name": info.holder.name}
-            for number, info in sorted(self._listed.owners.items())
+            for number, info in sorted(listed.owners.items())
             if info.holder is not None
         ]
 
     @property
     def _stale_after_ms(self) -> float:
-        # With a shorter limit, the owners would vanish between two lists.
-        return max(self._config.stale_after_s, 2 * LIST_PERIOD_S) * 1000
+        # With a shorter limit, the owners would vanish between two steps.
+        return max(self._config.stale_after_s, 2 * STEP_PERIOD_S) * 1000
 
     def _failure(self) -> Trouble | None:
         """Return why the balancer's latest step failed, if it did."""
@@ -192,10 +192,11 @@ class ShardOwner:
     def refreshed(self) -> None:
         """Adopt the balancer's view, and forget the abandoned terms that have a successor in it."""
         self._slow_drains.check(view.lease for view in self.views if view.lease is not None and view.is_stepping_down)
-        if (listed := self.balancer.view) is self._listed:
+        if self.balancer.view.reads == self._reads:
             return
-        self._listed = listed
-        self._listed_at = self._clock()
+        self._reads = self.balancer.view.reads
+        self._read_at = self._clock()
+        listed = self.balancer.view.latest
         for number, shard in self.shards.items():
             if shard.phase is Phase.ABANDONED and listed is not None and number in listed.owners:
                 shard.view.observe("", listed.owners[number].term)
