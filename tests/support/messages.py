@@ -115,3 +115,5 @@ OF_COMMANDS: Final = {
     "run --lease shop/billing -- no-such-command": "'no-such-command': command not found in PATH",
 }
 """The expected error message for each ``leaderlease`` command line. Nothing listens at ``{endpoint}``."""
+ITSELF = "itself"
+"""In the error or warning about a lock that the same client or sidecar holds."""

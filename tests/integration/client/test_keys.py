@@ -18,6 +18,7 @@ from leaderlease.parsing.names import stored_name
 from support.durations import LONG_LEASE
 from support.holder_fixtures import own_nodes, runs
 from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of
+from support.messages import ITSELF
 from support.refusals import names
 from support.served import ServedCluster, endpoint, simulate
 from support.wrappers import Runs, end
@@ -111,6 +112,15 @@ def test_run_holds_a_key(runs: Runs, tmp_path: Path, key: str) -> None:
     assert (code, name, json.loads(content)["name"]) == (0, stored, stored)
 
 
+@pytest.mark.slow
+def test_run_names_the_holder_when_its_wait_ends(runs: Runs) -> None:
+    runs.declare(keys=True, duration=LONG_LEASE)
+    runs.lease += "/a@b"
+    with blocking.connect(runs.quorum.endpoints) as client, client.lead(runs.lease, "alice"):
+        code, _, err = end(runs.start("true", options=("--wait", "8s")))
+    assert (code, "alice" in err) == (75, True), err
+
+
 @pytest.mark.parametrize("state", ["withdrawn", "paused", "labelled"])
 def test_elect_waits_for_the_set_of_its_key(state: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(cluster: ServedCluster) -> None:
@@ -132,6 +142,68 @@ def test_elect_waits_for_the_set_of_its_key(state: str, tmp_path: Path, monkeypa
         await asyncio.wait_for(call, 10)
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize("timeout", [0, 0.5, 5.5, 60])
+def test_timeout_names_the_latest_holder_and_says_if_it_is_this_client(timeout: float) -> None:
+    async def fail(client: leaderlease.Client) -> str:
+        began_s = asyncio.get_running_loop().time()
+        with pytest.raises(TimeoutError) as caught:
+            await client.acquire("shop/jobs/a@b", "alice", timeout=timeout)
+        assert asyncio.get_running_loop().time() - began_s == pytest.approx(timeout, abs=0.05 if timeout == 0 else 1e-3)
+        return str(caught.value)
+
+    async def scenario(cluster: ServedCluster) -> None:
+        one, other = await cluster.client("a", endpoint("1")), await cluster.client("b", endpoint("1"))
+        await one.declare("shop/jobs", keys=True)
+        first = await one.acquire("shop/jobs/a@b", "alice")
+        names(await fail(one), "alice", ITSELF)
+        text = await fail(other)
+        assert ("alice" in text, ITSELF in text) == (True, False)
+
+        if timeout:
+            successor = asyncio.create_task(one.acquire(first.name, "bob"))
+            await asyncio.sleep(1)
+            waiter = asyncio.create_task(fail(other))
+            await asyncio.sleep(max(timeout / 4, timeout - 2))
+            await first.release()
+            assert (await successor).identity in await waiter
+
+    simulate(scenario)
+
+
+def test_wait_for_an_own_lock_without_a_timeout_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(cluster: ServedCluster) -> None:
+        one, other = await cluster.client("a", endpoint("1")), await cluster.client("b", endpoint("1"))
+        await one.declare("shop/jobs", keys=True)
+        await one.acquire("shop/jobs/a", "alice")
+        calls = [asyncio.create_task(client.acquire("shop/jobs/a", "bob")) for client in (one, one, other)]
+        await asyncio.sleep(60)
+        for call in calls:
+            call.cancel()
+        await asyncio.wait(calls)
+
+    simulate(scenario)
+    (message,) = caplog.messages
+    names(message, "shop/jobs/a", "alice", ITSELF)
+
+
+@pytest.mark.parametrize("duration", ["5m", "never"])
+def test_ignored_duration_is_logged_once_for_each_declaration(caplog: pytest.LogCaptureFixture, duration: str) -> None:
+    async def scenario(cluster: ServedCluster) -> None:
+        client = await cluster.client("a", endpoint("1"))
+        await client.declare("shop/jobs", keys=True, duration="10s")
+        await client.declare("shop/single", duration="10s")
+        await client.acquire("shop/jobs/same", "alice", duration=10)
+        await client.acquire("shop/jobs/none", "alice")
+        assert not await client.try_acquire("shop/jobs/none", "alice", duration=duration)
+        assert not caplog.messages
+        for name in ("jobs/a", "jobs/b", "single"):
+            await client.try_acquire(f"shop/{name}", "alice", duration=duration)
+
+    simulate(scenario)
+    for message, name in zip(caplog.messages, ("shop/jobs", "shop/single"), strict=True):
+        names(message, name, f"duration {duration}", "10s")
 
 
 def test_client_forgets_the_keys_that_it_has_used() -> None:

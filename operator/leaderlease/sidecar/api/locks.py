@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.client.lease import Lease
-from leaderlease.client.sdk import Client
+from leaderlease.client.sdk import Client, holds
 from leaderlease.errors import (
     CauseCode,
     ConfigError,
@@ -224,4 +224,5 @@ class LocksApi:
         except TimeoutError:
             return error_response(503, NO_ANSWER)
         holder = "" if info is None or info.holder is None else info.holder.name
-        return error_response(423, f"{name} is locked by {holder or 'another caller'}", details={"holder": holder})
+        own = "; that is this sidecar itself, and locks are not reentrant" if holds(self._client, name) else ""
+        return error_response(423, f"{name} is locked by {holder or 'another caller'}{own}", details={"holder": holder})

@@ -22,6 +22,7 @@ from leaderlease.open_files import raise_limit
 from leaderlease.sidecar.api.locks import LOCKS_MAX, REQUESTS_MAX, WAITING_MAX
 from support.durations import LONG_LEASE
 from support.keys import BAD_KEYS, TEXT_KEYS, refusal_of
+from support.messages import ITSELF
 from support.program import free_ports
 from support.refusals import refused
 from support.sidecars import Reply, Sidecar, Sidecars, ask
@@ -101,6 +102,7 @@ def test_lock_passes_to_the_caller_that_still_waits(sidecars: Sidecars, jobs: st
     first = lock(one, name, wait="30s").json
     assert lock(one, f"test/{name}").json["holder"] == "one"
     assert lock(two, name, wait=0.1).json["holder"] == "one"
+    assert [ITSELF in lock(sidecar, name, wait=0.1).json["error"] for sidecar in (one, two)] == [True, False]
     assert post(one.port, REFRESH, first["id"]).status == 200
     assert post(two.port, RELEASE, first["id"]).status == 410
     for path in (REFRESH, "/v1/locks/{id}", "/v1/leases", "/metrics"):
