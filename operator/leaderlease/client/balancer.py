@@ -162,7 +162,7 @@ class Balancer:
         """Take an early step if a seat has changed, or this candidate lacks shards."""
         if (view := self.view.latest) is None or self._seat is None:
             return
-        if seat_of(split_part(name)[1]) is not None or len(self._owner.owned()) < quota(view, self._seat.number):
+        if seat_of(split_part(name)[1]) is not None or self._lacks_shards(view, self._seat):
             # All candidates together list no more often than a full set does without early steps.
             self._step_by(asyncio.get_running_loop().time() + STEP_PERIOD_S * len(view.seats) / SEATS_MAX)
 
@@ -221,13 +221,17 @@ class Balancer:
         await self._answer_join(view)
 
     def _has_plans(self) -> bool:
-        """Return whether the candidate would act on its latest view. It does so only on a new list."""
+        """Return whether the candidate would act on its latest view, or waits for a shard. Both need a new list."""
         if (view := self.view.latest) is None or self._mode != "Active":
             return False
         if self._seat is None:
             return self._owner.can_work() and bool(vacant_seats(view))
-        # The seat may be newer than the view, and the watch may be late.
-        return self._seat.number not in view.seats or self._moves(view) != Moves()
+        # A list can show a holder that was never chosen. No transition reports its end.
+        is_waiting = self._seat.number not in view.seats or self._lacks_shards(view, self._seat)
+        return is_waiting or self._moves(view) != Moves()
+
+    def _lacks_shards(self, view: ShardView, seat: _Seat) -> bool:
+        return len(self._owner.owned()) < quota(view, seat.number)
 
     async def _answer_join(self, view: ShardView) -> None:
         """Show that this seat is alive, and plan the step that counts the answers (P19)."""

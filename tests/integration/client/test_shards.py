@@ -166,6 +166,19 @@ async def test_p18_change_that_the_watch_misses_is_repaired_within_10_s(
     assert len([lease for lease in team.owners.values() if not lease.ending.is_set()]) == 2
 
 
+async def test_p18_candidate_that_lacks_a_shard_finds_it_without_a_transition(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a contested ballot, a node can list a holder that was never announced, and whose end is not either."""
+    await team.start("", duration="30s")
+    other = await team.admin.acquire(f"{NAME}/0", "other")
+    await team.start("a", duration="30s")
+    monkeypatch.setattr(Watch, "take", lambda watch, transition: False)
+    await other.release()
+    await asyncio.sleep(1.5)
+    assert team.counts("a") == [4]
+
+
 async def test_p18_candidate_whose_watch_is_refused_lists_every_second(
     team: Team, monkeypatch: pytest.MonkeyPatch
 ) -> None:
