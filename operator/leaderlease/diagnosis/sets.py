@@ -28,6 +28,7 @@ class Parts(msgspec.Struct, frozen=True):
         delayed: The number of shards whose owner's time has run out, but not their lock delay.
         has_more: Whether further keys were not counted.
         stall: Why nobody works on some shards that have an owner, if that was looked for and found.
+        by_shard: The name of each shard's owner, in order, and empty for a shard without one.
     """
 
     owners: dict[Leader, int]
@@ -35,6 +36,7 @@ class Parts(msgspec.Struct, frozen=True):
     delayed: int = 0
     has_more: bool = False
     stall: Stall | None = None
+    by_shard: tuple[str, ...] = ()
 
     @property
     def held(self) -> int:
@@ -53,6 +55,7 @@ async def read_parts(client: "Client", name: str, spec: Spec, *, finds_stall: bo
 
     found, has_more = await list_first(client, f"{name}/", PAGES_MAX)
     owners: Counter[Leader] = Counter()
+    by_shard = [""] * spec.shards
     seats = delayed = 0
     for info in found:
         if info.holder is None or not provides(spec, info.name):
@@ -63,8 +66,10 @@ async def read_parts(client: "Client", name: str, spec: Spec, *, finds_stall: bo
         else:
             owners[Leader(info.holder.name, info.holder.pod_uid)] += is_work
             seats += not is_work
+            if (shard := shard_of(split_part(info.name)[1], spec.shards)) is not None:
+                by_shard[shard] = info.holder.name
     stall = await find_stall(client, spec.shards, found, round(time.time() * 1_000)) if finds_stall else None
-    return Parts(owners, seats=seats, delayed=delayed, has_more=has_more, stall=stall)
+    return Parts(owners, seats=seats, delayed=delayed, has_more=has_more, stall=stall, by_shard=tuple(by_shard))
 
 
 def is_seat(spec: Spec, name: str) -> bool:

@@ -242,7 +242,9 @@ async def _count_parts(client: Client, specs: dict[str, Spec]) -> dict[str, SetR
     async def count(name: str) -> None:
         parts = await read_parts(client, name, specs[name])
         owners = tuple(parts.ranked()[:OWNERS_MAX])
-        rows[name] = replace(rows[name], held=parts.held, owners=owners, has_more=parts.has_more)
+        rows[name] = replace(
+            rows[name], held=parts.held, owners=owners, has_more=parts.has_more, by_shard=parts.by_shard
+        )
 
     for first in range(0, len(names), SETS_AT_ONCE_MAX):
         await asyncio.gather(*map(count, names[first : first + SETS_AT_ONCE_MAX]))

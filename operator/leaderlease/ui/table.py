@@ -25,12 +25,14 @@ class SetRow(msgspec.Struct, frozen=True, gc=False):
         held: The number of held shards or keys, or None if they were not counted.
         owners: The first holders, each with its count.
         has_more: Whether further keys were not counted.
+        by_shard: The owner of each shard, or an empty string.
     """
 
     shards: int
     held: int | None = None
     owners: tuple[tuple[str, int], ...] = ()
     has_more: bool = False
+    by_shard: tuple[str, ...] = ()
 
 
 class Row(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):

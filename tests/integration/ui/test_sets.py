@@ -38,6 +38,7 @@ def test_set_has_one_row_with_its_counts(ui: Ui, client: blocking.Client) -> Non
         "live", lambda: {name: row["parts"]["held"] for name, row in tab.leases.items() if "shop" in name} == counts
     )
     assert tab.leases["shop/queues"]["parts"]["owners"] == [["alice", 14], [MARKUP, 1]]
+    assert tab.leases["shop/queues"]["parts"]["by_shard"] == [MARKUP, *["alice"] * 14, ""]
     assert len(tab.leases["shop/jobs"]["parts"]["owners"]) == OWNERS_MAX
     assert ui.why("shop/jobs/3", "Held")["holder"]["name"] == "worker-3"
 
@@ -52,6 +53,8 @@ def test_page_warns_only_about_shards_without_an_owner(page: "Page", ui: Ui, cli
     page.get_by_role("searchbox").fill("shop/")
     expect(page.locator(".list-body .warn")).to_have_text(["15/16 owned"])
     expect(row_of(page, "shop/queues")).to_contain_text(f"alice (14), {MARKUP} (1)")
+    owners = page.get_by_role("group", name="Owners").locator("tbody tr")
+    expect(owners).to_have_text(["No owner15", f"{MARKUP}0", "alice" + " ".join(map(str, range(1, 15)))])
     last = client.acquire("shop/queues/15", "alice")
     expect(page.locator(".list-body .good")).to_have_text(["0 keys held", "17 keys held", "16/16 owned"])
     expect(page.locator(".verdict.good")).to_contain_text("Healthy")
@@ -62,6 +65,15 @@ def test_page_warns_only_about_shards_without_an_owner(page: "Page", ui: Ui, cli
     page.get_by_role("searchbox").fill("shop/jobs/3")
     page.get_by_role("link", name="Ask who holds shop/jobs/3").click()
     expect(page.locator(".verdict.good")).to_contain_text("worker-3")
+
+    name = f"shop/jobs/../{MARKUP} \u202e+%41#?"
+    with client.acquire(name, "carol"):
+        page.get_by_role("searchbox").fill(name)
+        page.get_by_role("link", name="Ask who holds").click()
+        expect(page.locator(".verdict.good")).to_contain_text("carol")
+        shown = name.replace("\u202e", "\\u202e")
+        expect(page.locator("#lease-name")).to_have_text(shown)
+        expect(page).to_have_title(f"{shown} · LeaderLease")
 
 
 @pytest.mark.slow

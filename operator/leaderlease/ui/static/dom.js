@@ -3,7 +3,7 @@
 // Characters that are invisible or reorder their neighbors. The command line escapes the same ones.
 const UNSEEN = /[\x00-\x09\x0b-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 
-function printable(text) {
+export function printable(text) {
   return String(text).replace(UNSEEN, (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 

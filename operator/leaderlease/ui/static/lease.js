@@ -1,4 +1,4 @@
-// One lease: the answer of `why`, its candidates and its terms.
+// One lease: the answer of `why`, the owners of its shards, its candidates and its terms.
 
 import { badge, h, patch, sentence, table } from "./dom.js";
 import { Poll } from "./poll.js";
@@ -52,7 +52,8 @@ export class LeasePane {
     const isCurrent = Boolean(is_current) && this.#poll.contact === "fresh" && phase !== "offline" && !isContradicted;
     // Each part keeps its place, so that a part that appears does not take the focus from a later one.
     const parts = explanation
-      ? [this.#verdict(explanation, isCurrent), candidates(explanation, isCurrent), terms(explanation, isCurrent),
+      ? [this.#verdict(explanation, isCurrent), shards(this.#store.leases.get(this.#name), phase === "live"),
+        candidates(explanation, isCurrent), terms(explanation, isCurrent),
         explanation.notes.map((note) => h("p.note", {}, sentence(note)))]
       : [error ? h("p.verdict.bad", {}, sentence(error)) : h("p.muted", {}, "Waiting for the answer…")];
     patch(this.element,
@@ -85,6 +86,23 @@ export class LeasePane {
       getSelection().selectAllChildren(this.element.querySelector(".command code"));
     }
   }
+}
+
+export function addressOf(name) {
+  return `#/leases/${encodeURIComponent(name).replaceAll("%2F", "/")}`;
+}
+
+function shards(lease, isLive) {
+  if (!lease?.parts?.by_shard.length) return null;
+  const links = new Map([...lease.parts.by_shard].sort().map((owner) => [owner, []]));
+  lease.parts.by_shard.forEach((owner, shard) =>
+    links.get(owner).push(h("a", { href: addressOf(`${lease.name}/${shard}`) }, shard), " "));
+  const rows = [...links].map(([owner, owned]) =>
+    h("tr", {},
+      h("th.identity", { scope: "row" }, owner ? h("bdi", {}, owner) : badge("warn", "No owner")),
+      h("td.wraps.shards", {}, owned)));
+  const title = isLive ? "Owners" : "Last known owners";
+  return [h("h3", {}, title), table(title, ["Owner", "Shards"], rows)];
 }
 
 function candidates(explanation, isCurrent) {

@@ -2,7 +2,7 @@
 
 import { badge, h, patch } from "./dom.js";
 import { NOTHING, count, plural, since, span } from "./format.js";
-import { LeasePane } from "./lease.js";
+import { LeasePane, addressOf } from "./lease.js";
 import { List } from "./list.js";
 
 const FILTERS = [
@@ -13,7 +13,7 @@ const FILTERS = [
   ["Paused", (lease) => lease.is_paused],
 ];
 const TAIL_CHARS = 5;
-const LEASE_NAME = /^[^/\s]+(\/[^/\s]+){1,2}$/;
+const LEASE_NAME = /^[^/\s]+\/[^/\s]+(\/.+)?$/s;
 
 export class LeasesView {
   #store;
@@ -106,10 +106,6 @@ export class LeasesView {
     else return;
     event.preventDefault();
   }
-}
-
-function addressOf(name) {
-  return `#/leases/${encodeURIComponent(name).replaceAll("%2F", "/")}`;
 }
 
 function head(isLive) {

@@ -1,6 +1,6 @@
 // Chooses the view from the address, and redraws it.
 
-import { h, patch } from "./dom.js";
+import { h, patch, printable } from "./dom.js";
 import { LeasesView } from "./leases.js";
 import { drawQuorum } from "./quorum.js";
 import { drawStatus } from "./status.js";
@@ -41,7 +41,7 @@ function route() {
   }
   const name = first === "leases" ? decoded(rest) : "";
   const heading = document.querySelector(`#${view} h1`);
-  document.title = `${name || heading.textContent} · LeaderLease`;
+  document.title = `${printable(name) || heading.textContent} · LeaderLease`;
   document.body.dataset.view = view;
   leases.open(name);
   if (view === "paxos" && !hasScenes) mountScenes();
