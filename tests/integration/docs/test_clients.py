@@ -25,18 +25,21 @@ from support.sidecars import Sidecars
 from support.waiting import PATIENCE_S, until
 
 SOURCES = {"go": "go/app.go", "java": "java/App.java", "node": "javascript/app.mjs"}
-Start = Callable[[int], Program]
+Start = Callable[..., Program]
 
 
 @pytest.fixture(scope="module", params=SOURCES)
 def command(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     """Return the command that runs a client."""
-    tool = request.param
+    return build(request.param, ROOT / "examples" / SOURCES[request.param], tmp_path_factory.mktemp("client"))
+
+
+def build(tool: str, source: Path, folder: Path) -> list[str]:
+    """Return the command that runs a source file."""
     require(shutil.which(tool), f"no {tool} (Debian: golang-go, default-jdk-headless, nodejs)")
-    source = str(ROOT / "examples" / SOURCES[tool])
     if tool != "go":
-        return [tool, source]
-    program = str(tmp_path_factory.mktemp("go") / "app")
+        return [tool, str(source)]
+    program = str(folder / "app")
     # The machine may have no C compiler, and the user no home directory.
     variables = {"CGO_ENABLED": "0", "GOCACHE": str(ROOT / "build" / "go-cache"), "GOPATH": str(ROOT / "build" / "go")}
     # The first build compiles the standard library. Keep that short, and leave a processor to the other tests.
@@ -56,9 +59,10 @@ def start(command: list[str], tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts a client for a port. One shared log shows the order of all work."""
     with ExitStack() as stack:
 
-        def start_one(port: int) -> Program:
+        def start_one(port: int, *arguments: str) -> Program:
             client = Program("client", tmp_path / "clients.log")
-            client.launch(command, {**os.environ, **dead_proxy(), "LEADERLEASE_URL": f"http://127.0.0.1:{port}"})
+            variables = {**os.environ, **dead_proxy(), "LEADERLEASE_URL": f"http://127.0.0.1:{port}"}
+            client.launch([*command, *arguments], variables)
             stack.callback(lambda: print(client.tail()))
             stack.callback(client.kill)
             return client
