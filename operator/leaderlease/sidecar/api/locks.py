@@ -59,6 +59,14 @@ class _Wanted(msgspec.Struct, forbid_unknown_fields=True):
     wait: str | int | float | None = None
 
 
+def _decode(body: bytes) -> _Wanted:
+    try:
+        return msgspec.json.decode(body, type=_Wanted)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        # This slower parser keeps invalid Unicode, so that the error can name the key.
+        return msgspec.convert(json.loads(body.decode(errors="surrogateescape")), _Wanted)
+
+
 class LocksApi:
     """Answers the requests for locks. The caller has checked their sender."""
 
@@ -136,8 +144,7 @@ class LocksApi:
     def _parse(self, body: bytes) -> tuple[str, float]:
         """Return the full name and the seconds to wait. The content type is ignored, so that ``curl -d`` works."""
         try:
-            # Unlike msgspec, this parser keeps invalid Unicode, so that the error can name the key.
-            wanted = msgspec.convert(json.loads(body.decode(errors="surrogateescape")), _Wanted)
+            wanted = _decode(body)
             wait_s = 0.0 if wanted.wait is None else parse_seconds(wanted.wait, "wait", 0.0, WAIT_MAX_S)
             return self._full_name(wanted.name), wait_s
         except (json.JSONDecodeError, msgspec.ValidationError, UnicodeError, RecursionError) as error:
