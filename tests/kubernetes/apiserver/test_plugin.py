@@ -116,13 +116,15 @@ async def test_quorum_is_that_of_the_leaderlease_or_else_the_default(
 
 
 def test_name_without_a_namespace_is_a_key_only_if_there_is_such_a_set(
-    api: ApiServer, plugin: Cli, namespace: str
+    api: ApiServer, plugin: Cli, kubeconfig: Path, namespace: str
 ) -> None:
     body = {"apiVersion": "leaderlease.dev/v1alpha1", "kind": "LeaderLease", "metadata": {"name": "jobs"}}
     api.apply({**body, "spec": {"keys": True}}, f"{API}/namespaces/{namespace}/leaderleases")
     answer = json.loads(plugin("why", "jobs/report-42", "-n", namespace, "-o", "json").out)
     assert answer["name"] == f"{namespace}/jobs/report-42"
     refused(plugin("verify", "shop/billing", "7", "-n", namespace), 2, ("shop/billing", namespace, "-n"))
+    change(kubeconfig, "context", namespace=namespace)
+    assert f"-n {namespace}" in plugin("why", "jobs/report-42").err
     api.request("DELETE", f"{API}/namespaces/{namespace}/leaderleases")
 
 

@@ -253,7 +253,7 @@ def test_set_of_shards_is_explained_with_and_without_the_nodes(readers: Readers,
         until("the status shows the owner", lambda: world.status().get("held") == "1/1")
         assert [(one["reason"], "alice" in one["message"]) for one in readers.answers()] == [("Healthy", True)] * 2
     assert f"{name}/0: Unknown" in plugin("why", f"{name}/0").stdout
-    assert f"{name}/0" in plugin("get", "billing/0", "-n", world.namespace).stderr
+    assert f"{name}/0: Unknown" in plugin("why", "billing/0", "-n", world.namespace).stdout
 
     world.delete()
     until("the LeaderLease is gone", lambda: not world.lease())
