@@ -264,7 +264,14 @@ def test_p5_metrics_and_refusals_count_for_the_set(monkeypatch: pytest.MonkeyPat
         holding(cluster, name=f"{NAME}/{part}")
     cluster[1].client().acquire(other, name=PART)
     lines = scrape_node(cluster[1]).splitlines()
-    expected = {"parts_held": held, "candidates_waiting": 1, "candidates_refused": 1}
+    surplus = {"shards_surplus": 0} if spec.shards else {}
+    expected = {
+        "parts_held": held,
+        "parts_granted_total": 6,
+        **surplus,
+        "candidates_waiting": 1,
+        "candidates_refused": 1,
+    }
     assert [line for line in lines if "lease=" in line] == [
         f'leaderlease_{name}{{lease="lock",namespace="shop"}} {count}.0' for name, count in expected.items()
     ]

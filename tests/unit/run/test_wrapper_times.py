@@ -467,15 +467,11 @@ async def test_pause_ends_a_wrapper_that_runs_once_or_has_a_wait_time(run: Run, 
         await run.task
 
 
-async def test_end_of_the_wait_time_names_the_cause_that_the_client_knows(
-    run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def acquire(*_: object, timeout: float, **__: object) -> None:
-        raise TimeoutError(f"{NAME}: the lease was not granted within {timeout:g} s: 1 of 3 nodes answers")
-
-    monkeypatch.setattr(leaderlease.Client, "acquire", acquire)
+async def test_end_of_the_wait_time_names_the_cause_that_the_client_knows(run: Run) -> None:
+    obstacle = f"{NAME}: permanent locks wait"
+    run.node.answers[wire.AcquireRequest] = lambda at, request: at.push(wire.Waits(request.request, obstacle))
     await run.start(wait_s=8)
-    with raises(NotElected, "within 8 s: 1 of 3 nodes answers"):
+    with raises(NotElected, "not elected within 8 s: permanent locks wait"):
         await run.task
 
 
