@@ -1,5 +1,6 @@
-"""The names of the parts of a set of shards (P1)."""
+"""The names of the parts of a set of shards (P1), and the share of each seat (P14)."""
 
+from collections.abc import Collection
 from typing import Final
 
 SHARDS_MAX: Final = 256
@@ -29,3 +30,9 @@ def shard_of(part: str, count: int) -> int | None:
 def seat_of(part: str) -> int | None:
     """Return the number of the seat that ``part`` names, or None."""
     return _SEATS.get(part)
+
+
+def share_of(seat: int, seats: Collection[int], total: int) -> int:
+    """Return how many of ``total`` shards the holder of one of ``seats`` should own. Low seats get the remainder."""
+    each, extra = divmod(total, len(seats))
+    return each + (sum(other < seat for other in seats) < extra)

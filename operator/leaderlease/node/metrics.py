@@ -18,7 +18,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
-from leaderlease.conventions.sets import seat_of
+from leaderlease.conventions.sets import seat_of, share_of
 from leaderlease.net.tls_reload import Reloader
 from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
@@ -26,6 +26,7 @@ from leaderlease.node.engine.core.histogram import Durations
 from leaderlease.node.engine.members.changes import MemberChanges
 from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, View
+from leaderlease.node.engine.views.signs import timer_start_ms
 from leaderlease.node.node import Node
 from leaderlease.paxos.acceptor import Register
 from leaderlease.version import __version__
@@ -34,6 +35,8 @@ from leaderlease.wire.session import Spec
 LEASE_SERIES_MAX: Final = 500
 PREFIX: Final = "leaderlease_"
 QUORUM_AVAILABLE_HELP: Final = "1 if this node can reach a majority."
+SEAT_SILENT_MS: Final = 11_000
+"""Every live candidate renews its seat within this time. Nobody drains for the other seats (P19)."""
 
 
 def registry_of(node: Node) -> CollectorRegistry:
@@ -284,14 +287,13 @@ def _surplus(driver: Driver, sets: Mapping[str, Spec], now_ms: int) -> Counter[s
         holder = register.value.holder if parent in totals and register.value is not None else None
         if holder is None or not _has_leader(register, None, now_ms):
             continue
-        if (seat := seat_of(part)) is not None:
-            seats[parent][seat] = holder.name
-        else:
+        if (seat := seat_of(part)) is None:
             owned[parent][holder.name] += 1
+        elif now_ms - (timer_start_ms(register) or now_ms) <= SEAT_SILENT_MS:
+            seats[parent][seat] = holder.name
     for key, holders in seats.items():
-        for rank, seat in enumerate(sorted(holders)):
-            share = len(range(rank, totals[key], len(holders)))
-            owned[key][holders[seat]] -= share
+        for seat, name in holders.items():
+            owned[key][name] -= share_of(seat, holders, totals[key])
     return Counter({key: sum(max(0, count) for count in counts.values()) for key, counts in owned.items()})
 
 

@@ -25,7 +25,7 @@ from leaderlease.paxos.membership import Member
 from leaderlease.wire import session as wire
 from leaderlease.wire.session.members import MembersRequest
 from support.certificates import issue_files
-from support.nodes import NAME, Client, Cluster, declare
+from support.nodes import NAME, Client, Cluster, declare, renew_for
 from support.prerequisites import require
 from support.scrapes import scrape_node
 
@@ -348,4 +348,17 @@ def test_surplus_counts_the_shards_beyond_the_share_of_their_owner(seats: str, s
         cluster.run()
     assert _of_set(cluster, "shards_surplus") == surplus
     declare(cluster, wire.Spec(60_000, shards=5, mode="Paused"))
+    assert _of_set(cluster, "shards_surplus") == 0
+
+
+def test_seat_that_a_crashed_replica_has_left_causes_no_surplus() -> None:
+    cluster = Cluster()
+    declare(cluster, wire.Spec(60_000, shards=2))
+    healthy, crashed = cluster[1].client(), cluster[1].client()
+    for number, name in enumerate((seat_name(NAME, 0), shard_name(NAME, 0), shard_name(NAME, 1))):
+        healthy.acquire(Holder("a", "", f"{number:032x}"), name=name)
+    crashed.acquire(Holder("b", "", "f" * 32), name=seat_name(NAME, 1))
+    cluster.run()
+    assert _of_set(cluster, "shards_surplus") == 1
+    renew_for(cluster, healthy, 12_000)
     assert _of_set(cluster, "shards_surplus") == 0

@@ -9,7 +9,7 @@ import random
 from collections.abc import Container, Iterable, Mapping
 from typing import Final, NamedTuple
 
-from leaderlease.conventions.sets import SEATS_MAX, seat_of, shard_of
+from leaderlease.conventions.sets import SEATS_MAX, seat_of, shard_of, share_of
 from leaderlease.parsing.names import split_part
 from leaderlease.wire.session import LeaseInfo
 
@@ -112,9 +112,8 @@ def quota(view: ShardView, seat: int) -> int:
 
     A seat in its lock delay has no quota, because nobody would take those shards.
     """
-    seats = sorted({seat, *(number for number, info in view.seats.items() if not info.is_in_lock_delay)})
-    each, extra = divmod(view.total, len(seats))
-    return each + (seats.index(seat) < extra)
+    seats = {seat, *(number for number, info in view.seats.items() if not info.is_in_lock_delay)}
+    return share_of(seat, seats, view.total)
 
 
 def step(view: ShardView, own: Holdings, *, is_paused: bool, seed: float) -> Moves:
