@@ -52,7 +52,7 @@ from leaderlease.wire.session import Leases as LeasesAnswer
 from leaderlease.wire.session.queries import ASKED
 from leaderlease.wire.spec import PREFERENCE
 
-WATCHES_MAX: Final = 64
+WATCHES_MAX: Final = 128
 """Maximum number of watches per session."""
 LISTS_MAX: Final = 256
 """Maximum number of a session's lists that wait for a majority. Further ones are answered at once, as stale."""
