@@ -26,6 +26,7 @@ class LogEvent(StrEnum):
     OTHER_LEASE = "OtherLease"
     REQUEST_REFUSED = "RequestRefused"
     WRITE_ACCEPTED = "WriteAccepted"
+    WRITE_REFUSED = "WriteRefused"
 
 
 def about(

@@ -1,9 +1,11 @@
 """Real ``leaderlease lease-endpoint`` processes, and a client that speaks to them as an elector does."""
 
 import asyncio
+import http.client
 import json
 import os
 import re
+import ssl
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -13,7 +15,7 @@ from leaderlease.client.queries import declare_spec
 from leaderlease.client.sdk import connect
 from leaderlease.wire.spec import Spec
 from support.program import Program, free_ports
-from support.sidecars import Reply, ask
+from support.sidecars import Reply, ask, ask_over
 from support.waiting import PATIENCE_S, until
 
 LISTENING = re.compile(r"listening on \S+:(\d+) \((--listen(?:-pod)?)\)")
@@ -89,6 +91,13 @@ class LeaseEndpoint(Program):
     def ask(self, method: str, path: str, body: str | bytes | None = None, **headers: str) -> Reply:
         """Send a plain HTTP request over a new connection."""
         return ask(self.port, method, path, body, **headers)
+
+    def ask_securely(self, method: str, path: str, body: str | None = None, **headers: str) -> Reply:
+        """Send a request over a new connection to an endpoint with ``--pass-through``."""
+        directory = Path(self.options[self.options.index("--pass-through") + 1])
+        tls = ssl.create_default_context(cafile=directory / "ca.crt")
+        connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=PATIENCE_S, context=tls)
+        return ask_over(connection, method, path, body, **headers)
 
     def get(self) -> dict[str, Any]:
         """Return the Lease."""

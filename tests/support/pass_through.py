@@ -19,6 +19,7 @@ import pytest
 import trustme
 
 from leaderlease.endpoint.api.routes import LeaseApi
+from leaderlease.endpoint.http.gate import Gate
 from leaderlease.endpoint.http.pass_through import PassThrough
 from leaderlease.endpoint.http.server import LeaseServer
 from leaderlease.endpoint.messages import ElectionStatus, Record, Write
@@ -215,13 +216,24 @@ def point_at(api: ScriptedApiServer, folder: Path, monkeypatch: pytest.MonkeyPat
 
 
 class Served:
-    """The real server and API of an endpoint, until ``stack`` is closed."""
+    """The real server and API of an endpoint, until ``stack`` is closed.
 
-    def __init__(self, stack: contextlib.ExitStack, passing: PassThrough | None, host: str = "127.0.0.1") -> None:
+    With ``open_term``, it has a write gate without exempt paths.
+    """
+
+    def __init__(
+        self,
+        stack: contextlib.ExitStack,
+        passing: PassThrough | None,
+        host: str = "127.0.0.1",
+        *,
+        open_term: Callable[[], int] | None = None,
+    ) -> None:
         self.election = GatedElection()
         self.election.gate.set()
         self.api = LeaseApi(self.election, lease="team/one", serve_as="team/controller", passes_through=bool(passing))
-        self.server = LeaseServer(self.api, passing, on_connect=lambda: None)
+        self.gate = open_term and Gate((), open_term=open_term, on_refusal=self.api.activity.note_refused_write)
+        self.server = LeaseServer(self.api, passing, on_connect=lambda: None, gate=self.gate)
         self.loop = stack.enter_context(_loop_in_thread())
         self.host = host
         self.port = self.run(self.server.listen(host, 0, on_bound=lambda port: None))

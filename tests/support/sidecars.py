@@ -31,7 +31,13 @@ class Reply:
 
 def ask(port: int, method: str, path: str, body: str | bytes | None = None, **headers: str) -> Reply:
     """Send an HTTP request over a new connection."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
+    return ask_over(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S), method, path, body, **headers)
+
+
+def ask_over(
+    connection: http.client.HTTPConnection, method: str, path: str, body: str | bytes | None, **headers: str
+) -> Reply:
+    """Send an HTTP request, and close the connection."""
     try:
         connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
         response = connection.getresponse()

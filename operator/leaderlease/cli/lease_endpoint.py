@@ -10,7 +10,7 @@ import click
 from leaderlease.cli import log_to_stderr, pod_options, types
 from leaderlease.cli.grouped import CONNECTION, GroupedCommand
 from leaderlease.client.transport.endpoints import Endpoint
-from leaderlease.conventions.endpoint import COMMAND, PORT_ENDPOINT, parse_kubernetes_lease
+from leaderlease.conventions.endpoint import COMMAND, PORT_ENDPOINT, parse_gate, parse_kubernetes_lease
 from leaderlease.conventions.sidecar import SECONDS_MAX
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import ConfigError
@@ -34,7 +34,7 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
     sections={
         "Election": "--lease --namespace --identity --pod-uid --sealed",
         "Connection": CONNECTION,
-        "Answers to the program": "--serve-as --listen --listen-pod --write-kubeconfig --pass-through",
+        "Answers to the program": "--serve-as --listen --listen-pod --write-kubeconfig --pass-through --gate-writes",
         "Handover, shutdown and restart": "--step-down-grace --release-on-exit --state-dir",
     },
 )
@@ -59,6 +59,11 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
     "--pass-through",
     type=click.Path(path_type=Path, file_okay=False),
     help="Pass all other requests to the API server. The program uses this directory as its service account.",
+)
+@types.option(
+    "--gate-writes",
+    type=types.Parsed("rule", parse_gate),
+    help="Pass writes to the API server only while this endpoint leads: 'all', or 'except PATH...'.",
 )
 @types.option("--sealed", is_flag=True, help="Claim the lease only while the operator has sealed the real Lease.")
 @types.option(
@@ -91,6 +96,7 @@ def lease_endpoint(
     listen_pod: str,
     write_kubeconfig: Path | None,
     pass_through: Path | None,
+    gate_writes: tuple[str, ...] | None,
     sealed: bool,
     release_on_exit: bool,
     step_down_grace: float,
@@ -104,7 +110,7 @@ def lease_endpoint(
     """Let an unmodified controller elect at the quorum, through a Kubernetes Lease on localhost.
 
     The controller keeps its leader while the API server is away. It gets no fencing, and no faster failover than its
-    own timers allow. See `leaderlease help lease-endpoint`.
+    own timers allow. See `leaderlease help lease-endpoint` and `leaderlease help write-gate`.
 
     \b
     leaderlease lease-endpoint --lease shop/billing --write-kubeconfig kubeconfig
@@ -114,6 +120,8 @@ def lease_endpoint(
     if len(names) != 1:
         raise ConfigError(f"--lease: specify exactly one lease, for example --lease shop/billing; got {len(names)}")
     parse_declarable_name(names[0], "--lease")
+    if gate_writes is not None and pass_through is None:
+        raise ConfigError("--gate-writes needs --pass-through, because the endpoint sees no other writes without it")
     config = EndpointConfig(
         lease=names[0],
         serve_as=serve_as or names[0],
@@ -124,6 +132,7 @@ def lease_endpoint(
         listen_pod=parse_listen("--listen-pod", listen_pod) if listen_pod else None,
         kubeconfig=write_kubeconfig,
         pass_through=pass_through,
+        ungated=gate_writes,
         state_dir=state_dir,
         token_file=token_file,
         tls=pod_options.tls_files(cert=tls_cert, key=tls_key, ca=tls_ca),

@@ -6,7 +6,7 @@ from typing import Final
 
 from leaderlease.bounds import DURATION_MAX_MS
 from leaderlease.parsing.names import is_label
-from leaderlease.parsing.values import refuse
+from leaderlease.parsing.values import refuse, split_list
 from leaderlease.paxos.lease import validity_ms
 
 COMMAND: Final = "lease-endpoint"
@@ -27,7 +27,13 @@ LEASE_FORM: Final = (
     "NAMESPACE/NAME of a coordination.k8s.io Lease, such as kube-system/my-controller; the name has up to "
     f"{LEASE_NAME_CHARS_MAX} lowercase letters, digits, '-' and '.', and begins and ends with a letter or digit"
 )
+NOT_LEADER: Final = "NotLeader"
+"""Why the write gate refuses a request. It is no ``Code``, because those answer requests for the Lease (L11)."""
+EXEMPT_PATHS_MAX: Final = 64
 
+_API_PATH: Final = re.compile(
+    r"/(api/v1|apis/[a-z0-9][-a-z0-9.]{0,252})(/(?!\.\.?(/|$))[-\w.:@]{1,253}){0,8}", re.ASCII
+)
 _SUBDOMAIN: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*\Z")
 
 
@@ -85,6 +91,22 @@ def parse_kubernetes_lease(text: str, field: str) -> str:
     if not is_kubernetes_lease(text):
         refuse(field, text, LEASE_FORM)
     return text
+
+
+def parse_gate(text: str, field: str) -> tuple[str, ...]:
+    """Return the paths that the write gate exempts. ``text`` is ``all``, or ``except PATH...``.
+
+    Raises:
+        ConfigError: It is neither. The message names ``field``.
+    """
+    word, *paths = split_list(text) or [""]
+    if word.lower() != ("except" if paths else "all") or len(paths) > EXEMPT_PATHS_MAX:
+        refuse(field, text, f"'all', or 'except' and 1 to {EXEMPT_PATHS_MAX} API paths; omit it to pass all writes")
+    for path in paths:
+        if not _API_PATH.fullmatch(path.removesuffix("/")):
+            allowed = "a path that begins with /api/v1 or /apis/GROUP, without wildcards or a query"
+            refuse(field, path, f"{allowed}, such as /api/v1/namespaces/shop/secrets")
+    return tuple(path.removesuffix("/") for path in paths)
 
 
 def outlasts_program(duration_ms: int, asked_s: int, rho_ppm: int) -> bool:

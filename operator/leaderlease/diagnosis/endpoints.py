@@ -6,17 +6,23 @@ only after it has read that the Lease is vacant. So a program counts as a candid
 
 from typing import Final
 
-from leaderlease.conventions.endpoint import Code
+from msgspec.structs import replace
+
+from leaderlease.conventions.endpoint import NOT_LEADER, Code
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, SidecarReport
+from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, RefusalReport, RefusedWrite, SidecarReport
 from leaderlease.diagnosis.refusals import STOP_A_HOLDER, refusal_cause, relayed_cause_of, request_refused
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, obstacle_in, sidecar_cause
-from leaderlease.parsing.times import format_duration
+from leaderlease.parsing.times import format_duration, format_rounded
 
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"
 SILENCE_MIN_MS: Final = 60_000
 """The shortest silence that counts as a fault. With cert-manager's settings, a standby sleeps for up to 33 s."""
+EXEMPT_IT: Final = (
+    "the program must write this before it leads, list the path after 'except' in leaderlease.dev/gate-writes "
+    "or --gate-writes, as `leaderlease help write-gate` says"
+)
 
 
 def silence_max_ms(facts: Facts) -> int:
@@ -73,6 +79,7 @@ def endpoint_obstacle(facts: Facts, pod: PodFacts) -> Cause | None:
         _other_lease(facts, pod)
         or _quorum_trouble(facts, pod, report)
         or refused_request(facts, pod)
+        or _stopped_by_gate(facts, pod)
         or _stopped_program(facts, pod)
         or _silence(facts, pod)
     )
@@ -110,6 +117,19 @@ def refused_holder(facts: Facts, pod: PodFacts) -> Cause | None:
         else "If this lasts, check that the pod has only one elector, and that it reads the Lease before it writes"
     )
     return request_refused(facts, pod, refusal, advice)
+
+
+def gate_notes(facts: Facts, cause: Cause) -> list[str]:
+    """Return the latest refusal of a write gate, if there is one and ``cause`` does not already tell of it."""
+    found = [(pod.name, write) for pod in facts.pods or () if (write := _endpoint_report(pod).refused_write)]
+    found.sort(key=lambda one: one[1].age_ms or 0)
+    relayed = (one for one in reversed(facts.endpoint_refusals) if one.code == NOT_LEADER)
+    found += [(one.identity, RefusedWrite(one.message)) for one in relayed]
+    if not found or cause.advice == f"If {EXEMPT_IT}":
+        return []
+    name, write = found[0]
+    ago = "" if write.age_ms is None else f" {format_rounded(write.age_ms)} ago"
+    return [f"the write gate of {name} refused {write.request}{ago}, while it did not lead; if {EXEMPT_IT}"]
 
 
 def standby(facts: Facts, pod: PodFacts) -> Cause | None:
@@ -198,6 +218,19 @@ def _quorum_trouble(facts: Facts, pod: PodFacts, report: SidecarReport) -> Cause
     advice = "If this lasts, check the nodes, NetworkPolicies and the service mesh. To see the log"
     message = f"gets no answer from a majority of the nodes: {report.reason}"
     return Cause(causes.CANNOT_CONNECT, message, advice, commands.sidecar_log(facts, pod.name))
+
+
+def _stopped_by_gate(facts: Facts, pod: PodFacts) -> Cause | None:
+    """Return the cause if a program has not competed since the gate refused its write."""
+    report = _endpoint_report(pod)
+    if (write := report.refused_write) is None:
+        return None
+    if report.requests:
+        is_stopped = pod.running_ms is None or (report.last_request_ms or 0) > silence_max_ms(facts)
+        if not is_stopped or (write.age_ms or 0) > (report.last_request_ms or 0):
+            return None
+    cause = request_refused(facts, None, RefusalReport(NOT_LEADER, write.request), f"If {EXEMPT_IT}")
+    return replace(cause, command=commands.edit_template(facts, pod))
 
 
 def _stopped_program(facts: Facts, pod: PodFacts) -> Cause | None:

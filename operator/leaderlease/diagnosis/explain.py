@@ -87,7 +87,7 @@ def explain(facts: Facts) -> Explanation:
         term=term,
         candidates=tuple(Candidate(name, one.reason, one.message) for name, one in candidates),
         transitions=without_api_server_time(facts, terms),
-        notes=(*facts.notes, *_endpoint_notes(facts, cause)),
+        notes=(*facts.notes, *_endpoint_notes(facts, cause), *endpoints.gate_notes(facts, cause)),
     )
 
 

@@ -85,6 +85,13 @@ class RefusalReport(msgspec.Struct, frozen=True):
     least_duration_s: int = 0
 
 
+class RefusedWrite(msgspec.Struct, frozen=True):
+    """The latest refusal of a write gate. ``request`` is ``METHOD PATH``. A log does not show its age."""
+
+    request: str
+    age_ms: int | None = None
+
+
 class EndpointReport(msgspec.Struct, frozen=True):
     """What a Lease endpoint says about its program.
 
@@ -98,6 +105,7 @@ class EndpointReport(msgspec.Struct, frozen=True):
     last_request_ms: int | None = None
     refusal: RefusalReport | None = None
     other_leases: tuple[str, ...] = ()
+    refused_write: RefusedWrite | None = None
 
 
 class SidecarReport(msgspec.Struct, frozen=True):

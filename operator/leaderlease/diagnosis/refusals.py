@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from leaderlease.conventions.endpoint import ORDINARY, Code, is_kubernetes_lease
+from leaderlease.conventions.endpoint import NOT_LEADER, ORDINARY, Code, is_kubernetes_lease
 from leaderlease.diagnosis import causes, commands, earlier_sidecars
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import Facts, PodFacts, RefusalReport
@@ -91,6 +91,8 @@ def _presumed_pod(facts: Facts, refusal: EndpointRefusal) -> PodFacts | None:
 
 
 def _relayed_cause(facts: Facts, refusal: EndpointRefusal, pod: PodFacts | None) -> Cause | None:
+    if refusal.code == NOT_LEADER:
+        return None  # The nodes do not know whether the program still competes.
     if refusal.code in (Code.NOT_OPEN, Code.OPEN_FOR_OTHER_LEASE):
         return _not_open(facts, refusal.serve_as)
     if not refusal.other_lease:

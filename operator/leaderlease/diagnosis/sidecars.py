@@ -14,7 +14,15 @@ from leaderlease.conventions.endpoint import is_kubernetes_lease
 from leaderlease.conventions.sidecar import shortened_reason
 from leaderlease.diagnosis import causes, commands, earlier_sidecars
 from leaderlease.diagnosis.causes import Cause
-from leaderlease.diagnosis.facts import EndpointReport, Facts, LogRecord, PodFacts, RefusalReport, SidecarReport
+from leaderlease.diagnosis.facts import (
+    EndpointReport,
+    Facts,
+    LogRecord,
+    PodFacts,
+    RefusalReport,
+    RefusedWrite,
+    SidecarReport,
+)
 from leaderlease.log_fields import LogEvent
 from leaderlease.parsing.values import printable_line
 
@@ -46,10 +54,11 @@ def parse_report(body: bytes, *, is_shards: bool = False) -> SidecarReport | Non
         return None
     endpoint = report.endpoint
     if endpoint is not None:
-        refusal = endpoint.refusal
+        refusal, write = endpoint.refusal, endpoint.refused_write
         endpoint = replace(
             endpoint,
             refusal=refusal and replace(refusal, code=_line(refusal.code), message=_line(refusal.message)),
+            refused_write=write and replace(write, request=_line(write.request)),
             other_leases=tuple(filter(is_kubernetes_lease, endpoint.other_leases[:OTHER_LEASES_MAX])),
         )
     return replace(report, state=_line(report.state), reason=_line(report.reason), endpoint=endpoint)
@@ -94,6 +103,8 @@ def _endpoint_after(report: EndpointReport, record: LogRecord, detail: str) -> E
         case LogEvent.REQUEST_REFUSED:
             code, least_s = _line(record.refusal), record.least_duration_s
             return replace(report, refusal=RefusalReport(code, detail, field=record.field, least_duration_s=least_s))
+        case LogEvent.WRITE_REFUSED:
+            return replace(report, refused_write=RefusedWrite(detail))
         case LogEvent.WRITE_ACCEPTED:
             return replace(report, refusal=None, requests=1)
         case LogEvent.FIRST_REQUEST | LogEvent.ELECTED:

@@ -16,6 +16,7 @@ from leaderlease.endpoint.api.status import StatusApi
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.endpoint.election.state import Phase, Settings
 from leaderlease.endpoint.elector import IDLE, Elector, Idle
+from leaderlease.endpoint.http.gate import Gate
 from leaderlease.endpoint.http.server import LeaseServer
 from leaderlease.endpoint.kubeconfig import write_kubeconfig
 from leaderlease.endpoint.messages import Election
@@ -126,7 +127,11 @@ class LeaseEndpoint:
         api = LeaseApi(election, lease=config.lease, serve_as=config.serve_as, passes_through=pass_through is not None)
         if not config.is_idle:
             self._tasks.start(report_refusals(api.activity, self._client, config))
-        server = LeaseServer(api, pass_through, on_connect=self._elector.notice_client)
+        gate = None
+        if config.ungated is not None:
+            gate = Gate(config.ungated, open_term=self._elector.open_term, on_refusal=api.activity.note_refused_write)
+            self._elector.after_step = gate.review
+        server = LeaseServer(api, pass_through, on_connect=self._elector.notice_client, gate=gate)
         self._servers.append(server)
         await self._tasks.listen("--listen", config.listen, partial(server.listen, on_bound=self._write_kubeconfig))
         if config.listen_pod is not None:
@@ -136,6 +141,7 @@ class LeaseEndpoint:
                 lease=config.lease,
                 identity=config.identity,
                 upstream_connections=None if pass_through is None else server.upstream_connections,
+                is_gated=gate is not None,
             )
             pod_server = Server(status.handle)
             self._servers.append(pod_server)

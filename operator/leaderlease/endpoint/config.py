@@ -13,6 +13,7 @@ class EndpointConfig(ClientConfig):
 
     Attributes:
         is_idle: Whether the pod lacks the injection label, so that the endpoint must not claim the lease.
+        ungated: The paths that the write gate exempts, or None if there is no gate.
     """
 
     lease: str
@@ -21,6 +22,7 @@ class EndpointConfig(ClientConfig):
     listen_pod: Endpoint | None
     kubeconfig: Path | None
     pass_through: Path | None
+    ungated: tuple[str, ...] | None
     state_dir: Path | None
     grace_s: float
     is_sealed: bool

@@ -15,7 +15,7 @@ from leaderlease.client.core.clock import Clock
 from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.endpoint import Code
-from leaderlease.endpoint.election import effects, events, machine, records
+from leaderlease.endpoint.election import effects, events, machine, records, writes
 from leaderlease.endpoint.election.state import Claim, Context, Phase, Settings, State
 from leaderlease.endpoint.messages import ElectionStatus, Record, Refusal, Write
 from leaderlease.errors import CauseCode, ConfigError, LeaderLeaseError, LeaseRefused
@@ -35,7 +35,11 @@ IDLE: Final = "this pod lacks the label leaderlease.dev/inject, so its Lease end
 
 
 class Elector:
-    """The ``Election`` of a running endpoint."""
+    """The ``Election`` of a running endpoint.
+
+    Attributes:
+        after_step: Called after each step, before any request that the step has begun reaches the nodes.
+    """
 
     def __init__(
         self,
@@ -65,6 +69,7 @@ class Elector:
         self._reading: records.Reading | None = None
         self._trouble = Trouble()
         self._elected = self._lost = 0
+        self.after_step: Callable[[], None] = lambda: None
 
     # --- the Election protocol -------------------------------------------------------------------------------
 
@@ -102,6 +107,10 @@ class Elector:
             elected=self._elected,
             lost=self._lost,
         )
+
+    def open_term(self) -> int:
+        """Return the term in which the program may write to the API server now, or 0 (L25)."""
+        return writes.open_term(self._state, self._context())
 
     # --- start and exit (L8) ---------------------------------------------------------------------------------
 
@@ -172,6 +181,7 @@ class Elector:
             delay_s = max(TIMER_MIN_S, due_ms / 1_000 - time.monotonic())
             self._timer = asyncio.get_running_loop().call_later(delay_s, self._handle, events.TimePassed())
         self._changed.set()
+        self.after_step()
 
     def _carry_out(self, effect: effects.Effect) -> None:
         match effect:

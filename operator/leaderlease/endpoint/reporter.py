@@ -9,7 +9,7 @@ from typing import Final
 
 from leaderlease.client.queries import note_refusal
 from leaderlease.client.sdk import Client
-from leaderlease.conventions.endpoint import Code
+from leaderlease.conventions.endpoint import NOT_LEADER, Code
 from leaderlease.endpoint.api.activity import Activity
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import LeaderLeaseError
@@ -36,6 +36,8 @@ async def report_refusals(activity: Activity, client: Client, config: EndpointCo
 
 def _report(activity: Activity, config: EndpointConfig) -> EndpointRefusal:
     refusal = activity.lasting
+    if refusal is None and activity.refused_write is not None:
+        return EndpointRefusal(config.identity, config.pod_uid, code=NOT_LEADER, message=activity.refused_write.request)
     if refusal is None:
         return EndpointRefusal(config.identity, config.pod_uid)
     others = activity.other_leases if refusal.code is Code.UNKNOWN_PATH else []

@@ -101,6 +101,8 @@ def comments(found: WorkloadFacts, adoption: Adoption, settings: Settings, acces
         f"{found.target} holds the Lease {adoption.leader_lease['spec']['replaces']} as {json.dumps(adoption.holder)}.",
         "First check its election library and timers against `leaderlease help lease-endpoint`.",
         "Never move a controller that the quorum needs for hosts, disks, network or certificates.",
+        "To stop the writes of a deposed leader, also add the annotation leaderlease.dev/gate-writes: all.",
+        "A program that writes before it leads needs exceptions: see `leaderlease help write-gate`.",
         *(f"Note: {note}." for note in adoption.notes),
     ]
     for number, (text, *commands) in enumerate(_steps(found, adoption, settings, access), 1):

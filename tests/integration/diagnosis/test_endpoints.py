@@ -129,6 +129,44 @@ def test_refused_request_is_named_until_a_write_is_accepted(stage: Stage, log_fo
     stage.expect(endpoint, "Held", "(InvalidDuration)")
 
 
+@pytest.mark.parametrize("log_format", first_in_ci(["text", "json"]))
+def test_write_that_the_gate_refused_is_a_cause_until_the_program_competes_and_then_a_note(
+    stage: Stage, tmp_path: Path, log_format: str
+) -> None:
+    write(tmp_path / "ca.crt", trustme.CA().cert_pem.bytes())
+    endpoint = stage.make("--log-format", log_format, "--pass-through", str(tmp_path / "to"), "--gate-writes", "all")
+    endpoint.variables = {
+        "LEADERLEASE_SERVICE_ACCOUNT_DIR": str(tmp_path),
+        "KUBERNETES_SERVICE_HOST": "127.0.0.1",
+        "KUBERNETES_SERVICE_PORT": str(free_ports()),
+    }
+    endpoint.start()
+    secrets = "/api/v1/namespaces/shop/secrets"
+    assert endpoint.ask_securely("POST", f"{secrets}?fieldManager=a", "{}").status == 503
+    for running_ms in (None, 1_000):
+        answer = stage.expect(endpoint, "RequestRefused", f"(NotLeader): POST {secrets}", running_ms=running_ms)
+        assert "'except' in leaderlease.dev/gate-writes" in answer.advice
+        assert not answer.notes
+
+    def has_note(answer: Explanation) -> bool:
+        return any(f"web-0 refused POST {secrets}" in note and "'except'" in note for note in answer.notes)
+
+    connection = Connection((stage.node,), None, PATIENCE_S)
+    until("the nodes know it", lambda: has_note(explain(asyncio.run(ask_nodes(connection, stage.name)))))
+
+    until("the refusal ages", lambda: endpoint.report()["endpoint"]["refused_write"]["age_ms"] > 10)
+    assert endpoint.ask_securely("GET", endpoint.path).status == 200
+    for answer in stage.answers(endpoint, running_ms=1_000):
+        assert has_note(answer)
+        assert "RequestRefused" not in (answer.reason, *(one.reason for one in answer.candidates))
+    assert stage.answers(endpoint, running_ms=None)[0].reason == "ProgramNotRunning"
+
+    # The program is started again, and exits after its write.
+    until("time has passed", lambda: endpoint.report()["endpoint"]["last_request_ms"] > 10)
+    assert endpoint.ask_securely("PUT", f"{secrets}/ca", "{}").status == 503
+    stage.expect(endpoint, "RequestRefused", f"PUT {secrets}/ca", running_ms=None)
+
+
 def test_duration_is_named_with_the_least_one_that_fits_until_it_is_set(stage: Stage) -> None:
     endpoint = stage.start()
     endpoint.until_answer((422, "DurationTooShort"), "a", 60)

@@ -292,6 +292,9 @@ def run(*options: str) -> subprocess.CompletedProcess[str]:
             (("--lease", "a/b", "--lease", "a/c"), ("--lease", "exactly one")),
             ((), ("--lease", "exactly one")),
             (("--lease", "a/b/c"), ("--lease", "'a/b/c'")),
+            (("--lease", "a/b", "--gate-writes", "all"), ("--gate-writes", "--pass-through")),
+            (("--lease", "a/b", "--gate-writes", ""), ("--gate-writes", "''", "'all'")),
+            (("--lease", "a/b", "--gate-writes", "except secrets"), ("--gate-writes", "'secrets'", "/api/v1")),
         ]
     ),
 )

@@ -132,7 +132,8 @@ def sidecar(*, is_connected: bool = True) -> Scrapes:
 def endpoint(*refusals: Code, leads: bool = False) -> Scrapes:
     standing = ElectionStatus(phase="claimed", remaining_ms=5_000) if leads else ElectionStatus(phase="free")
     answers = {(STATUS[code], code.value): 1 for code in refusals}
-    return {f'pod="manager-{int(leads)}"': endpoint_metrics.render(NAME, standing, answers, None).decode()}
+    page = endpoint_metrics.render(NAME, standing, answers=answers, upstream_connections=None, refused_writes=None)
+    return {f'pod="manager-{int(leads)}"': page.decode()}
 
 
 def operator(

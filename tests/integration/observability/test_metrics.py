@@ -82,9 +82,10 @@ def test_documented_metrics_match_those_exported_by_node_and_sidecar(plant: Any)
     """Names, types and labels are compared. The certificate metrics need TLS and have a separate test."""
     page = _page()
     needs_tls = {name for name in page["Node"] if "_certificate_" in name}
+    needs_pass_through = {"leaderlease_endpoint_upstream_connections", "leaderlease_endpoint_refused_writes_total"}
     assert not _disagreements(page["Node"], _scraped(plant.node), needs_tls)
     assert not _disagreements(page["Sidecar"], _scraped(plant.sidecar), set())
-    assert not _disagreements(page["Endpoint"], _scraped(plant.endpoint), {"leaderlease_endpoint_upstream_connections"})
+    assert not _disagreements(page["Endpoint"], _scraped(plant.endpoint), needs_pass_through)
 
 
 def test_documented_metrics_match_those_exported_by_the_operator() -> None:

@@ -117,4 +117,5 @@ def test_steps_are_comments_in_order_and_keep_the_context() -> None:
     text = comments(seen, plan_adoption(seen, "default"), Settings(context="east"), {})
     assert yaml.safe_load(text) is None
     assert re.search(r"(?s)namespaceSelector.*leaseEndpoint.allow.*apply.*patch.*OnDelete.*LeaderElected", text)
+    assert "leaderlease.dev/gate-writes: all" in text
     assert ["context=east" in command for command in commands_in(text)] == [True] * 5

@@ -98,7 +98,8 @@ def _activity(report: SidecarReport) -> tuple[object, ...]:
         return ()
     code = endpoint.refusal and endpoint.refusal.code
     is_silent = (endpoint.last_request_ms or 0) > SILENCE_MIN_MS
-    return (code, is_silent, bool(report.reason), bool(endpoint.requests), bool(endpoint.other_leases))
+    known = (report.reason, endpoint.requests, endpoint.other_leases, endpoint.refused_write)
+    return (code, is_silent, *map(bool, known))
 
 
 async def _ask(session: aiohttp.ClientSession, pod: Pod, lease: str) -> SidecarReport | None:

@@ -5,12 +5,16 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 from typing import Final, NamedTuple
+from urllib.parse import quote
 
-from leaderlease.conventions.endpoint import ORDINARY, Code
+from leaderlease.conventions.endpoint import NOT_LEADER, ORDINARY, Code
 from leaderlease.endpoint.messages import STATUS, Refusal
 from leaderlease.log_fields import LogEvent, about
 
 OTHER_LEASES_MAX: Final = 8
+LOGGED_PATHS_MAX: Final = 64
+"""For how many paths the write gate's first refusal is logged."""
+PATH_CHARS_MAX: Final = 400
 NODE_LEASES: Final = "kube-node-lease/"
 """These Leases are the heartbeats of kubelets, and hold no election."""
 WARNING_REPEAT_S: Final = 60.0
@@ -28,6 +32,13 @@ class TimedRefusal(NamedTuple):
     at_s: float
 
 
+class RefusedWrite(NamedTuple):
+    """A request that the write gate has refused, as ``METHOD PATH``, and its time."""
+
+    request: str
+    at_s: float
+
+
 class Activity:
     """Counts and logs requests.
 
@@ -39,9 +50,11 @@ class Activity:
         requested_s: The time of the latest one.
         refused: The latest refusal, unless a write was accepted after it.
         lasting: The latest refusal that the nodes know nothing of, until the program gets past it.
-        lasting_changed: Set whenever ``lasting`` is changed or repeated.
+        lasting_changed: Set whenever ``lasting`` or ``refused_write`` is changed or repeated.
         other_leases: The other Leases that the program has named most recently.
         answers: The number of answers, by HTTP status and the code of the refusal, which is empty for 200.
+        refused_write: The latest refusal of the write gate. Those are no part of the attributes above.
+        refused_writes: Their number.
     """
 
     def __init__(self, lease: str, clock: Callable[[], float]) -> None:
@@ -52,6 +65,9 @@ class Activity:
         self.lasting_changed = asyncio.Event()
         self.other_leases: list[str] = []
         self.answers: Counter[tuple[int, str]] = Counter()
+        self.refused_write: RefusedWrite | None = None
+        self.refused_writes = 0
+        self._logged_paths: set[str] = set()
         self._lease = lease
         self._clock = clock
         self._warned: TimedRefusal | None = None
@@ -112,6 +128,20 @@ class Activity:
             least_duration_s=str(refusal.least_duration_s or ""),
         )
         log.log(level, "%s: %s", self._lease, text, extra=extra)
+
+    def note_refused_write(self, method: str, path: str) -> None:
+        """Record a refusal of the write gate, and log the first one for each path."""
+        path = quote(path, safe="/:@")[:PATH_CHARS_MAX]
+        request = f"{method} {path}"[:PATH_CHARS_MAX]
+        self.refused_write = RefusedWrite(request, self._clock())
+        self.refused_writes += 1
+        self.lasting_changed.set()
+        if path in self._logged_paths or len(self._logged_paths) == LOGGED_PATHS_MAX:
+            return
+        self._logged_paths.add(path)
+        self._log(logging.WARNING, f"refused a write ({NOT_LEADER}): {request}", event=LogEvent.WRITE_REFUSED)
+        if len(self._logged_paths) == LOGGED_PATHS_MAX:
+            log.warning("the write gate has refused %d paths, and only counts further ones", LOGGED_PATHS_MAX)
 
     def _log(self, level: int, text: str, *, event: LogEvent) -> None:
         log.log(level, "%s: %s", self._lease, text, extra=about(self._lease, event=event))

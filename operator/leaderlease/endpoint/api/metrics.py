@@ -12,13 +12,19 @@ def is_leader(election: ElectionStatus) -> bool:
 
 
 def render(
-    lease: str, election: ElectionStatus, answers: Mapping[tuple[int, str], int], upstream_connections: int | None
+    lease: str,
+    election: ElectionStatus,
+    *,
+    answers: Mapping[tuple[int, str], int],
+    upstream_connections: int | None,
+    refused_writes: int | None,
 ) -> bytes:
     """Return the current values of all metrics in the Prometheus text format.
 
     Args:
         answers: The number of answers, by HTTP status and the code of the refusal.
         upstream_connections: None without pass-through.
+        refused_writes: None without a write gate.
     """
     labels = lease_labels(lease)
     leads = is_leader(election)
@@ -45,5 +51,12 @@ def render(
             "gauge",
             "Open connections to the API server.",
             [({}, upstream_connections)],
+        )
+    if refused_writes is not None:
+        page.add(
+            "endpoint_refused_writes_total",
+            "counter",
+            "Requests that the write gate has refused, because the pod did not lead.",
+            [(labels, refused_writes)],
         )
     return page.finish(is_connected=election.is_connected)

@@ -28,6 +28,7 @@ class StatusApi:
         lease: The lease at the quorum, as ``namespace/name``.
         identity: The endpoint's holder name at the quorum.
         upstream_connections: With pass-through, returns the number of open connections to the API server.
+        is_gated: Whether there is a write gate.
     """
 
     def __init__(
@@ -38,7 +39,9 @@ class StatusApi:
         lease: str,
         identity: str,
         upstream_connections: Callable[[], int] | None = None,
+        is_gated: bool = False,
     ) -> None:
+        self._is_gated = is_gated
         self._api = api
         self._election = election
         self._lease = lease
@@ -82,6 +85,7 @@ class StatusApi:
                 "last_request_ms": None if activity.requested_s is None else activity.age_ms(activity.requested_s),
                 "refusal": self._refusal(),
                 "other_leases": activity.other_leases,
+                **({"refused_write": self._refused_write()} if self._is_gated else {}),
             },
         }
         return json_response(200, document)
@@ -100,9 +104,22 @@ class StatusApi:
             "least_duration_s": refusal.least_duration_s,
         }
 
+    def _refused_write(self) -> dict[str, object] | None:
+        activity = self._api.activity
+        if activity.refused_write is None:
+            return None
+        return {"request": activity.refused_write.request, "age_ms": activity.age_ms(activity.refused_write.at_s)}
+
     def _metrics(self, request: Request) -> Response:
         connections = None if self._upstream_connections is None else self._upstream_connections()
-        body = metrics.render(self._lease, self._election.status(), self._api.activity.answers, connections)
+        activity = self._api.activity
+        body = metrics.render(
+            self._lease,
+            self._election.status(),
+            answers=activity.answers,
+            upstream_connections=connections,
+            refused_writes=activity.refused_writes if self._is_gated else None,
+        )
         return Response(200, body, CONTENT_TYPE)
 
 

@@ -13,6 +13,7 @@ import select
 import socket
 import ssl
 import struct
+from collections.abc import Callable
 from typing import Final
 
 from leaderlease.endpoint.http.turns import Turns
@@ -31,6 +32,8 @@ class Channel:
 
     Attributes:
         is_drained: Whether the next ``read`` begins by waiting, and so lets other tasks run.
+        before_send: Called each time before bytes are handed to the kernel. It may close the connection.
+        is_cut: Whether the write gate has closed the connection.
     """
 
     def __init__(self, connected: socket.socket) -> None:
@@ -45,6 +48,8 @@ class Channel:
         self._failure: OSError | None = None
         self._is_idle = False
         self.is_closed = False
+        self.is_cut = False
+        self.before_send: Callable[[], None] | None = None
 
     def is_connected(self) -> bool:
         """Return whether neither side has closed the connection, even if nobody has read its end yet."""
@@ -111,6 +116,8 @@ class Channel:
         """Return once the kernel has taken all of ``data``."""
         rest = memoryview(data)
         while rest:
+            if self.before_send is not None:
+                self.before_send()
             self._check_open()
             try:
                 rest = rest[self.socket.send(rest) :]
@@ -180,10 +187,19 @@ class Channel:
             except BlockingIOError:
                 await self._wait(is_write=False)
 
-    def reset(self) -> None:
-        """Close so that the peer sees an error, and not the end of the input."""
+    def discard_on_close(self) -> None:
+        """Make every close a reset, even that by the death of this process, so that the kernel sends nothing later."""
         with contextlib.suppress(OSError):
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    def reset(self) -> None:
+        """Close so that the peer sees an error, and not the end of the input."""
+        self.discard_on_close()
+        self.close()
+
+    def cut(self) -> None:
+        """Close for the write gate. The failure that follows is not the peer's."""
+        self.is_cut = True
         self.close()
 
     def close(self) -> None:

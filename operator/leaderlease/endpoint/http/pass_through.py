@@ -18,6 +18,7 @@ from leaderlease.background.hangup import repeat
 from leaderlease.background.worker import Worker
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT
 from leaderlease.endpoint.http.certificate import OP_IGNORE_UNEXPECTED_EOF, load_or_issue
+from leaderlease.endpoint.http.gate import Gate
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.relay import relay
 from leaderlease.endpoint.http.upstream import Upstream, read_address
@@ -70,9 +71,9 @@ class PassThrough:
         worker = Worker("cluster-ca")
         await repeat(lambda: self._check(worker), CHECK_S)
 
-    async def relay(self, client: Peer, head: h11.Request, target: str) -> None:
+    async def relay(self, client: Peer, head: h11.Request, target: str, gate: Gate | None) -> None:
         """Pass one request to the API server. See ``relay.relay``."""
-        await relay(self.upstream, client, head, target)
+        await relay(self.upstream, client, head, target, gate)
 
     def _prepare(self) -> None:
         if not self.directory.is_dir():

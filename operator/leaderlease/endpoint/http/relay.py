@@ -15,12 +15,14 @@ from typing import Final, TypeVar
 
 import h11
 
+from leaderlease.conventions.endpoint import NOT_LEADER
 from leaderlease.endpoint.http import headers
 from leaderlease.endpoint.http.channel import READ_BYTES_MAX, Channel
+from leaderlease.endpoint.http.gate import Gate, NotLeader
 from leaderlease.endpoint.http.peer import Peer
 from leaderlease.endpoint.http.turns import Turns
 from leaderlease.endpoint.http.upstream import Overloaded, Upstream, describe
-from leaderlease.http.messages import Response, json_response
+from leaderlease.http.messages import json_response
 
 HALF_CLOSED_S: Final = 5.0
 """How long one side may be silent after the other side has closed its sending half."""
@@ -32,24 +34,24 @@ FAILURE_PAUSE_S: Final = 0.02
 client-go reconnects each watch after a second. Hundreds of such handshakes would delay that of the elector (L18).
 """
 CHUNKS_PER_TURN: Final = 32
+GATE_IS_CLOSED: Final = f"the LeaderLease endpoint refused the request ({NOT_LEADER}): only the leader's pod may write"
 
 T = TypeVar("T")
 
 
-async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str) -> None:
-    """Pass on the request that begins with ``head``, or answer it with 503 if too many are in progress.
+async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str, gate: Gate | None) -> None:
+    """Pass on the request that begins with ``head``. Answer 503 if too many are in progress, or the gate is closed.
 
     Raises:
         OSError: The client's connection must be closed.
         h11.RemoteProtocolError: The client's body is malformed.
     """
     try:
-        await _pass_on(upstream, client, head, target)
+        await _pass_on(upstream, client, head, target, gate)
     except Overloaded as error:
-        # If the whole request has arrived, the connection stays open for the next one, which may be for the Lease.
-        while client.http.their_state is h11.SEND_BODY and client.http.next_event() is not h11.NEED_DATA:
-            pass
-        await client.respond(_status(error), method=head.method)
+        await _refuse(client, head, str(error))
+    except NotLeader:
+        await _refuse(client, head, GATE_IS_CLOSED)
     except BaseException:
         upstream.drop(client)
         raise
@@ -57,11 +59,13 @@ async def relay(upstream: Upstream, client: Peer, head: h11.Request, target: str
         upstream.release(client)
 
 
-async def _pass_on(upstream: Upstream, client: Peer, head: h11.Request, target: str) -> None:
+async def _pass_on(upstream: Upstream, client: Peer, head: h11.Request, target: str, gate: Gate | None) -> None:
+    term = gate.admit(head, target) if gate else 0
     request = headers.for_upstream(head, target=target, authority=upstream.authority.encode())
     try:
         server = upstream.reuse(client) or await _connect(upstream, client)
-        await _Exchange(client, server, upstream).run(request)
+        with gate.guard(server.channel, term) if gate and term else contextlib.nullcontext():
+            await _Exchange(client, server, upstream).run(request)
     except OSError:
         if client.http.our_state is h11.SEND_RESPONSE and client.channel.is_connected():
             async with upstream.failing:
@@ -80,9 +84,14 @@ async def _connect(upstream: Upstream, client: Peer) -> Peer:
     return connecting.result()
 
 
-def _status(error: Overloaded) -> Response:
+async def _refuse(client: Peer, head: h11.Request, message: str) -> None:
+    """Answer 503. With ``Retry-After``, client-go would repeat the request ten times."""
+    # If the whole request has arrived, the connection stays open for the next one, which may be for the Lease.
+    while client.http.their_state is h11.SEND_BODY and client.http.next_event() is not h11.NEED_DATA:
+        pass
     status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
-    return json_response(503, status | {"message": str(error), "reason": "ServiceUnavailable", "code": 503})
+    response = json_response(503, status | {"message": message, "reason": "ServiceUnavailable", "code": 503})
+    await client.respond(response, method=head.method)
 
 
 class _Exchange:
@@ -158,7 +167,7 @@ class _Exchange:
         return self._no_answer(describe(error) if isinstance(error, OSError) else "it closed the connection")
 
     def _no_answer(self, why: str) -> OSError:
-        if self._client_failure is None and self._client.channel.is_connected():
+        if self._client_failure is None and self._client.channel.is_connected() and not self._server.channel.is_cut:
             self._upstream.warn("got no answer from", why)
         return ConnectionAbortedError()
 

@@ -19,6 +19,7 @@ import h11
 
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.http.channel import Channel, is_end_of_input
+from leaderlease.endpoint.http.gate import Gate
 from leaderlease.endpoint.http.limits import CLIENTS_MAX, raise_descriptor_limit
 from leaderlease.endpoint.http.origin import check_sender
 from leaderlease.endpoint.http.peer import Peer
@@ -63,11 +64,18 @@ class LeaseServer:
 
     Args:
         on_connect: Called for each new connection.
+        gate: Decides which requests the pass-through may send. Without it, all pass.
     """
 
     def __init__(
-        self, local: Local, pass_through: "PassThrough | None" = None, *, on_connect: Callable[[], None]
+        self,
+        local: Local,
+        pass_through: "PassThrough | None" = None,
+        *,
+        on_connect: Callable[[], None],
+        gate: Gate | None = None,
     ) -> None:
+        self._gate = gate
         self._on_connect = on_connect
         self._local = local
         self._pass_through = pass_through
@@ -247,7 +255,7 @@ class LeaseServer:
         else:
             self._unused.pop(client, None)
             try:
-                await self._pass_through.relay(client, head, target)
+                await self._pass_through.relay(client, head, target, self._gate)
             except OSError:
                 self._is_elector_cut_off |= client in self._electors and client.channel.is_connected()
                 raise

@@ -13,6 +13,7 @@ from simulation.mutants.subjects import (
     recovery,
     sets_at_nodes,
     sidecar_shards,
+    write_gate,
 )
 
 MUTANTS = tuple(
@@ -30,6 +31,7 @@ MUTANTS = tuple(
         endpoint,
         sets_at_nodes,
         sidecar_shards,
+        write_gate,
     )
     for mutant in subject.MUTANTS
 )

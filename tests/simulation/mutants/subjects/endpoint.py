@@ -173,7 +173,7 @@ MUTANTS = (
            "return context", "context.check_hostname = False\nreturn context",
            ("test_l16_unverified_upstream_gets_no_request",)),
     Mutant("a request names its own upstream", "L16", "LeaseServer._route",
-           "relay(client, head, target)", "relay(client, head, head.target.decode())",
+           "relay(client, head, target,", "relay(client, head, head.target.decode(),",
            ("test_l16_absolute_target_does_not_choose_the_upstream",)),
     Mutant("a Lease with a longer name stays at the endpoint", "L17", "LeaseApi.serves",
            "path == self._path", "path.startswith(self._path)",

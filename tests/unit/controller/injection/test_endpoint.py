@@ -211,6 +211,54 @@ def test_invalid_annotations_of_an_endpoint_are_refused() -> None:
     refusal(make(pass_through="false"), "pass-through has no effect without")
 
 
+@pytest.mark.parametrize(
+    ("text", "exempt"),
+    [
+        ("all", ()),
+        (" All\n", ()),
+        ("except /api/v1/namespaces/shop/secrets/", ("/api/v1/namespaces/shop/secrets",)),
+        (
+            "except\n  /apis/apps,\n  /apis/a.example/v1/roles/system:a\n",
+            ("/apis/apps", "/apis/a.example/v1/roles/system:a"),
+        ),
+    ],
+)
+def test_gate_is_passed_as_a_flag_which_an_older_image_rejects(text: str, exempt: tuple[str, ...]) -> None:
+    assert options(inject(controller(gate_writes=text), INJECTION))["gate_writes"] == exempt
+    assert options(inject(controller(), INJECTION))["gate_writes"] is None
+
+
+def test_gate_needs_an_endpoint_that_passes_through() -> None:
+    field = "leaderlease.dev/gate-writes"
+    refusal(make(gate_writes="all"), field, "without leaderlease.dev/lease-endpoint")
+    refusal(make(gate_writes="all", sidecar="false"), field, "leaderlease.dev/sidecar")
+    refusal(controller(gate_writes="all", pass_through="false"), field, "leaderlease.dev/pass-through: 'false'")
+
+
+@pytest.mark.parametrize("text", ["", "true", "false", "except", "/api/v1", "all except /api/v1", "all /api/v1"])
+def test_gate_is_all_or_has_exceptions(text: str) -> None:
+    refusal(controller(gate_writes=text), "leaderlease.dev/gate-writes", repr(text), "'all'", "'except'")
+
+
+def test_gate_has_a_limited_number_of_exceptions() -> None:
+    inject(controller(gate_writes="except" + " /api/v1" * 64), INJECTION)
+    refusal(controller(gate_writes="except" + " /api/v1" * 65), "leaderlease.dev/gate-writes", "64")
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("secrets", "/", "/api", "/apis", "/apis/", "/healthz", "/api/secrets", "/api/v1x", "api/v1/secrets"),
+        *("/api/v1/namespaces/*/secrets", "/api/v1//secrets", "/api/v1/../v1", "/api/v1/.", "/api/v1/secrets?a"),
+        *("/api/v1/%73ecrets", "/api/v1/namespaces/$(POD_NAMESPACE)", "https://kubernetes/api/v1", "/api/v1/é"),
+    ],
+)
+def test_exception_must_be_an_api_path(path: str) -> None:
+    refusal(
+        controller(gate_writes=f"except /apis/apps {path}"), "leaderlease.dev/gate-writes", repr(path), "/apis/GROUP"
+    )
+
+
 def test_port_annotation_moves_the_endpoint_away_from_a_port_of_the_program() -> None:
     spec = {"containers": [container(ports=[{"containerPort": 4042}, {"containerPort": 4040}])]}
     refusal(controller(spec), "leaderlease.dev/port", "4042")

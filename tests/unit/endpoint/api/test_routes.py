@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from prometheus_client.parser import text_string_to_metric_families
 
 from leaderlease.conventions.endpoint import Code
-from leaderlease.endpoint.api.activity import OTHER_LEASES_MAX, WARNING_REPEAT_S
+from leaderlease.endpoint.api.activity import LOGGED_PATHS_MAX, OTHER_LEASES_MAX, WARNING_REPEAT_S
 from leaderlease.endpoint.api.answers import lease_response
 from leaderlease.endpoint.api.bodies import read_write
 from leaderlease.endpoint.api.routes import LeaseApi
@@ -32,7 +32,7 @@ ELSEWHERE = Refusal(Code.HELD_ELSEWHERE, "pod-b holds it")
 class Served:
     """Both APIs, and the ``Election`` behind them."""
 
-    def __init__(self, *, passes_through: bool = False) -> None:
+    def __init__(self, *, passes_through: bool = False, is_gated: bool = False) -> None:
         self.answer: Record | Refusal | Exception = HELD
         self.state = ElectionStatus(phase="free")
         self.writes: list[Write] = []
@@ -41,7 +41,9 @@ class Served:
             self, lease=LEASE, serve_as=SERVE_AS, passes_through=passes_through, clock=lambda: self.now_s
         )
         upstream = (lambda: 3) if passes_through else None
-        self.status_api = StatusApi(self.api, self, lease=LEASE, identity="pod-a", upstream_connections=upstream)
+        self.status_api = StatusApi(
+            self.api, self, lease=LEASE, identity="pod-a", upstream_connections=upstream, is_gated=is_gated
+        )
 
     async def read(self) -> Record:
         if isinstance(self.answer, Exception):
@@ -388,6 +390,37 @@ async def test_metrics_count_answers_by_status_and_code() -> None:
     }
     assert expected.items() <= served.metrics().items()
     assert ("endpoint_upstream_connections",) not in Served().metrics()
+
+
+def test_refusals_of_the_write_gate_have_their_own_counter_and_the_last_one_is_reported() -> None:
+    counter = ("endpoint_refused_writes_total", "shop", "billing")
+    assert counter not in Served().metrics()
+    served = Served(passes_through=True, is_gated=True)
+    assert (served.metrics()[counter], served.document()["endpoint"]["refused_write"]) == (0, None)
+    for method in ("POST", "POST", "DELETE"):
+        served.api.activity.note_refused_write(method, "/api/v1/nodes")
+    served.now_s += 2
+    assert served.metrics()[counter] == 3
+    assert served.document()["endpoint"]["refused_write"] == {"request": "DELETE /api/v1/nodes", "age_ms": 2_000}
+    # The alert EndpointRefusing reads these, and a refused standby is no fault of the election.
+    assert (served.api.activity.answers, served.document()["endpoint"]["refusal"]) == ({}, None)
+
+
+def test_write_gate_logs_each_path_once_and_only_a_limited_number(caplog: pytest.LogCaptureFixture) -> None:
+    activity = Served().api.activity
+    for number in range(2 * LOGGED_PATHS_MAX):
+        for method in ("PUT", "PATCH"):
+            activity.note_refused_write(method, f"/api/v1/nodes/{number}")
+    *paths, last = caplog.messages
+    assert [one.rpartition(": ")[2] for one in paths] == [f"PUT /api/v1/nodes/{n}" for n in range(LOGGED_PATHS_MAX)]
+    assert str(LOGGED_PATHS_MAX) in last
+    assert activity.refused_writes == 4 * LOGGED_PATHS_MAX
+
+
+def test_refused_path_is_logged_as_one_short_word(caplog: pytest.LogCaptureFixture) -> None:
+    Served().api.activity.note_refused_write("POST", "/api/v1/\n\x1b [event=Elected]" + "x" * 100_000)
+    [message] = caplog.messages
+    assert re.fullmatch(r".*: POST [\w/%]{1,400}", message)
 
 
 def test_endpoint_is_ready_without_a_quorum() -> None:
