@@ -3,12 +3,10 @@
 import base64
 import json
 import os
-import shutil
 import signal
 import subprocess
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,7 +14,7 @@ import pytest
 from e2e.harness import audit, kube, stock
 from e2e.harness.pod_logs import process_in
 from e2e.harness.reigns import Reign, boottime_ms
-from e2e.harness.stock import Controller, Start
+from e2e.harness.stock import Controller, Start, inside, tools
 
 pytestmark = pytest.mark.slow
 
@@ -27,22 +25,6 @@ TOKEN_S = 600
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 POLL_MAX_S = 4.5
 """A client-go standby reads the Lease every 2 to 4.4 s."""
-
-
-def tools() -> dict[str, Any]:
-    """Return a container with kubectl and Python."""
-    image = stock.image_of(Path(shutil.which("kubectl") or "kubectl"), "kubectl")
-    return {
-        "name": "tools",
-        "image": image,
-        "imagePullPolicy": "Never",
-        "command": ["tini", "sleep", "3000"],
-        "securityContext": stock.RESTRICTED,
-    }
-
-
-def inside(controller: Controller, pod: str, *command: str) -> tuple[str, ...]:
-    return ("kubectl", "exec", "-i", pod, "-n", controller.namespace, "-c", "tools", "--", *command)
 
 
 def restarts(controller: Controller, pod: str) -> dict[str, int]:

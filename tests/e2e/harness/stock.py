@@ -205,6 +205,23 @@ def container(controller: Controller) -> dict[str, Any]:
     }
 
 
+def tools() -> dict[str, Any]:
+    """Return a container with kubectl and Python."""
+    image = image_of(Path(shutil.which("kubectl") or "kubectl"), "kubectl")
+    return {
+        "name": "tools",
+        "image": image,
+        "imagePullPolicy": "Never",
+        "command": ["tini", "sleep", "3000"],
+        "securityContext": RESTRICTED,
+    }
+
+
+def inside(controller: Controller, pod: str, *command: str) -> tuple[str, ...]:
+    """Return the command line that runs a command in the container of ``tools``."""
+    return ("kubectl", "exec", "-i", pod, "-n", controller.namespace, "-c", "tools", "--", *command)
+
+
 def deploy(
     controller: Controller,
     *,

@@ -1,4 +1,4 @@
-"""The fixture ``world``, the short selection, and the summary of what the tests measured."""
+"""The fixtures ``world`` and ``api``, the short selection, and the summary of what the tests measured."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from electors.world import World
+from support.apiserver import ApiServer, binary
+from support.prerequisites import require
 
 
 @pytest.fixture
@@ -15,6 +17,17 @@ def world(tmp_path: Path) -> Iterator[World]:
         yield made
         made.print_logs()  # shown if the test fails
         made.check_beliefs()
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+    require(binary("kube-apiserver") and binary("etcd"), "no kube-apiserver or no etcd")
+    server = ApiServer(tmp_path_factory.mktemp("apiserver"))
+    try:
+        server.start()
+        yield server
+    finally:
+        server.stop()
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -2,7 +2,6 @@
 
 import re
 import shutil
-from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
 
@@ -10,7 +9,7 @@ import pytest
 
 from electors.libraries import DEFAULT, ENDLESS, GO_AND_PYTHON, RUNTIME, each
 from electors.world import Account, Pod, World
-from support.apiserver import ApiServer, binary
+from support.apiserver import ApiServer
 from support.installation import can_have_hosts
 from support.prerequisites import require
 from support.waiting import until
@@ -22,21 +21,10 @@ UNTRUSTED = re.compile(r"x509|CERTIFICATE_VERIFY_FAILED|PKIX|InvalidCertificate"
 _numbers = count(1)
 
 
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    require(binary("kube-apiserver") and binary("etcd"), "no kube-apiserver or no etcd")
-    require(can_have_hosts(), "no mount namespaces")
-    server = ApiServer(tmp_path_factory.mktemp("apiserver"))
-    try:
-        server.start()
-        yield server
-    finally:
-        server.stop()
-
-
 @pytest.fixture
 def account(api: ApiServer) -> Account:
     """A service account in a new namespace, which may edit ConfigMaps there and has no rights on Leases."""
+    require(can_have_hosts(), "no mount namespaces")
     namespace, named = f"shop-{next(_numbers)}", {"metadata": {"name": "elector"}}
     api.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
     accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"

@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"flag"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
@@ -26,6 +27,8 @@ const reconciledBy = "reconciled-by"
 func main() {
 	watched := flag.String("reconcile", "", "annotate the ConfigMaps of this namespace with "+reconciledBy)
 	warm := flag.Bool("warm", false, "run the controller's informer before the election (EnableWarmup)")
+	written := flag.String("write", "", "once elected, create ConfigMaps in this namespace until the process exits")
+	linger := flag.Duration("linger", 0, "the time from the manager's end to the exit")
 	c := candidate.FromFlags()
 	ctrl.SetLogger(klog.Background())
 
@@ -53,6 +56,9 @@ func main() {
 	candidate.Check(err)
 	candidate.Check(mgr.Add(manager.RunnableFunc(func(ctx context.Context) error {
 		c.Log("started", "")
+		if *written != "" {
+			go createConfigMaps(mgr.GetClient(), *written)
+		}
 		<-ctx.Done()
 		c.Log("stopped", "")
 		return nil
@@ -63,7 +69,19 @@ func main() {
 	c.Log("campaigning", "")
 	err = mgr.Start(ctrl.SetupSignalHandler())
 	c.Log("stopped", "") // a manager that has lost the election returns without waiting for its runnables
+	time.Sleep(*linger)
 	candidate.Check(err)
+}
+
+// createConfigMaps is work that ignores the end of its context.
+func createConfigMaps(writer client.Client, namespace string) {
+	for range time.Tick(200 * time.Millisecond) {
+		var object corev1.ConfigMap
+		object.Namespace, object.GenerateName = namespace, "work-"
+		if err := writer.Create(context.Background(), &object); err != nil {
+			klog.Error(err)
+		}
+	}
 }
 
 func annotateConfigMaps(mgr manager.Manager, c *candidate.Candidate, warm bool) error {
