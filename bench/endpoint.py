@@ -11,6 +11,7 @@ import argparse
 import asyncio
 import contextlib
 import http.client
+import itertools
 import json
 import multiprocessing
 import os
@@ -18,6 +19,7 @@ import re
 import resource
 import socket
 import ssl
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -35,6 +37,7 @@ LEASE = "/apis/coordination.k8s.io/v1/namespaces/bench/leases/controller"
 CLAIM = json.dumps({"metadata": {"name": "controller"}, "spec": {"holderIdentity": "one", "leaseDurationSeconds": 15}})
 HEADERS = {"Authorization": "Bearer " + "t" * 1_000, "Accept": "application/json", "User-Agent": "bench"}
 OBJECT_BYTES = 4 << 10
+WRITTEN = "x" * OBJECT_BYTES
 BLOCK_BYTES = 32 << 10
 FIRST_BLOCKS = 8
 """Each watch begins with that many blocks, as with the initial events of an informer. They fill every buffer."""
@@ -42,6 +45,7 @@ LIST_BLOCKS = 8_192
 WATCHES = (100, 1_000)
 FLOOD_S = 5.0
 RENEWAL_PAUSE_S = 0.05
+WRITES_PER_RENEWAL = 100
 START_MAX_S = 60.0
 RESPONSE = b"HTTP/1.1 200 OK\r\nAudit-Id: 0\r\nCache-Control: no-cache, private\r\nContent-Type: application/json\r\n"
 CHUNK = b"%x\r\n%b\r\n" % (BLOCK_BYTES, b"x" * BLOCK_BYTES)
@@ -53,7 +57,10 @@ async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
     """Serve ``/object``, and ``/list/N`` and ``/watch/N`` with N blocks. A watch then stays open."""
     with contextlib.suppress(OSError, EOFError), contextlib.closing(writer):
         while True:
-            _, kind, *count = (await reader.readuntil(b"\r\n\r\n")).split()[1].split(b"/")
+            method, path, *_ = (await reader.readuntil(b"\r\n\r\n")).split()
+            _, kind, *count = path.split(b"/")
+            if method == b"PUT":
+                await reader.readexactly(OBJECT_BYTES)
             if kind == b"object":
                 writer.write(RESPONSE + b"Content-Length: %d\r\n\r\n%b" % (OBJECT_BYTES, b"x" * OBJECT_BYTES))
                 continue
@@ -238,6 +245,26 @@ class Bench:
         return sum(row[2].endswith(f":{self.upstream_port:04X}") and row[3] == "01" for row in rows)
 
 
+def compare_gate(plain: Bench, gated: Bench, count: int) -> None:
+    """Measure a write directly, and through an endpoint without and with the gate. They take turns."""
+    with contextlib.ExitStack() as stack:
+        connections = (plain.connect(plain.upstream_port), plain.connect(), gated.connect())
+        latencies = {stack.enter_context(contextlib.closing(one)): list[float]() for one in connections}
+        orders = itertools.cycle(itertools.permutations(connections))
+        for number in range(count):
+            if not number % WRITES_PER_RENEWAL:
+                for endpoint in connections[1:]:
+                    claim(endpoint)
+            for one in next(orders):
+                latencies[one].append(timed(partial(exchange, one, "PUT", "/object", WRITTEN)))
+    direct_ms, plain_ms, gated_ms = map(statistics.median, latencies.values())
+    without_ms, with_ms = plain_ms - direct_ms, gated_ms - direct_ms
+    print(
+        f"added to a passed PUT of 4 KiB, at p50: {without_ms:.3f} ms without the gate, {with_ms:.3f} ms with it; "
+        f"ratio {with_ms / without_ms:.2f}"
+    )
+
+
 def claim(connection: http.client.HTTPConnection) -> None:
     """Write to the Lease until that is accepted."""
     give_up_at = time.monotonic() + START_MAX_S
@@ -248,14 +275,16 @@ def claim(connection: http.client.HTTPConnection) -> None:
 
 
 @contextlib.contextmanager
-def running_endpoint(folder: Path, endpoints: str, upstream_port: int) -> Iterator[Bench]:
-    """Run the command during the block."""
+def running_endpoint(folder: Path, endpoints: str, upstream_port: int, name: str, *options: str) -> Iterator[Bench]:
+    """Run the command for a lease of its own during the block."""
+    account, folder = folder, folder / name
     port = free_ports()
-    command = [sys.executable, "-m", "leaderlease", "lease-endpoint", "--lease", "bench/controller"]
+    command = [sys.executable, "-m", "leaderlease", "lease-endpoint", "--lease", f"bench/{name}"]
+    command += ["--serve-as", "bench/controller", *options]
     command += ["--endpoints", endpoints, "--listen", f"127.0.0.1:{port}", "--listen-pod", "127.0.0.1:0"]
     command += ["--state-dir", str(folder / "state"), "--pass-through", str(folder / "shared"), "--log-level", "error"]
     variables = {
-        "LEADERLEASE_SERVICE_ACCOUNT_DIR": str(folder),
+        "LEADERLEASE_SERVICE_ACCOUNT_DIR": str(account),
         "KUBERNETES_SERVICE_HOST": "127.0.0.1",
         "KUBERNETES_SERVICE_PORT": str(upstream_port),
     }
@@ -276,6 +305,7 @@ def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--requests", type=int, default=2_000, help="requests of each kind")
+    parser.add_argument("--only-gate", action="store_true", help="measure only the cost of the write gate")
     arguments = parser.parse_args()
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -290,7 +320,12 @@ def main() -> None:
         quorum = LocalQuorum(folder / "quorum", 3)
         stack.callback(quorum.stop)
         quorum.start()
-        bench = stack.enter_context(running_endpoint(folder, ",".join(quorum.endpoints), listener.getsockname()[1]))
+        running = partial(running_endpoint, folder, ",".join(quorum.endpoints), listener.getsockname()[1])
+        with running("plain") as plain, running("gated", "--gate-writes", "all") as gated:
+            compare_gate(plain, gated, arguments.requests)
+        if arguments.only_gate:
+            return
+        bench = stack.enter_context(running("controller"))
         print(f"RSS after the start: {bench.memory_mib():.1f} MiB")
         bench.requests(arguments.requests)
         bench.throughput()
