@@ -140,6 +140,8 @@ def certificate(days: int, kind: str = "leaf") -> Series:
     return {named("certificate_expiry_timestamp_seconds", NODE, kind=kind): f"{days * 86400}x100"}
 
 
+ANSWERED_STANDBY = {named("is_leader", LEASE, pod="a"): "0x40", named("lease_fresh", LEASE, pod="a"): "1x40"}
+"""A sidecar of a working quorum."""
 SURPLUS = {named("shards_surplus", NODE, **LEASE): "4x40"}
 STALE = {named("lease_fresh", LEASE, pod="billing-0"): "0x20"}
 STANDBY = {named("is_leader", LEASE, pod="a"): "0x40"}
@@ -242,6 +244,12 @@ CASES = [
                                           **nodes("parts_held", "0x40", labels={**QUORUM, **LEASE})},
           "one request was refused": nodes("candidates_refused", "1x4 0x40", labels={**QUORUM, **LEASE})},
          ("critical",)),
+    Case("CandidatesBlocked", "5m", LEASE,
+         "Lease shop/billing has no leader, because none of its candidates can compete.",
+         {**ANSWERED_STANDBY, **nodes("quorum_available", "1x2 stale")},
+         {"it has no answers either": {**ANSWERED_STANDBY, **nodes("quorum_available", "1x2 stale"),
+                                       named("lease_fresh", LEASE, pod="a"): "0x40"}},
+         ("critical",)),
     Case("SetBlocked", "5m", {**QUORUM, **LEASE}, SET_BLOCKED, parts("1x40"),
          {"other callers take short locks": parts("1x40", granted="0+1x40"),
           "nobody asks": parts("0x40"),
@@ -255,6 +263,9 @@ CASES = [
     Case("DrainStuck", "7m", LEASE, DRAIN_STUCK, SURPLUS,
          {"shards keep moving": {**SURPLUS, **parts("0x40", granted="0+1x40")},
           "a node lags behind": nodes("shards_surplus", "4x40", "0x40", labels={**QUORUM, **LEASE})}),
+    Case("DrainStuck", "7m", LEASE, DRAIN_STUCK,
+         nodes("shards_surplus", "4x40", "4x40", "0x40", labels={**QUORUM, **LEASE}),
+         {"only one of three sees it": nodes("shards_surplus", "4x40", "0x40", "0x40", labels={**QUORUM, **LEASE})}),
     Case("TwoLeaders", "3m", LEASE, "2 pods report that they lead shop/billing.",
          {named("is_leader", LEASE, pod="a"): "1x20", named("is_leader", LEASE, pod="b"): "0x3 1x20"},
          {"a handover between two scrapes": {named("is_leader", LEASE, pod="a"): "1x10 0x20",
