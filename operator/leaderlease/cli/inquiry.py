@@ -81,7 +81,7 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
     return Facts(
         name=name,
         lease=lease,
-        parts=next((one.parts for one in (latest, *confirmed) if one.parts is not None), None),
+        parts=_best_parts([latest, *confirmed]),
         nodes=tuple(NodeFacts(one.endpoint, one.status, failure=one.failure) for one in answers),
         unasked=tuple(unasked),
         applicants=tuple(who for one in details for who in one.applicants),
@@ -154,6 +154,13 @@ def _recency(answer: _Answer) -> tuple[int, bool, bool, bool]:
     if info is None:
         return (0, False, False, False)
     return (info.term, info.state != IN_TRANSITION, info.holder is None, not answer.is_old)
+
+
+def _best_parts(answers: list[_Answer]) -> Parts | None:
+    """Return the parts as the first node lists them that reaches the most members. A broken link hides grants."""
+    listed = (one for one in answers if one.parts is not None)
+    best = max(listed, key=lambda one: one.status.members_healthy if one.status is not None else 0, default=None)
+    return best.parts if best is not None else None
 
 
 def _lease_facts(info: LeaseInfo | None, details: list[Details]) -> LeaseFacts:
