@@ -6,7 +6,7 @@ from leaderlease.conventions.eras import cluster_of
 from leaderlease.node.lifecycle.facts import Answer, Facts
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
-NOT_READY: Final = "it is not ready yet"
+NOT_READY: Final = "it runs, but still waits; its own log and status say for how long"
 
 
 def asks_to_found(facts: Facts) -> bool:

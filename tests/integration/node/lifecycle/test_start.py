@@ -13,6 +13,7 @@ from leaderlease.errors import ConnectionFailed, CorruptRecord, Excluded, LeaseR
 from leaderlease.net import dns
 from leaderlease.node.engine.members.changes import Wanted
 from leaderlease.node.lifecycle import files, probe
+from leaderlease.node.lifecycle.founding import NOT_READY
 from leaderlease.storage.aside import SET_ASIDE, set_aside
 from leaderlease.storage.inspect import inspect
 from leaderlease.wire.standing import Permit
@@ -128,7 +129,7 @@ async def test_recovery_waits_for_longest_lease_recorded_on_surviving_disk(three
     _wipe(three, 1, 2)
     three.launch(0, 1, 2, era=1)
     await three.waits(0, "era 1 begins after 1m")
-    await three.waits(1, "it is not ready yet")
+    await three.waits(1, NOT_READY)
     assert not list(three.data[0].glob("before-era-*"))
 
 
