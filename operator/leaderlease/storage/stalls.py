@@ -19,6 +19,7 @@ class Stalls:
         self._mutex = threading.RLock()
         self._began_s: float | None = None
         self._ended_total_s = 0.0
+        self._has_stalled = False
 
     @contextlib.contextmanager
     def step(self) -> Iterator[None]:
@@ -28,6 +29,7 @@ class Stalls:
             yield
         finally:
             with self._mutex:
+                self._has_stalled = self.present_s() > 0
                 self._ended_total_s = self.total_s()
                 self._began_s = None
 
@@ -36,6 +38,13 @@ class Stalls:
         began_s = self._began_s
         took_s = 0.0 if began_s is None else self._clock() - began_s
         return took_s if took_s > STALL_S else 0.0
+
+    def is_stalled(self) -> bool:
+        """Return whether the current or the previous operation has stalled.
+
+        Otherwise a disk that stalls at every write would look sound after each one, and no alert would ever fire.
+        """
+        return self.present_s() > 0 or self._has_stalled
 
     def total_s(self) -> float:
         """Return the total duration of all stalls, including the current one. The value never decreases."""

@@ -214,3 +214,16 @@ def test_disk_operation_counts_as_a_stall_once_it_takes_more_than_2_seconds() ->
             at[0] += 8
             assert (stalls.present_s(), stalls.total_s()) == (8, before_s + 8)
         assert (stalls.present_s(), stalls.total_s()) == (0, before_s + 8)
+
+
+def test_disk_counts_as_stalled_until_an_operation_ends_in_time() -> None:
+    at = [0.0]
+    stalls = Stalls(lambda: at[0])
+    with stalls.step():
+        assert not stalls.is_stalled()
+        at[0] += 8
+        assert stalls.is_stalled()
+    with stalls.step():
+        at[0] += 1
+        assert stalls.is_stalled()
+    assert not stalls.is_stalled()
