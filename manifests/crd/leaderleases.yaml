@@ -416,7 +416,7 @@ spec:
                       reason: {type: string, description: 'Reason for the end: Released, Expired, Revoked, Transferred, or Unknown if the operator did not see it.'}
                 quorum:
                   type: object
-                  description: State of the quorum that grants this lease.
+                  description: State of the quorum that grants this lease. While it has a majority, this lags behind the LeaderQuorum by up to 6 minutes.
                   properties:
                     healthy: {type: integer, format: int32, description: 'Number of healthy nodes.'}
                     total: {type: integer, format: int32, description: 'Number of nodes.'}

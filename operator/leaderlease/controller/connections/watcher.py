@@ -43,6 +43,8 @@ from leaderlease.log_fields import about
 from leaderlease.wire.session import UNREADY_MAX, LeaseInfo, NodeStatus, Spec
 from leaderlease.wire.standing import Permit, Standing
 
+STEADY_S: Final = 60.0
+"""If the node counts stay the same for this long, they are more than a step of a restart."""
 POLL_S: Final = 1.0
 """How often the status of the nodes is polled."""
 POLL_TIMEOUT_S: Final = 1.5
@@ -111,6 +113,7 @@ class QuorumWatcher:
 
     def __post_init__(self) -> None:
         self.view = self.settled_view = QuorumView()
+        self._counted_s = time.monotonic()
         self.declared: dict[str, Spec] | None = None
         self.is_history_known = False
         self.reads = 0
@@ -199,6 +202,11 @@ class QuorumWatcher:
         self._is_lost = is_lost
         if is_changed and not self.settled_view.is_available and self.view != QuorumView():
             self._update_view(self.view, is_settled=not self.view.is_available)
+
+    @property
+    def is_steady(self) -> bool:
+        """Whether the node counts have not changed for ``STEADY_S``."""
+        return time.monotonic() - self._counted_s >= STEADY_S
 
     # --- declarations ----------------------------------------------------------------------------------------
 
@@ -513,6 +521,8 @@ class QuorumWatcher:
             self._mark_outdated()
         self.view = view
         if is_settled:
+            if view.counts != self.settled_view.counts:
+                self._counted_s = time.monotonic()
             self.settled_view = view
         if before != (view.is_available, self.settled_view.shown):
             self.listener.on_view_changed(self.name)

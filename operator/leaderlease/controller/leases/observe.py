@@ -75,6 +75,7 @@ class Observer:
             history=watcher.history(f"{namespace}/{name}") if watcher is not None else EMPTY,
             is_history_known=watcher is not None and watcher.is_history_known,
             quorum=watcher.settled_view if watcher is not None else None,
+            is_quorum_steady=watcher is not None and watcher.is_steady,
             now=now_text(),
             is_in_lock_delay=watcher is not None and watcher.is_in_lock_delay(f"{namespace}/{name}"),
         )

@@ -67,6 +67,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         history: The lease's recent terms, as reported by the quorum.
         is_history_known: Whether the quorum's leases have been read. If False, ignore ``history``.
         quorum: The quorum's state, or None if the quorum does not exist.
+        is_quorum_steady: Whether its node counts have lasted for long enough to justify a write of their own.
         pods: The pods whose role label this LeaderLease manages.
         holder_pod: The holder's pod, if known.
         lease: The Kubernetes Lease that mirrors this LeaderLease.
@@ -104,6 +105,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     failures: tuple[Failure, ...] = ()
     now: str = ""
     is_in_lock_delay: bool = False
+    is_quorum_steady: bool = False
     related_pods: tuple[Pod, ...] = ()
     lease_names: frozenset[str] = frozenset()
     node_endpoints: tuple[str, ...] = ()

@@ -60,7 +60,7 @@ def plan_status(seen: Observed) -> list[Action]:
     """
     status = _build_status(seen)
     old = seen.body.get("status") or {}
-    if is_same_status(status, old, ignored="quorum"):
+    if is_same_status(status, old, ignored="" if seen.is_quorum_steady else "quorum"):
         return []
     pods = {pod.name: pod for pod in (*seen.pods, *((seen.holder_pod,) if seen.holder_pod else ()))}
     actions: list[Action] = [Post(one) for one in events(seen.body, status.get("history", []), pods, seen.now)]

@@ -53,11 +53,19 @@ def test_endpoint_slice_with_wrong_address_family_is_recreated() -> None:
 
 
 def test_losing_one_node_does_not_trigger_a_lease_status_write() -> None:
-    """Otherwise every lease would be written at once. The node count is updated with the next status change."""
+    """Otherwise every lease would be written at once, and twice for each restart of a node."""
     seen = done(observed(held(), pods=(pod(),)))
     degraded = msgspec.structs.replace(HEALTHY, healthy=2, can_lose=0)
     assert plan(msgspec.structs.replace(seen, quorum=degraded)) == []
     assert status(msgspec.structs.replace(seen, quorum=degraded, history=ended()))["quorum"]["summary"] == "2/3"
+
+
+def test_node_count_that_lasts_is_written() -> None:
+    """Otherwise a lease with a stable leader would report a healthy quorum for as long as a node is down."""
+    seen = msgspec.structs.replace(done(observed(held(), pods=(pod(),))), is_quorum_steady=True)
+    assert plan(seen) == []
+    degraded = msgspec.structs.replace(HEALTHY, healthy=2, can_lose=0)
+    assert status(msgspec.structs.replace(seen, quorum=degraded))["quorum"]["summary"] == "2/3"
 
 
 def test_majority_loss_updates_labels_and_status_only_once() -> None:
