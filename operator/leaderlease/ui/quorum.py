@@ -9,7 +9,7 @@ from leaderlease.paxos.ballot import shown_counter
 from leaderlease.ui.probe import Probe
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.session.members import MemberInfo
-from leaderlease.wire.standing import LEARNING, VOTING
+from leaderlease.wire.standing import LEARNING, VOTING, name_at
 
 UNREACHABLE: Final = "unreachable"
 STALLED: Final = "disk stalled"
@@ -83,9 +83,9 @@ def describe_nodes(probes: Sequence[Probe]) -> list[Node]:
     missing = {member: name for name, member, _, _ in peers if member not in listed}
     reached = {member for _, member, is_reachable, _ in peers if is_reachable}
     unnamed = [node for node in nodes if not node.name]
+    standings = [probe.standing for probe in probes]
     for member, name in missing.items():
-        # In Kubernetes, the first label of a node's host name is its name.
-        same = [node for node in unnamed if node.endpoint.partition(":")[0].partition(".")[0] == name]
+        same = [node for node in unnamed if name_at(node.endpoint, standings) == name]
         if same := same or (unnamed if len(unnamed) == len(missing) == 1 else []):
             same[0].name, same[0].member = name, member
         elif member in reached:

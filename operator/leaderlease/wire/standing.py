@@ -1,5 +1,6 @@
 """The disk and startup state that a node reports in its ``Hello`` (protocol, F1 to F7). Added in protocol level 3."""
 
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -74,6 +75,17 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
     reason: str = ""
     warnings: tuple[str, ...] = ()
     cause: str = ""
+
+
+def name_at(endpoint: str, standings: Iterable[Standing | None]) -> str:
+    """Return the likely name of the node at an endpoint that does not answer, given the answers of other nodes.
+
+    That is the only member on its host, or else the first label of the host's name, as in Kubernetes.
+    """
+    host = endpoint.rpartition(":")[0]
+    configurations = (one.configuration for one in standings if one is not None and one.configuration is not None)
+    names = {one.name for known in configurations for one in known.members if one.address.rpartition(":")[0] == host}
+    return names.pop() if len(names) == 1 else host.partition(".")[0]
 
 
 class Permit(msgspec.Struct, frozen=True, array_like=True):

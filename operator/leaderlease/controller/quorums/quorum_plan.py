@@ -288,12 +288,11 @@ def _available(view: QuorumView, old: Json, name: str, recovery: Plan | None) ->
         # Keep the first message. The error varies between attempts, and is in the log.
         is_told = before.get("reason") == reason and before["message"].startswith(SILENT)
         return Condition(AVAILABLE, FALSE, reason, before["message"] if is_told else f"{SILENT}: {view.error}")
+    down = f". No node reaches {', '.join(view.tolerance.down)}" if view.tolerance.down else ""
     if not view.is_available:
-        message = f"{view.healthy} of {view.total} nodes answer: no lease is granted or renewed until more do"
+        message = f"{view.healthy} of {view.total} nodes answer: no lease is granted or renewed until more do{down}"
         return Condition(AVAILABLE, FALSE, STARTING if is_new else "NoMajority", message)
-    message = f"{view.healthy} of {view.total} nodes work together; {outlook(view.healthy, view.total)}"
-    if view.tolerance.down:
-        message += f". No node reaches {', '.join(view.tolerance.down)}"
+    message = f"{view.healthy} of {view.total} nodes work together; {outlook(view.healthy, view.total)}{down}"
     return Condition(AVAILABLE, TRUE, "MajorityAnswers", message)
 
 
