@@ -167,7 +167,7 @@ def _lease_facts(info: LeaseInfo | None, details: list[Details]) -> LeaseFacts:
     spec = details[0].spec
     is_automatic = any(one.is_automatic for one in details)
     if info is None:
-        return LeaseFacts(spec=spec, is_automatic=is_automatic)
+        return LeaseFacts(spec=spec, is_automatic=is_automatic, is_idle=all(one.is_idle for one in details))
     delayed_ms = info.lock_delay_ms - (info.remaining_ms or 0)
     return LeaseFacts(
         spec=spec,

@@ -215,8 +215,10 @@ def _set_cause(facts: Facts, lease: LeaseFacts, spec: Spec, candidates: Named) -
         cause = _stalled(facts, lease, parts)
         if cause is None and parts.held < spec.shards:
             cause = _unowned(facts, spec, parts, candidates)
-    elif cause is None and facts.pods and not any(one.reason in MAY_LOCK for _, one in candidates):
-        cause = _commonest_obstacle(candidates)
+    elif cause is None and not any(one.reason in MAY_LOCK for _, one in candidates):
+        # Without the pods, only the grants show that there are other callers.
+        is_unused = lease.is_idle and parts is not None and not parts.held
+        cause = _commonest_obstacle(candidates) if facts.pods or is_unused else None
     if cause is not None:
         # The operator's message has its own summary.
         return cause if cause is facts.reported else replace(cause, message=f"{summary}; {cause.message}")

@@ -38,6 +38,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
         expired_at_ms: When the lock delay began, on the wall clock, if that is known.
         remaining_ms: The time until the nodes grant the lease again, if that is known and limited.
         is_copy: Whether these facts come from the status of the LeaderLease, which may be out of date.
+        is_idle: Whether this set is known to have granted nothing recently. Locks can be too short to be seen.
     """
 
     spec: Spec | None
@@ -50,6 +51,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     expired_at_ms: int | None = None
     remaining_ms: int | None = None
     is_copy: bool = False
+    is_idle: bool = False
 
     @property
     def leader(self) -> Leader | None:

@@ -46,6 +46,19 @@ def test_working_set_is_healthy_and_names_a_pod_that_cannot_take_part(lease: Lea
     assert (found.reason, "web-1" in found.message) == ("Healthy", True)
 
 
+@pytest.mark.parametrize(
+    ("is_idle", "parts", "reason"),
+    [(True, NOBODY, "NotAdmitted"), (False, NOBODY, "Healthy"), (True, OWNED, "Healthy")],
+)
+def test_refused_caller_of_keys_is_the_reason_only_if_no_other_gets_any(
+    is_idle: bool, parts: Parts, reason: str
+) -> None:
+    refused = Applicant("web-0", refusal="it is not admitted", cause="NotAdmitted")
+    keys = LeaseFacts(spec=Spec(3_000, keys=True, identities=("web-1",)), is_idle=is_idle)
+    found = explained(lease=keys, parts=parts, applicants=(refused,))
+    assert found.reason == reason
+
+
 def test_other_count_of_the_leaderlease_comes_before_the_pause_that_it_cannot_end() -> None:
     paused = LeaseFacts(spec=Spec(3_000, mode="Paused", shards=4))
     assert explained(lease=paused, parts=OWNED, wanted=Spec(3_000, shards=8)).reason == "SetMismatch"

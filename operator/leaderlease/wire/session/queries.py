@@ -212,6 +212,7 @@ class Details(SessionMessage, frozen=True, tag="DE"):
             requests to step down, also from the shards of a set.
         applicants: The first candidates in this node's queue, and those that it has recently refused.
         endpoint_refusals: The refusals that Lease endpoints have recently reported to this node.
+        is_idle: Whether this node has seen no grant of a part of this set for as long as it remembers a refusal.
     """
 
     request: int
@@ -220,3 +221,4 @@ class Details(SessionMessage, frozen=True, tag="DE"):
     transitions: tuple[Transition, ...] = ()
     applicants: tuple[Applicant, ...] = ()
     endpoint_refusals: tuple[EndpointRefusal, ...] = ()
+    is_idle: bool = False

@@ -33,6 +33,8 @@ class Stats:
         self.leader_changes: Counter[str] = Counter(acquired=0, transferred=0)
         self.parts_granted: Counter[str] = Counter()
         """Grants of keys, shards and seats, by the name of their set."""
+        self.part_granted_ms: dict[str, int] = {}
+        """When the latest of them was counted."""
         self.protocol_errors: Counter[str] = Counter(peer=0, client=0)
         self.sessions_refused: Counter[str] = Counter(hello=0, identity=0, memory=0)
         self.requests_refused: Counter[str] = Counter()

@@ -22,7 +22,7 @@ from leaderlease.node.engine.grants.declarations import Declarations, Exact
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.state import Candidate
 from leaderlease.node.engine.requests.freshness import Freshness
-from leaderlease.node.engine.requests.refusals import Refusals
+from leaderlease.node.engine.requests.refusals import KEPT_MS, Refusals
 from leaderlease.node.engine.requests.replay import CONGESTED_MS, Replay
 from leaderlease.node.engine.views.chosen import ChosenValues, Watch
 from leaderlease.parsing.names import parse_name, split_part
@@ -274,6 +274,7 @@ class Queries:
         def answer(is_current: bool) -> None:
             queued = (Applicant(who.holder.name, who.holder.pod_uid, who.info.is_unready) for who in self._queue(name))
             transitions = (*self.chosen.history(name), *self._step_downs(name))
+            granted_ms = self.driver.stats.part_granted_ms.get(name)
             details = Details(
                 request=message.request,
                 spec=self.declarations.covering(name),
@@ -281,6 +282,7 @@ class Queries:
                 transitions=tuple(_hide_nonce(session, one) for one in transitions),
                 applicants=(*queued, *self.refusals.of(name)),
                 endpoint_refusals=self.refusals.of_endpoints(name),
+                is_idle=granted_ms is None or self.driver.ports.now_ms() - granted_ms > KEPT_MS,
             )
             session.push(details)
 

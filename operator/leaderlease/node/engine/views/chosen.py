@@ -379,6 +379,7 @@ class ChosenValues:
         parent, part = split_part(name)
         if part:
             self._stats.parts_granted[parent] += 1
+            self._stats.part_granted_ms[parent] = self._now_ms()
         else:
             self._stats.leader_changes[reason or "acquired"] += 1
 
