@@ -85,6 +85,9 @@ class Upcalls(Protocol):
     def on_expired(self, key: str) -> None:
         """Handle the end of this member's timer for a lease."""
 
+    def on_overdue(self, key: str) -> None:
+        """Note that this member's timer for a lease has ended while it has no majority. This call is repeated."""
+
     def on_dropped(self, key: str) -> None:
         """Handle a vacant lease that a compaction has dropped (K9)."""
 

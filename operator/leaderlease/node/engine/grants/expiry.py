@@ -119,6 +119,7 @@ class ExpiryTimers:
             self._push(key, expires_ms)
         elif not self._driver.is_quorum_connected():
             self._push(key, now_ms + ISOLATED_RECHECK_MS)
+            self._driver.upcalls.on_overdue(key)
         else:
             self._driver.acceptor.expire(key, now_ms)
             self._driver.upcalls.on_expired(key)

@@ -110,12 +110,15 @@ class ChosenValues:
             # The view was made from a value that was never chosen.
             self.replace(name, ballot, value)
         correction = self.corrections.pop(name, None)
+        is_next = reason == "acquired" and value.term == view.term + 1
         if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
             # The next term has begun before a majority could confirm the expiry. If this node was away and has missed
             # that beginning too, the holder may as well have released the lease.
-            is_next = reason == "acquired" and value.term == view.term + 1
             if is_next or self._has_seen_last_renewal(view):
                 self.expired(name, view.term, correction)
+        elif is_next and (signs := view.signs) is not None and signs.is_overdue(is_corrected=correction is not None):
+            renewed_ms = None if signs.renewed_ms == UNSEEN else signs.renewed_ms
+            self.ended(name, view.term, "expired", renewed_ms, is_late=True)
         self._on_recorded(name)
         before = view.term
         was_held = view.holder is not None and not view.ended

@@ -199,6 +199,13 @@ class Views:
                 chosen.expired(name, view.term, register)
         self._doubt(key)
 
+    def on_overdue(self, key: str) -> None:
+        """Note the last renewal of a lease. Peers can overwrite its register before this node reaches them again."""
+        register = self._driver.acceptor.registers[key]
+        view = self.chosen.view_of(key)
+        if view is not None and not view.ended and view.ballot == register.accepted:
+            self.chosen.note_renewal(view, register).overdue_ms = self._driver.ports.now_ms()
+
     def _note_overdue(self, name: str, register: Register) -> None:
         overdue = Register(accepted=register.accepted, value=register.value, expires_ms=register.expires_ms)
         self.chosen.corrections.setdefault(name, overdue)

@@ -21,12 +21,21 @@ class Signs(msgspec.Struct, eq=False, gc=False):
         own_ms: The latest renewal of the local timer.
         renewed_ms: The latest renewal at any member.
         checked_ms: When a majority last reported the term as held.
+        overdue_ms: When this node, without a majority, last found that its timer had ended.
     """
 
     copied_ms: int = UNSEEN
     own_ms: int = UNSEEN
     renewed_ms: int = UNSEEN
     checked_ms: int = UNSEEN
+    overdue_ms: int = UNSEEN
+
+    def is_overdue(self, *, is_corrected: bool) -> bool:
+        """Return whether the holder has given no sign of life since the local timer ended without a majority.
+
+        While the local timer is corrected, the majority is read again and again, so its renewals are known.
+        """
+        return self.overdue_ms > (self.renewed_ms if is_corrected else self.checked_ms)
 
     def renewal_in(self, register: Register) -> int:
         """Return when the timer of a local register was last renewed, or ``UNSEEN``."""

@@ -8,9 +8,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from leaderlease.diagnosis.explanation import Term
 from leaderlease.diagnosis.terms import combined, terms_in
 from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.messages import Peek
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
-from support.nodes import NAME, Client, Cluster, between, holding, nowhere, renew_for
+from support.nodes import NAME, Client, Cluster, between, holding, nowhere, of_kind, renew_for
 from support.scrapes import scrape_node
 
 DURATION_MS = 10_000
@@ -79,6 +80,34 @@ def test_survivor_counts_the_whole_outage_and_no_node_reports_a_part_of_it(membe
     assert metric(cluster, "failover_seconds_sum") == pytest.approx([gap_s, 0, 0], abs=0.1)
     second, first = told(cluster)
     assert (second.leaderless_ms, first.ended_by, first.ended_at_ms) == (None, "expired", None)
+
+
+def test_survivor_counts_the_outage_if_the_next_term_begins_before_its_own_connections_are_back() -> None:
+    cluster, alice = leading()
+    renewed_ms = cluster.now_ms
+    alice.cut()
+    cluster.crash(2)
+    cluster.crash(3)
+    cluster.run(OUTAGE_MS)
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr(cluster[1].driver, "peer_changed", lambda member, is_up: None)
+        cluster.restart(2)
+        cluster.restart(3)
+    gap_s = (elect_bob(cluster, 2) - renewed_ms) / 1_000
+    assert metric(cluster, "leaderless_seconds_total")[0] == pytest.approx(gap_s, abs=0.1)
+
+
+def test_survivor_counts_the_outage_if_the_next_term_begins_before_its_copy_of_the_peers_timers_ends() -> None:
+    """The copy ends later by the time that the answer to its read has taken."""
+    cluster, alice = leading()
+    renewed_ms = cluster.now_ms
+    alice.cut()
+    outage(cluster, 2, 3)
+    cluster.run(DURATION_MS - 1_000)
+    cluster[1].chosen.corrections[NAME].expires_ms += 500
+    cluster.holds = of_kind(Peek, source="1")
+    gap_s = (elect_bob(cluster, 2) - renewed_ms) / 1_000
+    assert metric(cluster, "leaderless_seconds_total")[0] == pytest.approx(gap_s, abs=0.1)
 
 
 def test_outage_of_all_nodes_has_an_unknown_length() -> None:
