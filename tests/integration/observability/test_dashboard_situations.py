@@ -1,4 +1,4 @@
-"""What the dashboard shows in each situation, according to promtool. The series are written out here."""
+"""What the dashboard shows in the situations and panels that ``test_situations.py`` lacks, from written series."""
 
 import json
 import shutil
@@ -124,9 +124,6 @@ SITUATIONS = {
         {**quorum(), named("caught_up", at("node-2")): 0},
         {**ALL_LED, NODES: nodes(WORKING, WORKING, (0, "Catching up", "orange"))},
     ),
-    "one node is down": Situation(
-        quorum(down=["node-2"]), {**ALL_LED, **SURVIVES_NONE, NODES: nodes(WORKING, WORKING, DOWN)}
-    ),
     "one link is down": Situation(
         quorum(cut=NAMES[:2]),
         {
@@ -143,10 +140,6 @@ SITUATIONS = {
             ],
         },
     ),
-    "one disk is stalled": Situation(
-        {**quorum(), named("disk_stalled", at("node-0")): 1},
-        {NODES: nodes((-3, "Disk stalled", "red"), WORKING, WORKING)},
-    ),
     "the majority is lost, and the last node still knows a leader": Situation(
         quorum(down=NAMES[1:]),
         {**LOST, LEASES: [Tile(LEASE, *NO_MAJORITY)], NODES: nodes(NO_MAJORITY, DOWN, DOWN)},
@@ -156,14 +149,6 @@ SITUATIONS = {
     ),
     "the majority is back": Situation(
         {**quorum(), **{named("can_lose", at(pod)): "-1x6 1 1" for pod in NAMES}}, {**ALL_LED, **SURVIVES_ONE}
-    ),
-    "the nodes wait for a new era": Situation(
-        {
-            named(name, at(pod)): value
-            for pod in NAMES
-            for name, value in (("quorum_available", 0), ("waiting_for_era", 1))
-        },
-        {**LOST, NODES: nodes(*[(-4, "Waits for a new era", "red")] * 3)},
     ),
     "all nodes are down": Situation(
         quorum(down=NAMES),
@@ -195,9 +180,6 @@ SITUATIONS = {
                 Tile({**QUORUM, "kind": "authority"}, 0, "Expired", "red"),
             ]
         },
-    ),
-    "all candidates are refused": Situation(
-        {**quorum(leader=0, waiting=0), named("candidates_refused", at("node-0"), **LEASE): 2}, ONE_LEADERLESS
     ),
     "all candidates are unhealthy": Situation({**quorum(leader=0, waiting=0), **STANDBY}, ONE_LEADERLESS),
     "the pods have no sidecars": Situation(

@@ -1,6 +1,7 @@
 """One fault pages at most once under the inhibition of docs/monitoring.md, however many leases and pods there are.
 
 A situation is a sequence of states. Each has all the symptoms of its fault, and the test lists every alert that fires.
+The series are written out here, for the situations that ``test_situations.py`` lacks.
 """
 
 import json
@@ -35,18 +36,17 @@ def at_nodes(name: str, value: float, nodes: Sequence[Mapping[str, str]] = NODES
     return {named(name, node, **labels): value for node in nodes}
 
 
-def system(*, down: Sequence[int] = (), broken: Sequence[int] = (), has_operator: bool = True) -> State:
-    """Return the state while the nodes ``down`` do not run, and the link between the two nodes ``broken`` is cut."""
+def system(*, down: Sequence[int] = (), has_operator: bool = True) -> State:
+    """Return the state while the nodes ``down`` do not run."""
     running = [number for number in range(3) if number not in down]
     works = len(running) >= 2
     state: dict[str, float] = {}
     for pod, peer in permutations(range(3), 2):
         if pod in running:
-            is_connected = peer in running and {pod, peer} != set(broken)
-            state[named("peer_connected", NODES[pod], peer=f"node-{peer}")] = is_connected
+            state[named("peer_connected", NODES[pod], peer=f"node-{peer}")] = peer in running
     for number in running:
         node = NODES[number]
-        state[named("can_lose", node)] = len(running) - 2 - (number in broken)
+        state[named("can_lose", node)] = len(running) - 2
         state[named("acceptors_total", node)] = 3
         state[named("quorum_available", node)] = state[named("caught_up", node)] = works
         state[named("proposals_committed_total", node)] = works
@@ -76,20 +76,11 @@ def system(*, down: Sequence[int] = (), broken: Sequence[int] = (), has_operator
     return state
 
 
-def without_leader(lease: Mapping[str, str]) -> State:
-    return {
-        **at_nodes("has_leader", 0, **lease),
-        named("is_leader", lease, pod="a"): 0,
-        named("pods_without_leader", OPERATOR, **lease): 2,
-    }
-
-
 def refused(one: Mapping[str, str]) -> State:
     return {**at_nodes("candidates_refused", 2, **one), **at_nodes("candidates_waiting", 0, **one)}
 
 
 HEALTHY = system()
-FAILOVER = {**HEALTHY, **without_leader(LEASES[0]), **without_leader(LEASES[1])}
 BUSY = {
     **HEALTHY,
     **at_nodes("parts_granted_total", 100, **KEYS),
@@ -98,14 +89,6 @@ BUSY = {
     **at_nodes("shards_surplus", 2, **SHARDS),
     named("shards_draining", SHARDS, pod="a"): 2,
     named("drain_remaining_seconds", SHARDS, pod="a"): 20,
-}
-STALLED = {
-    **HEALTHY,
-    **at_nodes("can_lose", 0),
-    named("disk_stalled", NODES[0]): 1,
-    named("disk_stall_seconds_total", NODES[0]): STEP_S,
-    named("fsync_duration_seconds_bucket", NODES[0], le="8.192"): 0,
-    named("fsync_duration_seconds_bucket", NODES[0], le="+Inf"): 1,
 }
 ALL_DOWN = system(down=(0, 1, 2))
 NEW_ERA = {**ALL_DOWN, **at_nodes("quorum_available", 0), **at_nodes("waiting_for_era", 1)}
@@ -127,16 +110,7 @@ class Situation(NamedTuple):
 
 
 SITUATIONS = {
-    "idle": Situation([(20, HEALTHY)]),
-    "busy keys and moving shards": Situation([(20, BUSY)]),
-    "failover": Situation([(0.5, FAILOVER), (20, HEALTHY)]),
-    "rolling upgrade": Situation(
-        [*(state for node in range(3) for state in ((2, system(down=[node])), (0.5, HEALTHY))), (20, HEALTHY)]
-    ),
-    "node down": Situation([(20, system(down=[2]))], others=["MemberDown", "QuorumDegraded"]),
-    "link down": Situation([(20, system(broken=(0, 1)))], others=["LinkDown", "QuorumDegraded"]),
-    "stalled disk": Situation([(20, STALLED)], "DiskStalled", ["FsyncSlow", "QuorumDegraded"]),
-    "short outage": Situation([(2, system(down=(1, 2))), (0.5, FAILOVER), (60, HEALTHY)], "QuorumLost"),
+    "one refused caller of busy keys, and endless moves of shards": Situation([(20, BUSY)]),
     "long outage": Situation([(30, system(down=(1, 2))), (60, HEALTHY)], "QuorumLost", ["MemberDown"]),
     "all nodes vanish": Situation([(20, ALL_DOWN), (60, HEALTHY)], "QuorumUnseen"),
     "new era": Situation(
@@ -145,17 +119,7 @@ SITUATIONS = {
         ["MemberDown", "QuorumUnseen", "WaitingForEra"],
     ),
     "certificates": Situation([(20, EXPIRING)], "CertificateExpiresSoon", ["WebhookCertificateExpiresSoon"]),
-    "candidates refused": Situation(
-        [(20, {**HEALTHY, **without_leader(LEASES[0]), **refused(LEASES[0])})], "CandidatesBlocked"
-    ),
-    "keys refused": Situation([(20, {**HEALTHY, **refused(KEYS)})], "SetBlocked"),
-    "shards refused": Situation(
-        [(20, {**HEALTHY, **SHARDS_REFUSED, named("operator_shards_held", OPERATOR, **SHARDS): 0})],
-        "ShardsUnowned",
-        ["SetBlocked"],
-    ),
     "shards refused on hosts": Situation([(20, {**system(has_operator=False), **SHARDS_REFUSED})], "SetBlocked"),
-    "drain hangs": Situation([(20, {**HEALTHY, **at_nodes("shards_surplus", 8, **SHARDS)})], others=["DrainStuck"]),
 }
 
 
