@@ -211,6 +211,9 @@ TABLE: dict[str, tuple[tuple[Scene, str], ...]] = {
     ),
     causes.HEALTHY: ((IDLE_KEYS, QUIET),),
     causes.FREE: ((IDLE_KEYS, QUIET),),
+    # Their shards still have owners. ``test_situations.py`` has the warning about a drain.
+    causes.OWNER_SILENT: (),
+    causes.DRAIN_STUCK: (),
     causes.SET_MISMATCH: ((together(partial(declared, Spec(HOUR_MS, keys=True)), sidecar), BLOCKED),),
     causes.UNKNOWN: IN_THE_POD,
     causes.UNREACHABLE: (
