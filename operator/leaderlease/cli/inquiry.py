@@ -179,6 +179,7 @@ def _lease_facts(info: LeaseInfo | None, details: list[Details]) -> LeaseFacts:
         is_in_lock_delay=info.is_in_lock_delay,
         expired_at_ms=round(time.time() * 1_000) - delayed_ms if info.is_in_lock_delay else None,
         remaining_ms=info.remaining_ms,
+        is_unrenewed=all(one.is_unrenewed for one in details),
     )
 
 

@@ -319,6 +319,13 @@ def _held(facts: Facts, lease: LeaseFacts, holder: Leader, candidates: Named) ->
         message = f"the status names {holder.name} as the leader of term {lease.term}, but that pod {trouble}"
         describe = commands.kubectl(facts, "describe", "leaderlease", facts.short_name)
         return Cause(causes.UNKNOWN, message, "If this lasts, check that the operator is running", describe)
+    if lease.is_unrenewed:
+        message = (
+            f"{holder.name} still holds term {lease.term}, but has not renewed it since nodes restarted, so it has "
+            "probably stopped"
+        )
+        advice = f"Wait for the term to expire, within {format_rounded(lease.remaining_ms or 0)}. To check again"
+        return Cause(causes.HELD, message, advice, commands.own(facts, "why", facts.name))
     asked_ms = [one.at_ms for one in facts.step_downs if (one.name, one.term) == (facts.name, lease.term)]
     if asked_ms and not served:
         message += f", and was asked to step down {format_rounded(max(0, facts.now_ms - min(asked_ms)))} ago"

@@ -39,6 +39,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
         remaining_ms: The time until the nodes grant the lease again, if that is known and limited.
         is_copy: Whether these facts come from the status of the LeaderLease, which may be out of date.
         is_idle: Whether this set is known to have granted nothing recently. Locks can be too short to be seen.
+        is_unrenewed: Whether no node knows of a renewal within the duration, although the holder's time still runs.
     """
 
     spec: Spec | None
@@ -52,6 +53,7 @@ class LeaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     remaining_ms: int | None = None
     is_copy: bool = False
     is_idle: bool = False
+    is_unrenewed: bool = False
 
     @property
     def leader(self) -> Leader | None:

@@ -298,17 +298,12 @@ def _surplus(driver: Driver, sets: Mapping[str, Spec], now_ms: int) -> Counter[s
 
 
 def _has_leader(register: Register, view: View | None, now_ms: int) -> bool:
-    """Return whether a lease has a holder that may still work. During a lock delay it has none.
-
-    A restart starts the timer of a holder that may be long gone, so only a known renewal counts.
-    """
+    """Return whether a lease has a holder that may still work. During a lock delay it has none."""
     value = register.value
     remaining_ms = register.remaining_ms(now_ms)
     if value is None or (remaining_ms is not None and remaining_ms <= value.lock_delay_ms):
         return False
-    if value.duration_ms is None or view is None or view.signs is None or view.term != value.term:
-        return True
-    return now_ms <= max(view.signs.renewed_ms, view.signs.renewal_in(register)) + value.duration_ms
+    return view is None or not view.is_unrenewed(register, now_ms)
 
 
 def _previously_held(

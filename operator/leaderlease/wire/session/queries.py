@@ -213,6 +213,7 @@ class Details(SessionMessage, frozen=True, tag="DE"):
         applicants: The first candidates in this node's queue, and those that it has recently refused.
         endpoint_refusals: The refusals that Lease endpoints have recently reported to this node.
         is_idle: Whether this node has seen no grant of a part of this set for as long as it remembers a refusal.
+        is_unrenewed: Whether this node knows of no renewal by the holder within its duration, as after an outage.
     """
 
     request: int
@@ -222,3 +223,4 @@ class Details(SessionMessage, frozen=True, tag="DE"):
     applicants: tuple[Applicant, ...] = ()
     endpoint_refusals: tuple[EndpointRefusal, ...] = ()
     is_idle: bool = False
+    is_unrenewed: bool = False

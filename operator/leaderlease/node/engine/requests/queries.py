@@ -283,10 +283,15 @@ class Queries:
                 applicants=(*queued, *self.refusals.of(name)),
                 endpoint_refusals=self.refusals.of_endpoints(name),
                 is_idle=granted_ms is None or self.driver.ports.now_ms() - granted_ms > KEPT_MS,
+                is_unrenewed=self._is_unrenewed(LEASE + name),
             )
             session.push(details)
 
         self.declarations.look_up(name, on_spec, is_sure=True)
+
+    def _is_unrenewed(self, key: str) -> bool:
+        view, register = self.chosen.view_of(key), self.driver.acceptor.registers.get(key)
+        return view is not None and register is not None and view.is_unrenewed(register, self.driver.ports.now_ms())
 
     def _step_downs(self, name: str) -> Iterator[Transition]:
         """Yield this node's open requests to step down from a lease, or from the shards of a set."""

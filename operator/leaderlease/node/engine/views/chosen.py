@@ -55,6 +55,13 @@ class View(msgspec.Struct, eq=False, gc=False):
     recorded_at_ms: int = 0
     signs: Signs | None = None
 
+    def is_unrenewed(self, register: Register, now_ms: int) -> bool:
+        """Return whether no renewal of a held lease is known. A restart starts the timer of a holder that is gone."""
+        value = register.value
+        if value is None or value.duration_ms is None or self.signs is None or self.term != value.term:
+            return False
+        return now_ms > max(self.signs.renewed_ms, self.signs.renewal_in(register)) + value.duration_ms
+
 
 class ChosenValues:
     """Tracks the last known state, recent transitions and watches of every lease."""

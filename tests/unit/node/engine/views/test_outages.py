@@ -5,7 +5,9 @@ from itertools import permutations
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from leaderlease.diagnosis.explanation import Term
+from leaderlease.diagnosis.explain import explain
+from leaderlease.diagnosis.explanation import Leader, Term
+from leaderlease.diagnosis.facts import Facts, LeaseFacts
 from leaderlease.diagnosis.terms import combined, terms_in
 from leaderlease.paxos.lease import Holder
 from leaderlease.paxos.messages import Peek
@@ -216,3 +218,23 @@ def test_leader_that_outlasts_an_outage_leaves_no_gap(duration_ms: int | None) -
     second, first = told(cluster, "321")
     assert (first.ended_at_ms, second.leaderless_ms) == (released_ms, 700)
     assert metric(cluster, "leaderless_seconds_total") == [0.7] * 3
+
+
+@pytest.mark.parametrize("has_stopped", [True, False])
+def test_nodes_say_whether_the_holder_has_renewed_since_nodes_restarted(has_stopped: bool) -> None:
+    cluster, alice = leading()
+    if has_stopped:
+        alice.cut()
+        outage(cluster, 2, 3)
+    else:
+        cluster.crash(3)
+        cluster.restart(3)
+    cluster.run(1_000)
+    askers = [node.client() for node in cluster.nodes.values()]
+    for asker in askers:
+        asker.tell(wire.DetailsRequest(1, NAME))
+    cluster.run(100)
+    assert [asker.got(wire.Details)[0].is_unrenewed for asker in askers] == [has_stopped] * 3
+    lease = LeaseFacts(spec=None, holder=Leader("alice", ""), term=1, is_unrenewed=has_stopped, remaining_ms=9_000)
+    found = explain(Facts(name=NAME, lease=lease))
+    assert (found.reason, "alice leads" in found.message) == ("Held", not has_stopped)
