@@ -58,12 +58,12 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
 @types.option(
     "--pass-through",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Pass all other requests to the API server. The program uses this directory as its service account.",
+    help="Pass all other requests to the API server. The endpoint writes a service account for the program there.",
 )
 @types.option(
     "--gate-writes",
     type=types.Parsed("rule", parse_gate),
-    help="Pass writes to the API server only while this endpoint leads: 'all', or 'except PATH...'.",
+    help="Pass writes to the API server only while this endpoint leads: 'all', or 'except PATH...' in quotes.",
 )
 @types.option("--sealed", is_flag=True, help="Claim the lease only while the operator has sealed the real Lease.")
 @types.option(

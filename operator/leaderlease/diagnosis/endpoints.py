@@ -12,17 +12,20 @@ from leaderlease.conventions.endpoint import NOT_LEADER, Code
 from leaderlease.diagnosis import causes, commands
 from leaderlease.diagnosis.causes import Cause
 from leaderlease.diagnosis.facts import EndpointReport, Facts, PodFacts, RefusalReport, RefusedWrite, SidecarReport
-from leaderlease.diagnosis.refusals import STOP_A_HOLDER, refusal_cause, relayed_cause_of, request_refused
+from leaderlease.diagnosis.refusals import (
+    EXEMPT_IT,
+    STOP_A_HOLDER,
+    has_led,
+    refusal_cause,
+    relayed_cause_of,
+    request_refused,
+)
 from leaderlease.diagnosis.sidecars import FORMER, SILENT, obstacle_in, sidecar_cause
 from leaderlease.parsing.times import format_duration, format_rounded
 
 ANNOTATION: Final = "leaderlease.dev/lease-endpoint"
 SILENCE_MIN_MS: Final = 60_000
 """The shortest silence that counts as a fault. With cert-manager's settings, a standby sleeps for up to 33 s."""
-EXEMPT_IT: Final = (
-    "the program must write this before it leads, list the path after 'except' in leaderlease.dev/gate-writes "
-    "or --gate-writes, as `leaderlease help write-gate` says"
-)
 
 
 def silence_max_ms(facts: Facts) -> int:
@@ -129,7 +132,10 @@ def gate_notes(facts: Facts, cause: Cause) -> list[str]:
         return []
     name, write = found[0]
     ago = "" if write.age_ms is None else f" {format_rounded(write.age_ms)} ago"
-    return [f"the write gate of {name} refused {write.request}{ago}, while it did not lead; if {EXEMPT_IT}"]
+    advice = f"if {EXEMPT_IT}"
+    if has_led(facts, name):
+        advice = "it has led before, so this is probably a late write, which must not be exempted"
+    return [f"the write gate of the candidate {name} refused {write.request}{ago}, while it did not lead; {advice}"]
 
 
 def standby(facts: Facts, pod: PodFacts) -> Cause | None:

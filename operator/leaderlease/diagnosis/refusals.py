@@ -38,6 +38,10 @@ ADVICE: Final[Mapping[str, str]] = {
 """What to do about each refusal that only the endpoint knows of."""
 ADVICE_FOR_NEW_CODES: Final = "Do what this message says"
 """For the endpoint of a later release."""
+EXEMPT_IT: Final = (
+    "the program must write this before it leads, list the path after 'except' in leaderlease.dev/gate-writes "
+    "or --gate-writes, as `leaderlease help write-gate` says"
+)
 
 
 def refusal_cause(facts: Facts, pod: PodFacts | None, refusal: RefusalReport) -> Cause | None:
@@ -83,6 +87,11 @@ def relayed_cause_of(facts: Facts, pod: PodFacts) -> Cause | None:
     return next(filter(None, (_relayed_cause(facts, one, pod) for one in own)), None)
 
 
+def has_led(facts: Facts, identity: str) -> bool:
+    """Return whether a candidate has held one of the recent terms."""
+    return any(term.holder == identity for term in facts.terms)
+
+
 def _presumed_pod(facts: Facts, refusal: EndpointRefusal) -> PodFacts | None:
     """Return the pod that an identity names. An endpoint chooses its identity, which may even look like a flag."""
     # The names of pods and of Leases have the same form.
@@ -92,7 +101,11 @@ def _presumed_pod(facts: Facts, refusal: EndpointRefusal) -> PodFacts | None:
 
 def _relayed_cause(facts: Facts, refusal: EndpointRefusal, pod: PodFacts | None) -> Cause | None:
     if refusal.code == NOT_LEADER:
-        return None  # The nodes do not know whether the program still competes.
+        # The nodes do not know whether the program still competes. But it would not leave the lease vacant.
+        is_vacant = facts.lease is not None and facts.lease.holder is None
+        if facts.pods is not None or not is_vacant or has_led(facts, refusal.identity):
+            return None
+        return request_refused(facts, None, RefusalReport(NOT_LEADER, refusal.message), f"If {EXEMPT_IT}")
     if refusal.code in (Code.NOT_OPEN, Code.OPEN_FOR_OTHER_LEASE):
         return _not_open(facts, refusal.serve_as)
     if not refusal.other_lease:

@@ -147,6 +147,9 @@ class LeaseEndpoint:
             self._servers.append(pod_server)
             await self._tasks.listen("--listen-pod", config.listen_pod, pod_server.listen)
         log.info("%s: serving the Lease %s", config.lease, config.serve_as, extra=about(config.lease))
+        if config.ungated is not None:
+            exempt = f", except for {' '.join(config.ungated)}" if config.ungated else ""
+            log.info("%s: the write gate is on%s", config.lease, exempt, extra=about(config.lease))
         return server
 
     def _write_kubeconfig(self, port: int) -> None:

@@ -16,7 +16,7 @@ from leaderlease.cli.inquiry import ask_nodes
 from leaderlease.conventions.endpoint import Code
 from leaderlease.diagnosis import refusals
 from leaderlease.diagnosis.explain import explain
-from leaderlease.diagnosis.explanation import Explanation
+from leaderlease.diagnosis.explanation import Explanation, Term
 from leaderlease.diagnosis.facts import PodFacts, Replacement
 from leaderlease.diagnosis.sidecars import parse_report, report_in_log
 from leaderlease.local.ports import free_ports
@@ -152,7 +152,13 @@ def test_write_that_the_gate_refused_is_a_cause_until_the_program_competes_and_t
         return any(f"web-0 refused POST {secrets}" in note and "'except'" in note for note in answer.notes)
 
     connection = Connection((stage.node,), None, PATIENCE_S)
-    until("the nodes know it", lambda: has_note(explain(asyncio.run(ask_nodes(connection, stage.name)))))
+    until(
+        "the nodes know it", lambda: explain(asyncio.run(ask_nodes(connection, stage.name))).reason == "RequestRefused"
+    )
+    facts = asyncio.run(ask_nodes(connection, stage.name))
+    assert "'except'" in explain(facts).advice
+    (late,) = explain(replace(facts, terms=(Term(1, "web-0"),))).notes
+    assert (f"web-0 refused POST {secrets}" in late, "'except'" in late) == (True, False)
 
     until("the refusal ages", lambda: endpoint.report()["endpoint"]["refused_write"]["age_ms"] > 10)
     assert endpoint.ask_securely("GET", endpoint.path).status == 200

@@ -183,6 +183,15 @@ def test_annotation_for_a_lease_endpoint_that_has_no_effect_gets_a_warning(
     assert told in err
 
 
+def test_write_gate_on_the_workload_instead_of_its_pod_gets_a_warning(run_inject: Cli) -> None:
+    body = workload("Deployment")
+    body["spec"]["template"]["metadata"]["annotations"] = {"leaderlease.dev/lease-endpoint": "shop/old"}
+    body["metadata"]["annotations"] = {"leaderlease.dev/gate-writes": "all"}
+    code, _, err = run_inject(yaml.safe_dump(body))
+    assert code == 0
+    assert "got no write gate: leaderlease.dev/gate-writes is in metadata.annotations" in err
+
+
 @pytest.mark.parametrize("is_labelled", [True, False])
 @pytest.mark.parametrize("is_on_pod", [True, False])
 @pytest.mark.parametrize(

@@ -34,7 +34,9 @@ FAILURE_PAUSE_S: Final = 0.02
 client-go reconnects each watch after a second. Hundreds of such handshakes would delay that of the elector (L18).
 """
 CHUNKS_PER_TURN: Final = 32
-GATE_IS_CLOSED: Final = f"the LeaderLease endpoint refused the request ({NOT_LEADER}): only the leader's pod may write"
+GATE_IS_CLOSED: Final = (
+    f"the write gate of LeaderLease refused the request ({NOT_LEADER}): only the leader's pod may write"
+)
 
 T = TypeVar("T")
 
