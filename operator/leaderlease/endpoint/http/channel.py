@@ -47,6 +47,7 @@ class Channel:
         self.is_drained = False
         self._failure: OSError | None = None
         self._is_idle = False
+        self._discards_on_close = False
         self.is_closed = False
         self.is_cut = False
         self.before_send: Callable[[], None] | None = None
@@ -189,6 +190,9 @@ class Channel:
 
     def discard_on_close(self) -> None:
         """Make every close a reset, even that by the death of this process, so that the kernel sends nothing later."""
+        if self._discards_on_close:
+            return
+        self._discards_on_close = True
         with contextlib.suppress(OSError):
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 

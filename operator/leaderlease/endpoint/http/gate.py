@@ -1,9 +1,8 @@
 """The write gate: refuses the requests that need the lease, and cuts those whose term has ended (L27)."""
 
 import asyncio
-import contextlib
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -47,26 +46,25 @@ class Gate:
             NotLeader: The request must not be sent.
         """
         method, term = head.method.decode(), self._open_term()
-        is_upgrade = any(name == b"upgrade" for name, _ in head.headers)
+        is_upgrade = b"upgrade" in [name.lower() for name, _ in head.headers.raw_items()]
         verdict = decide(method, target, is_upgrade=is_upgrade, exempt=self._exempt, term=term)
         if verdict is Verdict.REFUSED:
             self._on_refusal(method, path_of(target))
             raise NotLeader
         return term if verdict is Verdict.IN_TERM else 0
 
-    @contextlib.contextmanager
-    def guard(self, channel: Channel, term: int) -> Iterator[None]:
-        """During the block, cut a connection to the API server as soon as ``term`` is not open."""
+    def guard(self, channel: Channel, term: int) -> None:
+        """Until ``forget``, cut a connection to the API server as soon as ``term`` is not open."""
         channel.discard_on_close()
         # After a pause of this process, a send can run before the timer.
         channel.before_send = partial(self._check, channel)
         self._guarded[channel] = term
         self._plan_review()
-        try:
-            yield
-        finally:
-            channel.before_send = None
-            self._guarded.pop(channel, None)
+
+    def forget(self, channel: Channel) -> None:
+        """Stop guarding a connection, because its request has ended."""
+        channel.before_send = None
+        self._guarded.pop(channel, None)
 
     def review(self) -> None:
         """Cut the requests whose term is not open. The API server then cancels what it has not stored yet."""

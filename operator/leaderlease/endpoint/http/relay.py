@@ -66,8 +66,13 @@ async def _pass_on(upstream: Upstream, client: Peer, head: h11.Request, target: 
     request = headers.for_upstream(head, target=target, authority=upstream.authority.encode())
     try:
         server = upstream.reuse(client) or await _connect(upstream, client)
-        with gate.guard(server.channel, term) if gate and term else contextlib.nullcontext():
+        if gate and term:
+            gate.guard(server.channel, term)
+        try:
             await _Exchange(client, server, upstream).run(request)
+        finally:
+            if gate:
+                gate.forget(server.channel)
     except OSError:
         if client.http.our_state is h11.SEND_RESPONSE and client.channel.is_connected():
             async with upstream.failing:
