@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+import click
 import pytest
 from click.testing import CliRunner
 
@@ -38,6 +39,7 @@ def command_at(endpoints: Sequence[str], *words: str) -> Said:
 def command(shop: Shop, *words: str) -> Said:
     """Run a command of ``leaderlease`` in the loop of a shop."""
     tls = [f"--tls-{flag}={file}" for flag, file in zip(("cert", "key", "ca"), shop.tls or (), strict=False)]
+    root.get_command(click.Context(root), words[0])  # If it were imported later, it would keep the replacements.
     with pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.setattr("asyncio.run", shop.run)
         monkeypatch.setattr("leaderlease.cli.connection.Connection", partial(Connection, complete=shop.run))
