@@ -11,7 +11,9 @@ CLOSED: Final = "the other side closed the connection"
 UNANSWERED: Final = "no name server answers"
 NO_MAJORITY: Final = "it cannot reach a majority of the nodes"
 DISK_STALLED: Final = "its disk does not answer"
-OBSTACLES: Final[Mapping[str, str]] = {CauseCode.NO_MAJORITY: NO_MAJORITY, CauseCode.DISK_STALLED: DISK_STALLED}
+STALLED: Final = "DiskStalled"
+"""The code for a stalled disk. Clients then move to another node, so it reaches no user."""
+OBSTACLES: Final[Mapping[str, str]] = {CauseCode.NO_MAJORITY: NO_MAJORITY, STALLED: DISK_STALLED}
 """The words for each cause that keeps a node from serving for now."""
 
 

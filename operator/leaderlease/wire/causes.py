@@ -8,6 +8,7 @@ import re
 from typing import Final
 
 from leaderlease.errors import CauseCode, Refusal
+from leaderlease.net.reasons import STALLED
 from leaderlease.wire.session import Applicant, Failed, GoAway, KeptAlive, Refused
 from leaderlease.wire.session.handshake import DISKS_LOST, UNAUTHENTICATED
 from leaderlease.wire.standing import WAITING, Standing
@@ -30,7 +31,7 @@ _REFUSALS: Final = (
 )
 _OBSTACLES: Final = {
     "it cannot reach a majority of the nodes": CauseCode.NO_MAJORITY,
-    "its disk does not answer": CauseCode.DISK_STALLED,
+    "its disk does not answer": STALLED,
 }
 _FOUNDING: Final = re.compile(
     r"era \d+ begins |refuses to begin era |the cluster is given up for era |all initial members must be "

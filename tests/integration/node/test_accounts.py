@@ -59,7 +59,7 @@ async def test_waiting_node_tells_a_token_its_reason_and_takes_no_permit(account
     async with await loop.create_server(lambda: Connection(loop, NODE, reception), "127.0.0.1", 0) as listening:
         client = await call(listening, CLIENT)
         client.connection.push(wire.own_hello("client", token=token_of(account), inquiry=INQUIRY))
-        assert await client.next() == wire.Refused("waiting", standing.reason)
+        assert await client.next() == wire.Refused("waiting", standing.reason, cause="RequestRefused")
         assert isinstance(await client.next(), str), "the connection is closed"
     assert not inquiries
 

@@ -82,7 +82,10 @@ def _crowded(cluster: Cluster, clients: int) -> Server:
 
 
 def _told(server: Server) -> int:
-    return sum(connection._out == [GoAway("this node is shutting down")] for connection in server._connections)
+    return sum(
+        connection._out == [GoAway("this node is shutting down", "RequestRefused")]
+        for connection in server._connections
+    )
 
 
 @pytest.mark.parametrize(("clients", "group"), [(7, 3), (1_001, 51)])

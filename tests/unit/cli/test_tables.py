@@ -31,6 +31,7 @@ def lease_table(name: str = "production/billing", holder: str = PODS[0]) -> Tabl
 def status_table() -> Table:
     numbers = ("incarnation", "epoch", "ballot_highest", "fsync_p99_ms", "round_trip_ms", "leases_held", "sessions")
     node = {"is_reachable": True, "name": NODE, "endpoint": f"{HOST}:7400", "member": UUID}
+    node |= {"is_disk_stalled": False, "version": "0.12.0"}
     return status._table([node | dict.fromkeys(numbers, 12)])
 
 

@@ -85,7 +85,7 @@ def test_empty_node_copies_state_from_a_peer_if_it_is_one_of_the_initial_members
 def test_bootstrap_waits_for_unreachable_or_unready_peer() -> None:
     facts = node(OLD, bootstrap=True, era=1)
     waits(decision(facts, founder("b2", 1)), "c (c:7401): timed out")
-    waits(decision(facts, founder("b2", 1), founder("c2", 1, is_ready=False)), "c (c:7401): it is not ready")
+    waits(decision(facts, founder("b2", 1), founder("c2", 1, is_ready=False)), "c (c:7401): it runs, but still waits")
     waits(decision(facts, founder("b2", 1), founder("c2", 1), waited_s=GRANT_S - 1), "begins after 10s")
 
 

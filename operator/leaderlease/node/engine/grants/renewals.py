@@ -30,7 +30,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from leaderlease.errors import CauseCode, ConfigError
-from leaderlease.net.reasons import OBSTACLES
+from leaderlease.net.reasons import OBSTACLES, STALLED
 from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, LEASE, Session, answer_ms
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
@@ -100,7 +100,7 @@ class PendingKeepAlive:
         self.checksum = session.checksum
         self.listed = listed
         self.gather_ms = gather_ms
-        self.obstacle = CauseCode.DISK_STALLED if is_stalled else ""
+        self.obstacle = STALLED if is_stalled else ""
         self.rounds = 1
         self.failed: list[str] = []
 

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from leaderlease.errors import CauseCode, ConfigError, Refusal, RemoteProtocolError
+from leaderlease.net.reasons import STALLED
 from leaderlease.node.engine.core.client_session import Outbox, Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
@@ -268,7 +269,7 @@ class Sessions:
         if session.waits and not self.driver.is_quorum_connected():
             session.send_away(self.driver.ports.now_ms())
         elif not session.tenures and self.driver.is_disk_stalled():
-            session.send_away(self.driver.ports.now_ms(), CauseCode.DISK_STALLED)
+            session.send_away(self.driver.ports.now_ms(), STALLED)
         self.renewals.keepalive(session, message)
 
     def _record_activity(self, session: Session, seq: int) -> None:
