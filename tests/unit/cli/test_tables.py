@@ -64,7 +64,7 @@ def test_every_column_is_shown_and_no_line_wraps(draw: Draw, make: Callable[[], 
     table = make()
     lines = draw(table, width)
     assert max(map(cell_len, lines)) <= width
-    cells = {cell for line in lines for cell in re.split(r"  +", line)}
+    cells = {cell for line in lines for cell in re.split(r"  +", line.rstrip())}
     short = {cell for cell in table.rows[0] if len(cell) < len(NODE)}
     assert {*table.columns, *short} - cells == set()
 
