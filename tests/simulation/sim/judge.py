@@ -272,7 +272,9 @@ class MemberJudge:
         if is_own and intent.held_term not in (0, value.term):
             self.violated(f"tokens: {node.name} proposes {what}, which continues term {intent.held_term} (H18)")
         term, heard_us = node.released.get((message.key, value.nonce), (0, 0))
-        if term and heard_us < running.start_us and value.term <= term + REMEMBERED_TERMS:
+        # Another node's half-written permanent lock must be completed, because it may have been chosen.
+        is_completion = running.attempt.decision is not None and not running.attempt.decision.is_wanted
+        if term and not is_completion and heard_us < running.start_us and value.term <= term + REMEMBERED_TERMS:
             self.violated(
                 f"tokens: {node.name} proposes {what}, although it knows that the holder released term {term} (H18)"
             )
