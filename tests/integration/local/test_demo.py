@@ -32,6 +32,7 @@ def test_demo_prints_every_step_in_plain_text_when_its_output_is_piped(command: 
     assert terms == sorted(set(terms))
     for (kind, _, _), (before, term) in zip(rows, pairwise([0, *terms]), strict=True):
         assert kind != "resync" or term > before + 1, demo.output
+    assert f"term {terms[1]} is current, term {terms[0]} is refused" in demo.output
     assert "leaderlease dev" in demo.output
     demo.leaves_nothing()
 

@@ -143,7 +143,7 @@ class Story:
             f"[b]{leader.identity} leads, term {elected.term}[/b]: elected {took_ms:.0f} ms after asking; "
             f"{waiting} wait"
         )
-        await self._check_token(0)
+        await self._check_term(0)
         await self._pace()
 
     async def _kill_leader(self) -> None:
@@ -170,7 +170,7 @@ class Story:
             f"[b]{leader.identity} took over after {took_ms:.0f} ms, term {elected.term}[/b] "
             f"(the lease lasts {self._duration_s:g} s)"
         )
-        await self._check_token(old_term)
+        await self._check_term(old_term)
         await self._pace()
 
     async def _kill_node(self) -> None:
@@ -183,7 +183,7 @@ class Story:
             f"SIGKILL to {node.name} (process {node.process.pid}), the node that {leader.identity} is connected to"
         )
         moved_to, waited_s = await self._keep_leading(node)
-        await self._check_token(0)
+        await self._check_term(0)
         self._say.done(
             f"[b]nobody noticed: {waited_s:.1f} s later {leader.identity} still leads, still term {term}[/b]; "
             f"{moved_to.name} serves it now"
@@ -203,7 +203,7 @@ class Story:
             f"{old.identity} releases it, [b]{leader.identity} leads {took_s * 1000:.1f} ms later, "
             f"term {elected.term}[/b], with two of three nodes"
         )
-        await self._check_token(old_term)
+        await self._check_term(old_term)
         await self._pace()
 
     async def _compare(self, watching: asyncio.Task[None]) -> None:
@@ -238,12 +238,12 @@ class Story:
         self._term = term
         self._told.append((term, leader.identity))
 
-    async def _check_token(self, old_term: int) -> None:
-        """Check that the quorum accepts the current fencing token and rejects the previous token, ``old_term``."""
-        _check(bool(await self._client.verify(LEASE, self._term)), f"token {self._term} is not current")
+    async def _check_term(self, old_term: int) -> None:
+        """Check that the quorum accepts the current term and refuses the previous one, ``old_term``."""
+        _check(bool(await self._client.verify(LEASE, self._term)), f"term {self._term} is not current")
         if old_term:
-            _check(not await self._client.verify(LEASE, old_term), f"token {old_term} is still accepted")
-            self._say.done(f"a majority says: token {self._term} is current, token {old_term} is [b]refused[/b]")
+            _check(not await self._client.verify(LEASE, old_term), f"term {old_term} is still accepted")
+            self._say.done(f"a majority says: term {self._term} is current, term {old_term} is [b]refused[/b]")
 
     async def _wait_until_queued(self, candidates: list[Candidate]) -> None:
         """Wait until these candidates have requested the lease, so that they are queued when the leader is killed."""
