@@ -39,7 +39,7 @@ def inputs() -> dict[str, str]:
         "agent": settings["project"]["dependencies"],
         "operator": [*_extend("agent"), *added["operator"]],
         "test": [*_extend("build"), *_extend("operator"), *added["test"]],
-        "dev": [*_extend("test"), *added["dev"], *added["mutation"]],
+        "dev": [*_extend("test"), *added["dev"]],
         "tools": groups["tools"],
     }
     return {name: "\n".join([HEADER, *content, ""]) for name, content in lines.items()}

@@ -18,5 +18,5 @@ def test_paths_that_are_not_in_one_level_are_refused(tests: str) -> None:
 
 def test_variables_left_in_the_environment_do_not_narrow_a_run() -> None:
     targets = ("--dry-run", "sim", "mutants", "ci", "nightly")
-    left = {"MINUTES": "3", "SEED": "51", "ONLY": "3", "SAMPLE": "3", "SURVEY": "paxos", "PARTS": "lint"}
+    left = {"MINUTES": "3", "SEED": "51", "ONLY": "3", "SAMPLE": "3", "PARTS": "lint"}
     assert make(*targets, environ=left) == make(*targets)

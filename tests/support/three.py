@@ -1,4 +1,4 @@
-"""Three real nodes with sockets and disks. They run in the test process, so that mutation testing covers them."""
+"""Three real nodes with sockets and disks. They run in the test process, so that mutants apply to them."""
 
 import asyncio
 import functools
