@@ -41,6 +41,7 @@ def inputs() -> dict[str, str]:
         "test": [*_extend("build"), *_extend("operator"), *added["test"]],
         "dev": [*_extend("test"), *added["dev"]],
         "tools": groups["tools"],
+        "site": groups["site"],
     }
     return {name: "\n".join([HEADER, *content, ""]) for name, content in lines.items()}
 
