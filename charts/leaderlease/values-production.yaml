@@ -1,4 +1,4 @@
-# Settings for production. Pass this file before your own values. See docs/install.md, "Production".
+# Settings for production. Pass this file before your own values. See docs/production.md.
 # If 0.10.0 or earlier is installed, upgrade once without this file, so that Helm keeps the certificates.
 
 webhook:

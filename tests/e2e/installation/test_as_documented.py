@@ -1,4 +1,4 @@
-"""Runs the manual's commands verbatim: installation, first steps, runbooks, upgrade and uninstallation."""
+"""Runs the manual's commands verbatim: installation, first steps, drill, runbooks, upgrade and uninstallation."""
 
 import base64
 import json
@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from e2e.harness import kube
+from e2e.harness import kube, monitors
 from release.locks import locked
-from support.documented import commands, kubernetes_command, shown, type_in
+from support.documented import commands, kubernetes_command, printed, shown, type_in
 from support.make import make
 from support.manual import DOCS
 
@@ -52,10 +52,9 @@ def blank(installed: None) -> Iterator[None]:
 def first_steps(blank: None, spaces: list[str]) -> Iterator[int]:
     """Run the manual's steps from `helm install` to deleting the leader pod, and yield the deleted leader's term."""
     spaces.append(SPACE)
-    install, kill, rest = shown("install.md", "helm install").partition("kubectl delete pod")
-    type_in(install)
+    type_in(shown("install.md", "helm install"))
     killed = kube.until("a ready pod leads", settled)
-    type_in(kill + rest)
+    type_in(kubernetes_command("production.md", "role=leader"))
     yield killed["term"]
     kube.dismiss(SPACE)
 
@@ -152,6 +151,49 @@ def test_runbook_commands_exit_with_expected_codes(first_steps: int) -> None:
 
 
 @pytest.mark.slow
+def test_drill_raises_the_alert_and_keeps_the_leader(first_steps: int, tmp_path: Path) -> None:
+    """The fixture has killed the leader, as in step 2. Alerts fire after 10 s instead of minutes."""
+
+    def wait_for_row(*cells: str) -> None:
+        command = kubernetes_command("production.md", "get leaderquorum")
+        kube.until(f"the quorum has {cells}", lambda: " ".join(cells) in " ".join(type_in(command).split()), poll_s=1)
+
+    def leader() -> list[str]:
+        rows = type_in(kubernetes_command("production.md", "get leaderlease")).splitlines()
+        return next(row for row in rows if row.startswith("billing")).split()[1:3]
+
+    alerts = 'ALERTS{alertstate="firing", alertname=~"LeaderLease(MemberDown|QuorumDegraded)"}'
+    kube.until("the next pod leads", lambda: lease()["term"] > first_steps)
+    status = kube.until("a ready pod leads", settled)
+    before = [status["holder"]["podName"], str(status["term"])]
+    wait_for_row("3/3", "1", "True")
+    with monitors.prometheus(tmp_path, alert_after="10s") as prometheus:
+        type_in(kubernetes_command("production.md", "set image"))
+        try:
+            wait_for_row("2/3", "0", "True")
+            prometheus.until("both alerts fire", lambda: len(prometheus.query(alerts)) == 2, kube.READY_TIMEOUT_S)
+            assert prometheus.query('ALERTS{alertname="LeaderLeaseMemberDown", peer="leaderlease-node-2"}')
+            assert "## Mitigation" in type_in(printed("production.md", "leaderlease help"))
+            assert leader() == before
+        finally:
+            type_in(kubernetes_command("production.md", "delete pod leaderlease-node"))
+        wait_for_row("3/3", "1", "True")
+        prometheus.until("the alerts have ended", lambda: not prometheus.query(alerts), kube.READY_TIMEOUT_S)
+    assert leader() == before
+    kube.settle()
+
+
+@pytest.mark.slow
+def test_files_for_a_bug_report_are_written_and_have_no_private_key(first_steps: int, tmp_path: Path) -> None:
+    kube.until("the next pod leads", lambda: lease()["term"] > first_steps)
+    kube.until("a ready pod leads", settled)
+    type_in(shown("bug-report.md", "kubectl version"), tmp_path)
+    for file in tmp_path.iterdir():
+        assert file.read_text(), file
+        assert "PRIVATE KEY" not in file.read_text(), file
+
+
+@pytest.mark.slow
 def test_documented_commands_for_upgrading_and_reading_the_cluster_uid_succeed(first_steps: int) -> None:
     """Tools that render the chart themselves need the cluster UID."""
     assert kube.get("leaderquorum", "default")["spec"]["clusterUID"] in type_in(
@@ -224,8 +266,8 @@ def settled() -> dict[str, Any] | None:
 def ask_sidecar(target: str = "deploy/billing") -> dict[str, Any]:
     """Query a sidecar with the documented command, and return its response."""
     ask = next(line for line in shown("install.md", "helm install").splitlines() if "4040" in line)
-    printed = type_in(ask.replace("deploy/billing", target))
-    return dict(json.loads(next(line for line in printed.splitlines() if line.startswith("{"))))
+    output = type_in(ask.replace("deploy/billing", target))
+    return dict(json.loads(next(line for line in output.splitlines() if line.startswith("{"))))
 
 
 def restarts(pod: str) -> int:

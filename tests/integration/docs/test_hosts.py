@@ -1,16 +1,17 @@
-"""Follows docs/hosts.md with real nodes. Only addresses and paths differ, and the test stands in for systemd."""
+"""Follows the manual for hosts with real nodes. Only addresses and paths differ, and the test stands in for systemd."""
 
 import re
 import shutil
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 import yaml
 
-from support.documented import printed, type_in
-from support.manual import ROOT, block
+from support.documented import printed, shown, type_in
+from support.manual import ROOT, block, transcript
 from support.prerequisites import require
 from support.program import Program, free_ports
 from support.prometheus import Prometheus
@@ -38,10 +39,24 @@ class Hosts:
         text = re.sub(r"10\.0\.0\.\d+", "127.0.0.1", text).replace("/opt/leaderlease", sys.prefix)
         return re.sub(r"/(etc|var/lib)/leaderlease", str(self.folder), text)
 
+    def _with_variables(self, script: str) -> str:
+        variables = [printed(PAGE, name) for name in ("LEADERLEASE_ENDPOINTS", "LEADERLEASE_TLS_CA")]
+        return self._local("\n".join([*variables, script]))
+
     def run(self, script: str) -> str:
         """Run commands with the variables of the page, and return their output."""
-        variables = [printed(PAGE, name) for name in ("LEADERLEASE_ENDPOINTS", "LEADERLEASE_TLS_CA")]
-        return type_in(self._local("\n".join([*variables, script])), self.folder)
+        return type_in(self._with_variables(script), self.folder)
+
+    @contextmanager
+    def job(self, name: str, command: str) -> Iterator[Program]:
+        """Run a command that ends with ``&`` until the end of the block."""
+        job = Program(name, self.folder / f"{name}.log")
+        script = f"cd {self.folder}\nexec {sys.prefix}/bin/{command.removesuffix('&')}"
+        job.launch(["bash", "-ec", self._with_variables(script)])
+        try:
+            yield job
+        finally:
+            job.stop()
 
     def wait_for(self, words: str, command: str = "leaderlease status") -> None:
         """Repeat a command until it prints these words."""
@@ -149,3 +164,40 @@ def test_documented_quorum_recovers_from_one_and_then_two_lost_disks(hosts: Host
         hosts.start(usual, number)
         hosts.wait_for(healthy)
     assert f"LEASE_TERM={2**40 + 1}" in hosts.run("leaderlease run --lease shop/billing -- env | grep LEASE_TERM")
+
+
+@pytest.mark.slow
+def test_documented_drill_shows_what_the_page_says_and_a_bug_report_has_no_nonce(hosts: Hosts) -> None:
+    """``test_documented_prometheus_names_each_fault_of_the_nodes_and_misses_no_operator`` has the drill's alerts."""
+    drill, healthy = "production.md", "3 of 3 nodes work together"
+    declare, alice_command, bob_command, get = block(drill, "sh", "leaderlease run").splitlines()
+    first = block(PAGE, "toml", "[peers]")
+    hosts.run(block(PAGE, "sh", "openssl"))
+    hosts.start(first, *ALL)
+    hosts.wait_for(healthy)
+    hosts.run(declare)
+
+    def leader() -> list[str]:
+        return next(row for row in hosts.run(get).splitlines() if row.startswith("shop/drill")).split()[2:4]
+
+    with hosts.job("alice", alice_command) as alice:
+        hosts.wait_for("alice", get)
+        with hosts.job("bob", bob_command):
+            assert leader() == ["alice", "1"]
+            alice.kill()
+            until("bob leads", lambda: leader() == ["bob", "2"])
+
+            hosts.nodes[2].stop()
+            ((status, (line,)),) = transcript(drill)
+            hosts.wait_for(line, status)
+            report = shown("bug-report.md", "leaderlease version").replace("shop/billing", "shop/drill")
+            hosts.run(report.partition("journalctl")[0])
+            (nonce,) = re.findall(r'"nonce": "(\w+)"', hosts.run(f"{get} -o json"))
+            assert not any(
+                nonce in file.read_text() for glob in ("*.yaml", "*.log") for file in hosts.folder.glob(glob)
+            )
+
+            hosts.start(first.replace(BOOTSTRAP, ""), 2)
+            hosts.wait_for(healthy)
+            assert leader() == ["bob", "2"]
+    hosts.run(printed(drill, "leaderlease withdraw"))
