@@ -26,7 +26,7 @@ from typing import Any, Self, TypeVar
 
 import leaderlease
 from leaderlease.local.ports import free_ports
-from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.paxos.register import LEASE
 from leaderlease.storage.inspect import inspect
 from support.checkers.belief import check_belief
 from support.checkers.history import Event, Kind, read_history, show

@@ -5,7 +5,7 @@ import pytest
 from leaderlease.node.engine.core.vacant import SWEEP_MAX_MS
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
-from leaderlease.paxos.register import LEASE, Record
+from leaderlease.paxos.register import LEASE, Record, lease_name
 from leaderlease.wire.session import Granted
 from support.core import ALICE, BOB
 from support.nodes import NAME, Cluster, holding
@@ -55,13 +55,13 @@ def sweep(cluster: Cluster) -> None:
 
 def in_memory(cluster: Cluster, member: int | str) -> list[str]:
     """Return the names of the leases that a node has in memory."""
-    return sorted(key[len(LEASE) :] for key in cluster[member].driver.acceptor.registers if key.startswith(LEASE))
+    return sorted(lease_name(key) for key in cluster[member].driver.acceptor.registers if key.startswith(LEASE))
 
 
 def on_disk(cluster: Cluster, member: int | str) -> dict[str, int]:
     """Return the terms of the leases that a node has on disk, by name."""
     records = cluster[member].disk.records.items()
-    return {key[len(LEASE) :]: one.value.term for key, one in records if key.startswith(LEASE) and one.value}
+    return {lease_name(key): one.value.term for key, one in records if key.startswith(LEASE) and one.value}
 
 
 def next_term(cluster: Cluster, name: str = NAME, member: int | str = 2) -> int | None:

@@ -20,7 +20,6 @@ from prometheus_client.registry import Collector
 from leaderlease.background.backlog import DROPPED_HELP, dropped_lines
 from leaderlease.conventions.sets import seat_of, share_of
 from leaderlease.net.tls_reload import Reloader
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.histogram import Durations
 from leaderlease.node.engine.members.changes import MemberChanges
@@ -29,6 +28,7 @@ from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, View
 from leaderlease.node.engine.views.signs import timer_start_ms
 from leaderlease.node.node import Node
 from leaderlease.paxos.acceptor import Register
+from leaderlease.paxos.register import LEASE, lease_name
 from leaderlease.version import __version__
 from leaderlease.wire.session import Spec
 
@@ -218,7 +218,7 @@ def _leases(sessions: Sessions) -> Iterator[Metric]:
     held_in = _sum_by_set(sets, ((key, 1) for key in acceptor.guarded))
     if parts := [(held_in[key], _labels(key)) for key in shown_sets]:
         yield _gauge("parts_held", "Keys or shards of the set that are held, as seen by this node.", parts)
-        granted = [(driver.stats.parts_granted[key[len(LEASE) :]], _labels(key)) for key in shown_sets]
+        granted = [(driver.stats.parts_granted[lease_name(key)], _labels(key)) for key in shown_sets]
         yield _counter("parts_granted", "Grants of keys, shards or seats of the set, as seen by this node.", granted)
         surplus = _surplus(driver, sets, now_ms)
         sharded = [(surplus[key], _labels(key)) for key in shown_sets if sets[key].shards]
@@ -262,7 +262,7 @@ def _is_single(sets: Mapping[str, Spec], key: str) -> bool:
 
 
 def _labels(key: str) -> dict[str, str]:
-    namespace, _, name = key[len(LEASE) :].partition("/")
+    namespace, _, name = lease_name(key).partition("/")
     return {"namespace": namespace, "lease": name}
 
 

@@ -3,9 +3,9 @@
 from typing import Any
 
 from leaderlease.client.core.campaign import Campaign
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.messages import Accept, CopyPage, Release, Renew
 from leaderlease.paxos.proposer import Transfer, Vacate
+from leaderlease.paxos.register import LEASE, lease_name
 from simulation.model.traces import Trace
 from simulation.model.watching import Watcher
 from simulation.sim.actor import Actor
@@ -98,7 +98,7 @@ class RecordingReferee(Referee):
         self.watcher.believes(LEASE + campaign.name, campaign.holder.nonce, campaign.term, left_ms)
 
     def _is_believed(self, key: str, nonce: str) -> bool:
-        found = self._believing.get(key[len(LEASE) :], {}).get(nonce)
+        found = self._believing.get(lease_name(key), {}).get(nonce)
         return found is not None and not found[0].process.is_dead and self.believes(*found)
 
     def _watch_release(self, message: Release) -> None:

@@ -11,8 +11,9 @@ import msgspec
 from leaderlease.client.core.campaign import Campaign
 from leaderlease.client.core.requests import Request
 from leaderlease.errors import LeaderLeaseError, LeaseRefused, NotHolder, OutcomeUnknown
-from leaderlease.node.engine.core.client_session import LEASE, SPEC
+from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.paxos.lease import Value
+from leaderlease.paxos.register import lease_name
 from leaderlease.wire import session as wire
 from simulation.sim import verdicts
 from simulation.sim.ledger import Ledger, Write
@@ -205,7 +206,7 @@ class Answers:
             self._ledger.happened(name, declared, f"generation {value.term} of {name} is chosen")
         elif before is not None and before.is_permanent and (grant := grant_of(before)) in self._granted:
             # Whatever becomes of its holder, a permanent lock stays held until somebody ends it.
-            name = key[len(LEASE) :]
+            name = lease_name(key)
             self._ledger.happened(name, Ended(grant), f"the permanent lock {name}, {grant}, ends", needs_write=True)
 
 

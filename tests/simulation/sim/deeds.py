@@ -11,7 +11,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING, Any
 
 from leaderlease.client.core.campaign import Campaign, Phase
-from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire
 from leaderlease.wire.spec import PREFERENCES
 from simulation.sim.actor import Actor

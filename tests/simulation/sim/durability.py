@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.paxos.register import LEASE
 from simulation.sim.disk import Rows
 
 if TYPE_CHECKING:

@@ -9,9 +9,9 @@
 
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.membership import CLOSING_KEY, Configuration
 from leaderlease.paxos.messages import Accept, Accepted, CopyPage, Peek, Peeked, Promise, Renew, Renewed
+from leaderlease.paxos.register import LEASE
 from simulation.sim.disk import Rows
 
 if TYPE_CHECKING:

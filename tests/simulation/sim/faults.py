@@ -10,10 +10,10 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.lease.events import ReadFinished, RenewalRejected
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept
+from leaderlease.paxos.register import LEASE, lease_name
 from simulation.sim.actor import Actor
 from simulation.sim.disk import DAMAGES
 from simulation.sim.engine import Process
@@ -165,7 +165,7 @@ class Faults:
 
     def _is_decided(self, key: str, value: Value) -> bool:
         """Return whether a client has been granted the term of ``value``, or a later one."""
-        return self.world.referee.last_term(key[len(LEASE) :])[0] >= value.term
+        return self.world.referee.last_term(lease_name(key))[0] >= value.term
 
     def _haste(self) -> None:
         """Make nodes start Paxos rounds at arbitrary times. Safety must not depend on a node's local state (R1)."""

@@ -4,7 +4,6 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from leaderlease.client.core.campaign import Campaign
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import STALL_MS
 from leaderlease.paxos.acceptor import Record
 from leaderlease.paxos.ballot import ZERO, Ballot
@@ -24,7 +23,7 @@ from leaderlease.paxos.messages import (
     SyncPage,
 )
 from leaderlease.paxos.proposer import Acquire, Attempt
-from leaderlease.paxos.register import MissedValue
+from leaderlease.paxos.register import LEASE, MissedValue, lease_name
 from simulation.sim.durability import lost_by_majority, unknown_boots
 from simulation.sim.linearizability import Op
 from support.checkers.history import Event, Violation
@@ -463,7 +462,7 @@ class MemberJudge:
             return
         key.accepts[ballot] = value
         if message.key.startswith(LEASE):
-            self._specs_grow(node, message.key[len(LEASE) :])
+            self._specs_grow(node, lease_name(message.key))
             self._completes(node, message)
             self._is_not_late(node, message)
         if ballot > key.top and ballot.epoch >= key.epoch:

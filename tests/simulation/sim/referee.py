@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.errors import LeaderLeaseError
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.register import Record
+from leaderlease.paxos.register import LEASE, Record
 from leaderlease.wire import session as wire
 from simulation.sim.judge import MemberJudge
 from simulation.sim.linearizability import Op

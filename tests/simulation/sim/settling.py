@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING, Final
 
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.lease import Holder
+from leaderlease.paxos.register import LEASE
 
 if TYPE_CHECKING:
     from simulation.sim.world import World

@@ -8,9 +8,9 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.messages import CopyPage, Moved
+from leaderlease.paxos.register import lease_name
 
 if TYPE_CHECKING:
     from simulation.sim.member import Node
@@ -52,7 +52,7 @@ class TimerChecker:
         for key, nonce, left_ms in _timers(node):
             world.counts["a timer was carried into an epoch" if left_ms else "a change found a lease expired"] += 1
             end_ms = now + left_ms / rate
-            if not is_late and referee.believes_until(key[len(LEASE) :], nonce) > end_ms:
+            if not is_late and referee.believes_until(lease_name(key), nonce) > end_ms:
                 referee.violated(f"belief: {node.name} opens with a timer for {key} that ends before its holder (F10)")
             if left_ms and end_ms > self._latest_ms.get((key, nonce), 0.0) + pause_ms + ROUNDING_MS:
                 referee.violated(f"epoch: {node.name} opens with more time for {key} than any member had left (F10)")

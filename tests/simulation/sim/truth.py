@@ -6,8 +6,9 @@ what was true in between.
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from leaderlease.node.engine.core.client_session import LEASE, SPEC
+from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.paxos.lease import Value
+from leaderlease.paxos.register import LEASE
 from simulation.sim.verdicts import Grant, Span
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from leaderlease.node.engine.core.client_session import LEASE
+from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire
 from simulation.sim.disk import Rows
 

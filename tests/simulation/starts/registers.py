@@ -5,11 +5,11 @@ See rules F8 and F9.
 
 from typing import Final
 
-from leaderlease.node.engine.core.client_session import LEASE, SPEC
+from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.grants.carried_values import LOCKS_KEY, UNCONFIRMED, is_carried_lock
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.register import Record
+from leaderlease.paxos.register import LEASE, Record
 from simulation.starts.world import Host, Quorum
 
 LOCK_KEY: Final = f"{LEASE}lock"

@@ -17,13 +17,13 @@ from itertools import chain
 
 import msgspec
 
-from leaderlease.node.engine.core.client_session import LEASE, SPEC
+from leaderlease.node.engine.core.client_session import SPEC
 from leaderlease.node.engine.grants.carried_values import LOCKS_KEY, UNCONFIRMED, carried_declaration, carried_lock
 from leaderlease.node.engine.requests.auth import KEYS_KEY
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.membership import Configuration, configuration_value
-from leaderlease.paxos.register import Record
+from leaderlease.paxos.register import LEASE, Record
 from leaderlease.wire.session import Spec
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -27,7 +27,7 @@ MUTANTS = (
     Mutant("a node stops timers because of its history", "S7 H23", "Leases.on_chosen",
            "driver.upcalls.on_chosen(message.key, ballot, value, message.reason)",
            "driver.upcalls.on_chosen(message.key, ballot, value, message.reason)\n"
-           "if value.holder and driver.upcalls.views.chosen.has_released(message.key[len(LEASE) :], value.holder):\n"
+           "if value.holder and driver.upcalls.views.chosen.has_released(lease_name(message.key), value.holder):\n"
            "    self.stop_timers(message.key, effects.StopTimers(frozenset({ballot}), value))",
            ("test_h23_wrong_history_at_one_node_stops_no_timer",)),
     Mutant("a late renewal restarts the timer of a released lease", "R2 H23", "Acceptor.release",
@@ -164,7 +164,7 @@ MUTANTS = (
            "elif attempt.cancel is Cancel.FINAL:", "elif True:",
            ("test_lease_granted_to_disconnected_client_is_not_released",)),
     Mutant("a lease counts as renewed without a majority", "R6 H34", "Renewals._count",
-           "ask.failed += [round_.items[position].key[len(LEASE) :] for position in lost]", "",
+           "ask.failed += [lease_name(round_.items[position].key) for position in lost]", "",
            ("test_h34_keepalive_reply_lists_leases_not_renewed_by_majority",)),
     Mutant("the second Renew of a keepalive is not waited for", "R6 H34", "Renewals._add",
            "ask.rounds += 1", "",

@@ -9,7 +9,7 @@ from leaderlease.node.engine.core.relayed import plain_holder
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.lease import DURATION_MIN_MS, Holder
 from leaderlease.paxos.messages import RenewItem
-from leaderlease.paxos.register import LEASE as LEASE
+from leaderlease.paxos.register import lease_name
 from leaderlease.wire.session import RESUME_LEVEL, GoAway, StepDownRequested, nonce_hash
 
 SPEC = "s/"
@@ -159,7 +159,7 @@ class Session:
         """Ask the client to end a term, and remember that for ``why``."""
         self.step_downs = self.open_step_downs()
         self.step_downs.setdefault(key, (tenure.value.term, wall_ms))
-        self.push(StepDownRequested(key[len(LEASE) :], tenure.nonce, successor))
+        self.push(StepDownRequested(lease_name(key), tenure.nonce, successor))
 
     def open_step_downs(self) -> dict[str, tuple[int, int]]:
         """Return the entries of ``step_downs`` whose term is still held."""

@@ -6,7 +6,7 @@ The parts of one set are adjacent in the order of names, so a scan skips them al
 from collections.abc import Callable, Iterator
 
 from leaderlease.parsing.names import split_part
-from leaderlease.paxos.register import LEASE
+from leaderlease.paxos.register import LEASE, lease_name
 
 
 def is_hidden(name: str, prefix: str) -> bool:
@@ -26,7 +26,7 @@ def listed(prefix: str, names_from: Callable[[str], Iterator[str]]) -> Iterator[
 
 def next_key(key: str, prefix: str) -> str:
     """Return where a scan of the disk for ``prefix`` continues when it has reached ``key``."""
-    name = key[len(LEASE) :]
+    name = lease_name(key)
     return LEASE + _after_parts(name) if is_hidden(name, prefix) else key
 
 

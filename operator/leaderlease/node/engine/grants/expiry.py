@@ -11,10 +11,10 @@ import heapq
 from typing import Final
 
 from leaderlease.node.engine.core.background import in_steps
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.paxos.acceptor import NEVER, Record
+from leaderlease.paxos.register import LEASE
 
 EXPIRIES_PER_TURN: Final = 128
 """Maximum number of lease timers checked per event loop iteration. A client crash can expire many leases at once."""

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from leaderlease.errors import CauseCode, Refusal
 from leaderlease.node.engine.core.background import STEP_ITEMS, Job, in_steps
-from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
@@ -32,7 +32,7 @@ from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import digest
 from leaderlease.paxos.messages import Chosen, Release
 from leaderlease.paxos.proposer import Attempt, Outcome, Phase
-from leaderlease.paxos.register import NEVER, Record, Register
+from leaderlease.paxos.register import LEASE, NEVER, Record, Register, lease_name
 from leaderlease.wire.session import Denied, Failed, Granted, KeptAlive, LeaseConfirmed, Lost
 
 ANNOUNCEMENT_WAIT_MS: Final = 500
@@ -205,7 +205,7 @@ class Leases:
     def _context(self, lease: Lease, event: Event) -> StepContext:
         driver = self._driver
         key = lease.key
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         now_ms = driver.ports.now_ms()
         register = driver.acceptor.registers.get(key)
         accepted = ZERO
@@ -523,7 +523,7 @@ class Leases:
         if not (candidate.held_term or session.first_grant_epoch):
             session.first_grant_epoch = tenure.ballot.epoch
         value = tenure.value
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         granted = Granted(
             request=candidate.request,
             name=name,
@@ -544,15 +544,13 @@ class Leases:
         if session is not None and key in session.tenures:
             session.keep(key, effect.tenure)
             if effect.seq:
-                session.push(LeaseConfirmed(key[len(LEASE) :], effect.tenure.nonce, effect.seq))
+                session.push(LeaseConfirmed(lease_name(key), effect.tenure.nonce, effect.seq))
 
     def _end_tenure(self, key: str, effect: effects.EndTenure) -> None:
         session = self.sessions.get(effect.tenure.session)
         if session is not None:
             session.drop(key)
-            lost = Lost(
-                name=key[len(LEASE) :], nonce=effect.tenure.nonce, reason=effect.reason, ordinal=session.ordinal
-            )
+            lost = Lost(name=lease_name(key), nonce=effect.tenure.nonce, reason=effect.reason, ordinal=session.ordinal)
             session.push(lost)
 
     def _deny_request(self, key: str, effect: effects.DenyRequest) -> None:
@@ -561,7 +559,7 @@ class Leases:
             holder, term = (effect.seen.holder, effect.seen.term) if effect.seen is not None else (None, 0)
             denied = Denied(
                 request=effect.candidate.request,
-                name=key[len(LEASE) :],
+                name=lease_name(key),
                 holder=session.shown(holder),
                 term=term,
                 retry_after_ms=effect.retry_after_ms,
@@ -572,7 +570,7 @@ class Leases:
         session = self._remove_wait(effect.candidate)
         if session is not None:
             text = effect.text or self._driver.quorum.missing(self._driver.connected)
-            name = key[len(LEASE) :]
+            name = lease_name(key)
             if effect.code != "quorum" and not text.startswith(name):
                 text = f"{name}: {text}"
             session.push(Failed.of(effect.candidate.request, effect.code, text, cause=effect.cause, field=effect.field))
@@ -586,7 +584,7 @@ class Leases:
     def _answer_release(self, key: str, effect: effects.AnswerRelease) -> None:
         on_end = self._callers.pop(effect.caller, None)
         if on_end is not None:
-            on_end(effect.term, effect.code, f"{key[len(LEASE) :]}: {effect.text}" if effect.text else "")
+            on_end(effect.term, effect.code, f"{lease_name(key)}: {effect.text}" if effect.text else "")
 
     # --- messages to and from members -------------------------------------------------------------------------
 

@@ -20,7 +20,6 @@ from msgspec.structs import replace
 
 from leaderlease.errors import CauseCode, ConfigError, Refusal
 from leaderlease.node.engine.core.background import in_steps
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.grants.carried_values import CARRIED_NONCE, CONFIRMED, LOCKS_KEY, is_carried_lock
@@ -29,7 +28,7 @@ from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.lease.events import CandidatesChanged, ReleaseQueued
 from leaderlease.node.engine.lease.state import Candidate, PendingRelease, ReleaseKind
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.register import Record
+from leaderlease.paxos.register import LEASE, Record
 from leaderlease.wire.session import LOCKS_LEVEL, Waits
 
 CHECK_MS: Final = 1_000

@@ -12,7 +12,6 @@
 from itertools import islice
 from typing import Final
 
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.reads import Reading, Reads
@@ -23,6 +22,7 @@ from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.node.engine.lease.preference import better_than
 from leaderlease.node.engine.lease.state import Tenure
 from leaderlease.paxos.messages import CandidateInfo
+from leaderlease.paxos.register import lease_name
 
 FAILBACK_CHECK_MS: Final = 1_000
 FAILBACK_LEASES_MAX: Final = 200
@@ -50,7 +50,7 @@ class Preferences:
 
     def look_for_better(self, key: str) -> None:
         """Start checking periodically whether any candidate outranks the lease's locally connected holder."""
-        if self._declarations.preference_of(key[len(LEASE) :]):
+        if self._declarations.preference_of(lease_name(key)):
             self._led.setdefault(key)
             self._arm()
 
@@ -65,14 +65,14 @@ class Preferences:
         for key in list(islice(self._led, FAILBACK_LEASES_MAX)):
             del self._led[key]
             lease = self._leases.states.get(key)
-            if lease is not None and lease.tenure is not None and self._declarations.preference_of(key[len(LEASE) :]):
+            if lease is not None and lease.tenure is not None and self._declarations.preference_of(lease_name(key)):
                 self._led[key] = None
                 self._look_at(key, lease.tenure)
         if self._led:
             self._arm()
 
     def _look_at(self, key: str, tenure: Tenure) -> None:
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         now_ms = self._driver.ports.now_ms()
         spec = self._declarations.declared.get(name)
         # A candidate can still be queued at a node that has missed the pause.

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from leaderlease.node.engine.core import settling
-from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
@@ -23,6 +23,7 @@ from leaderlease.node.engine.lease.effects import StopTimers
 from leaderlease.node.engine.lease.events import ReleaseQueued, ReleaseRequested
 from leaderlease.node.engine.lease.state import PendingRelease, ReleaseKind
 from leaderlease.paxos.lease import NONCE_HEX, Value
+from leaderlease.paxos.register import LEASE
 from leaderlease.wire.session import ReleaseRequest
 
 

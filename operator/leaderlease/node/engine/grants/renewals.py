@@ -31,7 +31,7 @@ from typing import Final
 
 from leaderlease.errors import CauseCode, ConfigError
 from leaderlease.net.reasons import OBSTACLES, STALLED
-from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, LEASE, Session, answer_ms
+from leaderlease.node.engine.core.client_session import ANSWER_MAX_MS, Session, answer_ms
 from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.core.ports import Timer
 from leaderlease.node.engine.core.upcalls import OnCount
@@ -41,7 +41,7 @@ from leaderlease.node.engine.lease.state import Tenure, renew_item
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
 from leaderlease.paxos.messages import Accept, Renew, Renewed, RenewItem
-from leaderlease.paxos.register import Register
+from leaderlease.paxos.register import LEASE, Register, lease_name
 from leaderlease.wire.session import RESUMED_MAX, KeepAlive, KeptAlive, Resumed, ResumeRequest, nonce_hash
 
 RENEW_ITEMS_MAX: Final = 3_072
@@ -531,7 +531,7 @@ class Renewals:
             stats.renewals += end - start - len(lost)
             if lost:
                 stats.renew_failures["refused" if is_answered else "quorum"] += len(lost)
-                ask.failed += [round_.items[position].key[len(LEASE) :] for position in lost]
+                ask.failed += [lease_name(round_.items[position].key) for position in lost]
             if not is_answered:
                 ask.lacks_majority(driver.ports.now_ms())
             elif lost:

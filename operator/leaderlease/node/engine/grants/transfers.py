@@ -18,7 +18,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
@@ -26,6 +25,7 @@ from leaderlease.node.engine.grants.declarations import Declarations, OnEnd
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.paxos.messages import CandidateInfo, StepDown
+from leaderlease.paxos.register import LEASE
 
 LOOK_AGAIN_MS: Final = 250
 """Delay between attempts to find the node that serves a holder."""

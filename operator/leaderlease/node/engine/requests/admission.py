@@ -7,7 +7,7 @@ import msgspec
 
 from leaderlease.errors import CauseCode, ConfigError, Refusal
 from leaderlease.node.engine.core.background import STEP_ITEMS
-from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_holder
@@ -28,6 +28,7 @@ from leaderlease.parsing.names import parse_identity, parse_name
 from leaderlease.parsing.values import TEXT_CHARS_MAX, UID_CHARS_MAX, plain_line, refuse
 from leaderlease.paxos.lease import DURATION_DEFAULT_MS, NONCE_HEX, PRIORITY_MAX, Holder, Value, check_value
 from leaderlease.paxos.messages import CandidateInfo
+from leaderlease.paxos.register import LEASE
 from leaderlease.wire.session import UNDECLARED_LEVEL, AcquireRequest, Failed, Spec
 
 WAITS_MAX: Final = 20_000

@@ -11,12 +11,12 @@ from functools import partial
 from typing import Final
 
 from leaderlease.node.engine.core.background import Job
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import READ_MAX_MS
 from leaderlease.node.engine.members.catchup import CatchUp
 from leaderlease.node.engine.views.chosen import Watch
 from leaderlease.node.engine.views.corrections import Views
+from leaderlease.paxos.register import LEASE
 from leaderlease.wire.session import Transition
 
 CATCH_UP_MAX_MS: Final = 1_500

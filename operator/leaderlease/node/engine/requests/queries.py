@@ -12,7 +12,7 @@ import msgspec
 from leaderlease.errors import ConfigError
 from leaderlease.node.engine.core import settling
 from leaderlease.node.engine.core.background import Job, SlowJob
-from leaderlease.node.engine.core.client_session import LEASE, Session
+from leaderlease.node.engine.core.client_session import Session
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.listed import is_hidden, listed, next_key
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
@@ -27,7 +27,7 @@ from leaderlease.node.engine.requests.replay import CONGESTED_MS, Replay
 from leaderlease.node.engine.views.chosen import ChosenValues, Watch
 from leaderlease.parsing.names import parse_name, split_part
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.register import Register
+from leaderlease.paxos.register import LEASE, Register, lease_name
 from leaderlease.wire.codec import MESSAGE_BYTES_MAX
 from leaderlease.wire.session import (
     CANDIDATES_SHOWN,
@@ -148,7 +148,7 @@ class Queries:
 
         def names_from(first: str) -> Iterator[str]:
             keys = driver.acceptor.keys_after(LEASE + after, LEASE + first)
-            stored = (key[len(LEASE) :] for key in takewhile(lambda key: key.startswith(LEASE), keys))
+            stored = map(lease_name, takewhile(lambda key: key.startswith(LEASE), keys))
             return (name for name, _ in groupby(heapq.merge(stored, self.chosen.names.following(after, first))))
 
         found = filter(None, map(self._describe_latest, listed(prefix, names_from)))
@@ -175,11 +175,9 @@ class Queries:
         first, end = keys_of(prefix, after)
         while first != end and len(found) < limit:
             page = yield from self.driver.vacant.page(first, end)
-            unloaded = {
-                one.key[len(LEASE) :]: Register(accepted=one.accepted, value=one.value) for one in page.unloaded
-            }
-            announced = self.chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :])
-            names = {*unloaded, *announced, *(key[len(LEASE) :] for key in page.loaded)}
+            unloaded = {lease_name(one.key): Register(accepted=one.accepted, value=one.value) for one in page.unloaded}
+            announced = self.chosen.names.between(lease_name(first), lease_name(page.end))
+            names = {*unloaded, *announced, *map(lease_name, page.loaded)}
             shown = sorted(name for name in names if not is_hidden(name, prefix))
             found += filter(None, (self._describe_latest(name, unloaded.get(name)) for name in shown))
             first = next_key(page.end, prefix)
@@ -299,7 +297,7 @@ class Queries:
         has_shards = spec is not None and spec.shards > 0
         for session in (one for one in self.open_sessions if one.step_downs):
             for key, (term, at_ms) in session.open_step_downs().items():
-                asked = key[len(LEASE) :]
+                asked = lease_name(key)
                 if asked == name or (has_shards and split_part(asked)[0] == name):
                     yield Transition(0, asked, ASKED, term, session.tenures[key].value.holder, at_ms)
 

@@ -16,7 +16,7 @@ from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.listed import is_hidden, listed, next_key
 from leaderlease.node.engine.core.vacant import keys_of
 from leaderlease.node.engine.views.chosen import ChosenValues, Watch
-from leaderlease.paxos.register import LEASE
+from leaderlease.paxos.register import lease_name
 from leaderlease.wire.session import WatchPaused, WatchRequest
 
 CONGESTED_MS: Final = 10
@@ -75,8 +75,8 @@ class Replay:
             page = yield from self._driver.vacant.page(first, end)
             if not chosen.is_subscribed(self._watch):
                 return
-            terms = {one.key[len(LEASE) :]: one.value.term for one in page.unloaded if one.value is not None}
-            known = {*chosen.names.between(first[len(LEASE) :], page.end[len(LEASE) :]), *terms}
+            terms = {lease_name(one.key): one.value.term for one in page.unloaded if one.value is not None}
+            known = {*chosen.names.between(lease_name(first), lease_name(page.end)), *terms}
             names = sorted(name for name in known if not is_hidden(name, self._watch.prefix))
             for name in names:
                 chosen.replay(self._watch, name, self._request.since, vacant_term=terms.get(name, 0))

@@ -19,7 +19,7 @@ from leaderlease.node.engine.views.watches import Watches
 from leaderlease.parsing.names import split_part
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value
-from leaderlease.paxos.register import LEASE, RELEASED, Register, expiry
+from leaderlease.paxos.register import RELEASED, Register, expiry, lease_name
 from leaderlease.paxos.sorted_names import SortedNames
 from leaderlease.wire.session import Transition
 
@@ -88,7 +88,7 @@ class ChosenValues:
 
     def view_of(self, key: str) -> View | None:
         """Return the last known state of the lease with this register key."""
-        return self.views.get(key[len(LEASE) :])
+        return self.views.get(lease_name(key))
 
     def restore(self, name: str, ballot: Ballot, value: Value, is_released: bool = False) -> None:
         """Restore a lease's stored value at startup, without notifying watchers."""

@@ -17,7 +17,6 @@ from itertools import chain, islice
 from typing import Final, Protocol
 
 from leaderlease.node.engine.core.background import in_steps
-from leaderlease.node.engine.core.client_session import LEASE
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.listed import is_hidden
 from leaderlease.node.engine.core.reads import DISPUTED_MS, Reading, Reads, ReadState
@@ -26,7 +25,7 @@ from leaderlease.node.engine.views.chosen import ChosenValues, View, released_te
 from leaderlease.node.engine.views.signs import Signs
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.register import NEVER, RELEASED, Record, Register, expiry
+from leaderlease.paxos.register import LEASE, NEVER, RELEASED, Record, Register, expiry, lease_name
 
 CHECK_MS: Final = 500
 """Interval between checks for lost announcements. An accepted value must be announced by the second check."""
@@ -92,20 +91,20 @@ class Views:
         """Record a lease value that was read from disk, unless a later one has been announced meanwhile."""
         driver = self._driver
         register = driver.acceptor.registers[key]
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         if key.startswith(LEASE) and register.value is not None and name not in self.chosen.views:
             self.chosen.restore(name, register.accepted, register.value, key not in driver.acceptor.guarded)
 
     def on_unloaded(self, key: str) -> None:
         """Discard the cached state of a lease that is now only on disk."""
         self._doubts.pop(key, None)
-        self.chosen.unload(key[len(LEASE) :])
+        self.chosen.unload(lease_name(key))
 
     def on_copied(self, record: Record) -> None:
         """Record a lease value copied from another member during an epoch change, and notify the lease's watchers."""
         if record.key.startswith(LEASE) and record.value is not None:
             chosen = self.chosen
-            name = record.key[len(LEASE) :]
+            name = lease_name(record.key)
             if name in chosen.views or chosen.is_watched(name):
                 if name in chosen.views and chosen.views[name].ballot > record.accepted:
                     chosen.replace(name, record.accepted, record.value)
@@ -122,7 +121,7 @@ class Views:
         A register is removed if it was compacted, or if its value was never chosen.
         """
         chosen = self.chosen
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         if key.startswith(LEASE):
             self._doubts.pop(key, None)
             chosen.corrections.pop(name, None)
@@ -139,7 +138,7 @@ class Views:
         view = self.chosen.view_of(key)
         # A view from this member's disk may name a candidate that never held the lease.
         before = view.value if view is not None else None
-        self.chosen.record(key[len(LEASE) :], ballot, value, reason=reason)
+        self.chosen.record(lease_name(key), ballot, value, reason=reason)
         if before is not None and before.holder is not None and before.term == released_term(value, reason):
             self._queues.refuse_released(key, before.nonce)
 
@@ -152,14 +151,14 @@ class Views:
             value = view.value
         # Two candidates can be proposed for one term, and the one that was not chosen can release its value, too.
         if value is not None and value.holder == view.holder and not value.is_permanent:
-            self.chosen.ended(key[len(LEASE) :], value.term, "released", is_late=self.chosen.is_behind(view))
+            self.chosen.ended(lease_name(key), value.term, "released", is_late=self.chosen.is_behind(view))
 
     def hints(self, key: str) -> Hints:
         """Return what the view of a lease says about the time for a ballot."""
         register = self._driver.acceptor.registers.get(key)
         view = self.chosen.view_of(key)
         return Hints(
-            is_vacant=self.chosen.is_known_vacant(key[len(LEASE) :], register),
+            is_vacant=self.chosen.is_known_vacant(lease_name(key), register),
             is_announced=view is not None and register is not None and view.ballot == register.accepted,
         )
 
@@ -185,7 +184,7 @@ class Views:
     def on_expired(self, key: str) -> None:
         """Doubt a lease whose local timer has ended."""
         chosen = self.chosen
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         register = self._driver.acceptor.registers[key]
         view = chosen.views.get(name)
         assert register.value is not None
@@ -228,7 +227,7 @@ class Views:
         if key in self._doubts and register is not None and view is not None and not view.ended:
             self.chosen.note_renewal(view, register)
             if view.ballot == register.accepted and 0 < register.expires_ms <= self._driver.ports.now_ms():
-                self._note_overdue(key[len(LEASE) :], register)
+                self._note_overdue(lease_name(key), register)
         self._hurry_if_wanted(key)
 
     # --- for clients -------------------------------------------------------------------------------------------
@@ -243,7 +242,7 @@ class Views:
         """Read the leases in doubt that a list of ``prefix`` shows, and then call ``on_checked``."""
         first = LEASE + prefix
         for key in [key for key in self._doubts if key.startswith(first)]:
-            if not is_hidden(key[len(LEASE) :], prefix):
+            if not is_hidden(lease_name(key), prefix):
                 self._enqueue(key)
         self._waiting.append((self._last_number, on_checked))
         self._read_next()
@@ -260,9 +259,9 @@ class Views:
                 # The members that had no holder may have accepted one since.
                 self._look_again(key)
             elif is_answered:
-                history = self.chosen.history(key[len(LEASE) :])
+                history = self.chosen.history(lease_name(key))
                 self._correct(key, accepted, reading)
-                self.corrected += history != self.chosen.history(key[len(LEASE) :])
+                self.corrected += history != self.chosen.history(lease_name(key))
             on_checked(is_answered)
 
         self._reads.read(key, on_read)
@@ -290,7 +289,7 @@ class Views:
     def _hurry_if_wanted(self, key: str) -> None:
         # A candidate needs no read when the local timer has ended: it starts a ballot.
         is_kept_waiting = self._queues.has_candidates(key) and key in self._driver.acceptor.guarded
-        if is_kept_waiting or self.chosen.is_watched(key[len(LEASE) :]):
+        if is_kept_waiting or self.chosen.is_watched(lease_name(key)):
             self.hurry(key)
 
     def _enqueue(self, key: str) -> None:
@@ -323,7 +322,7 @@ class Views:
     def _compare(self, key: str) -> None:
         """Doubt a lease whose view and register still differ after the time that an announcement and a write take."""
         driver = self._driver
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         register = driver.acceptor.registers.get(key)
         accepted = register.accepted if register is not None else ZERO
         view = self.chosen.views.get(name)
@@ -374,7 +373,7 @@ class Views:
         """Apply a majority's answer. ``accepted`` is the local register's ballot when the read began."""
         driver = self._driver
         chosen = self.chosen
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         value = reading.value
         view = chosen.views.get(name)
         if view is None and reading.is_vacant and key not in driver.acceptor.registers:
@@ -404,7 +403,7 @@ class Views:
     def _correct_timer(self, key: str, up_to: Ballot, reading: Reading) -> None:
         driver = self._driver
         chosen = self.chosen
-        name = key[len(LEASE) :]
+        name = lease_name(key)
         now_ms = driver.ports.now_ms()
         register = driver.acceptor.registers.get(key) or Register()
         timer = chosen.corrections.pop(name, register)
@@ -446,7 +445,7 @@ class Views:
                 signs.renewed_ms = max(signs.renewed_ms, signs.checked_ms + reading.renewed_for_ms - expiry(value, 0))
 
     def _on_due(self, key: str, correction: Register) -> None:
-        if self.chosen.corrections.get(key[len(LEASE) :]) is correction:
+        if self.chosen.corrections.get(lease_name(key)) is correction:
             self._doubt(key)
             if self._queues.is_awaited(key):
                 self.hurry(key)
@@ -455,7 +454,7 @@ class Views:
         acceptor = self._driver.acceptor
         if key not in acceptor.guarded:
             kind = "expired" if key in acceptor.expired else "released"
-            self.chosen.ended(key[len(LEASE) :], term, kind, is_late=is_late or kind == "expired")
+            self.chosen.ended(lease_name(key), term, kind, is_late=is_late or kind == "expired")
 
 
 def _due_ms(value: Value, remaining_ms: int) -> int:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from leaderlease.node.engine.core import vacant
 from leaderlease.node.engine.members.source import READER_MS
 from leaderlease.paxos.messages import Copied, CopyPage, CopyRequest, Peek, Peeked
-from leaderlease.paxos.register import LEASE
+from leaderlease.paxos.register import LEASE, lease_name
 from leaderlease.wire import session as wire
 from support.core import ALICE, BOB
 from support.memory import MemoryStorage
@@ -226,7 +226,7 @@ class _EarlierReader:
         if page.is_from_start:
             self.terms.clear()
         leases: list[Copied] = [entry for entry in page.entries if entry.key.startswith(LEASE)]
-        self.terms |= {entry.key[len(LEASE) :]: entry.value.term for entry in leases}
+        self.terms |= {lease_name(entry.key): entry.value.term for entry in leases}
         self.after = page.after
         return page.is_end
 
