@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from leaderlease.errors import Refusal
 from leaderlease.node.engine.lease import events
 from leaderlease.node.engine.lease.machine import HANDLERS, handle
-from leaderlease.node.engine.lease.phases import phase_of
 from leaderlease.node.engine.lease.state import (
     NO_HINTS,
     CandidateAttempt,
@@ -24,7 +23,7 @@ from leaderlease.node.engine.lease.state import (
     StepContext,
 )
 from leaderlease.paxos.proposer import Outcome
-from support.phases import TABLE, Transition, transitions
+from support.phases import TABLE, Transition, phase_of, transitions
 from support.steps import ALICE, BALLOT, BOB, CALLER, DURATION_MS, HELD, NEWER, NOW, TERM, VACANT, lease, promises_for
 
 CANDIDATES = (replace(ALICE, held_term=TERM), replace(BOB, is_waiting=False))
