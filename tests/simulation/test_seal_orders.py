@@ -4,7 +4,7 @@ import pytest
 
 from leaderlease.controller.kube.endpoint_names import SealReason
 from leaderlease.controller.seals.steps import Step
-from leaderlease.controller.seals.values import Endpoints
+from leaderlease.controller.seals.values import EndpointState
 from support.migration import Exploration, Omit, Scope, settle
 
 LONG = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -60,11 +60,11 @@ def test_safety_does_not_depend_on_the_write_of_step_2() -> None:
 def test_l22_l23_one_operator_finishes_from_every_reachable_state(explored: Exploration) -> None:
     for reached in explored.worlds:
         world = reached._replace(program="idle", endpoint="idle")
-        moved, rest = settle(world, Endpoints.RUNNING)
+        moved, rest = settle(world, EndpointState.RUNNING)
         assert (moved.is_open, moved.is_sealed, moved.has_holder) == (True, True, False)
         assert rest.verdict is not None
         assert rest.verdict.reason is SealReason.QUORUM_ELECTS
-        back, rest = settle(world, Endpoints.NONE)
+        back, rest = settle(world, EndpointState.NONE)
         assert (back.is_open, back.is_sealed) == (False, False)
         assert rest.verdict is not None
         assert rest.verdict.reason is SealReason.API_SERVER_ELECTS

@@ -8,14 +8,14 @@ from leaderlease.node.engine.requests.auth import Authenticator
 from leaderlease.node.engine.requests.sessions import Sessions
 from leaderlease.node.peer_directory import Directory
 from leaderlease.node.peers import Peers
-from leaderlease.node.server import Server
+from leaderlease.node.server import SessionServer
 from leaderlease.wire.session import Hello
 
 
-def bare_server(sessions: Sessions, hello: Callable[[], Hello], auth: Authenticator, **given: Any) -> Server:
-    """Return a ``Server`` whose callbacks do nothing, except for the given ones."""
+def bare_server(sessions: Sessions, hello: Callable[[], Hello], auth: Authenticator, **given: Any) -> SessionServer:
+    """Return a ``SessionServer`` whose callbacks do nothing, except for the given ones."""
     ignored = dict.fromkeys(("standing", "on_inquiry", "on_empty", "write_to_peers"), lambda *_: None)
-    return Server(sessions, hello, auth, owns_disk=lambda: True, **ignored | given)
+    return SessionServer(sessions, hello, auth, owns_disk=lambda: True, **ignored | given)
 
 
 def bare_peers(directory: Directory, member: str, make: Callable[..., Peers] = Peers, **given: Any) -> Peers:

@@ -14,6 +14,7 @@ from typing import Any
 from leaderlease.paxos.acceptor import Acceptor, Ceiling, Effect, Halt, Persist, Record, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
+from leaderlease.paxos.majority import Quorum, quorum_of
 from leaderlease.paxos.messages import (
     Accept,
     Accepted,
@@ -32,7 +33,6 @@ from leaderlease.paxos.messages import (
     SyncRequest,
 )
 from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Phase, Proposer
-from leaderlease.paxos.quorum import Quorum, quorum_of
 from support.referee import Referee
 
 KEY = "l/shop/lock"

@@ -21,10 +21,8 @@ from leaderlease.controller.seals.steps import START, STOPPING_S, State, Step, a
 from leaderlease.controller.seals.values import (
     Answer,
     CheckPolicy,
-    Declare,
     Declared,
-    Endpoints,
-    Failed,
+    EndpointState,
     LeaseRecord,
     ListPods,
     Pause,
@@ -33,9 +31,11 @@ from leaderlease.controller.seals.values import (
     Request,
     Rest,
     Seal,
+    StepFailed,
     Unseal,
     View,
     Win,
+    WriteDeclaration,
 )
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import closed
@@ -47,8 +47,8 @@ NOW, OLD = "now", "old"
 CURRENT, REPLACED = 1, 0
 """The two generations."""
 ROUNDS_MAX = 6
-CONFLICT = Failed("conflict")
-REFUSED = Failed("refused", is_refused=True)
+CONFLICT = StepFailed("conflict")
+REFUSED = StepFailed("refused", is_refused=True)
 
 
 class Omit(Enum):
@@ -131,7 +131,7 @@ class Effect(NamedTuple):
     ages: str = ""
 
 
-def view_of(world: World, endpoints: Endpoints, wanted: Spec = SPECS[0]) -> View:
+def view_of(world: World, endpoints: EndpointState, wanted: Spec = SPECS[0]) -> View:
     """Return a view with these pods and this spec."""
     return View(name=NAME, replaces=REPLACES, wanted=wanted, endpoints=endpoints, has_finalizer=world.is_sealed)
 
@@ -162,7 +162,7 @@ def serve(step: Step, request: Request, world: World, omit: Omit = Omit.NOTHING)
             yield world.is_enforced or (step is Step.IN_VERIFY_POLICY and omit is Omit.IN_4_DRY_RUN), same
         case ListPods():
             yield False, same
-        case Declare():
+        case WriteDeclaration():
             yield from _declare(step, request, world, omit)
         case Seal(lease):
             yield _seal(lease, world, omit)
@@ -179,7 +179,7 @@ def serve(step: Step, request: Request, world: World, omit: Omit = Omit.NOTHING)
             yield None, same
 
 
-def _declare(step: Step, request: Declare, world: World, omit: Omit) -> Iterator[tuple[Answer, Effect]]:
+def _declare(step: Step, request: WriteDeclaration, world: World, omit: Omit) -> Iterator[tuple[Answer, Effect]]:
     spec, after = request.spec, request.after
     is_skipped = {
         Step.IN_CLOSE: omit is Omit.IN_2_CLOSING,
@@ -265,7 +265,7 @@ def aged(state: State, ages: str) -> State:
     request = state.request
     if isinstance(request, Seal | Unseal | CheckPolicy):
         request = replace(request, lease=_aged_lease(request.lease, ages))
-    elif isinstance(request, Declare):
+    elif isinstance(request, WriteDeclaration):
         request = replace(request, after=_aged_declared(request.after, ages))
     return replace(
         state,
@@ -331,7 +331,7 @@ class Exploration:
             before = aged(state, effect.ages)
             after = self._world(effect.world)
             moves.add((self._state(before), after, effect.ages))  # the answer is lost, and the request is repeated
-            for endpoints in (Endpoints.NONE, Endpoints.RUNNING):
+            for endpoints in (EndpointState.NONE, EndpointState.RUNNING):
                 for wanted in SPECS[: 1 + self._scope.edits]:
                     view = view_of(effect.world, endpoints, wanted)
                     moves.add((self._state(advance(before, answer, view)), after, effect.ages))
@@ -343,8 +343,8 @@ class Exploration:
         match state.request:
             case Seal(lease) | Unseal(lease) if lease.version != OLD:
                 return self._state(State(state.step, replace(state.request, lease=LeaseRecord(version=lease.version))))
-            case Declare(spec, after) if after.generation == CURRENT:
-                return self._state(State(state.step, Declare(spec, replace(after, spec=None))))
+            case WriteDeclaration(spec, after) if after.generation == CURRENT:
+                return self._state(State(state.step, WriteDeclaration(spec, replace(after, spec=None))))
         return 0
 
     def _successors(self, node: Node) -> Iterator[tuple[str, int, int, int, int, str]]:
@@ -393,7 +393,7 @@ class Exploration:
         return []
 
 
-def settle(world: World, endpoints: Endpoints) -> tuple[World, State]:
+def settle(world: World, endpoints: EndpointState) -> tuple[World, State]:
     """Run one operator alone with a correct view until it takes a long rest, and return the world and that rest.
 
     Raises:

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 from leaderlease.paxos.acceptor import Ceiling, Record
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT, Value, digest, validity_ms
+from leaderlease.paxos.majority import Quorum
 from leaderlease.paxos.messages import Accepted, Promise
-from leaderlease.paxos.quorum import Quorum
 from support.checkers.history import Violation
 
 

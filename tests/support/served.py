@@ -20,7 +20,7 @@ import leaderlease
 from leaderlease.node.addresses import ROUND_MAX_S
 from leaderlease.node.connection import Connection
 from leaderlease.node.peers import PING_PERIOD_S, SILENCE_MAX_S
-from leaderlease.node.server import Server
+from leaderlease.node.server import SessionServer
 from leaderlease.paxos.membership import Member
 from leaderlease.version import __version__
 from leaderlease.wire.codec import CLIENT, NODE
@@ -188,7 +188,7 @@ class ServedCluster(Cluster):
         self._planned: tuple[float, asyncio.TimerHandle] | None = None
         self._is_running = False
         self.delay_ms = self.write_ms = 1
-        self.servers: dict[str, Server] = {}
+        self.servers: dict[str, SessionServer] = {}
         self.wires: list[Wire] = []
         self.before_answer: Callable[[Wire, Any], None] = lambda wire, message: None
         self.after_request: Callable[[str, Any], None] = lambda source, message: None

@@ -12,7 +12,7 @@ from leaderlease.bounds import TERM_MAX
 from leaderlease.errors import ConfigError
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Value
-from leaderlease.paxos.quorum import Quorum, quorum_of
+from leaderlease.paxos.majority import Quorum, quorum_of
 
 MEMBER_KEY = "m/members"
 """The register that holds the configuration."""

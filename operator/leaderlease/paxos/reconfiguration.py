@@ -17,9 +17,9 @@ from typing import Final, NamedTuple
 
 from leaderlease.paxos.acceptor import Acceptor
 from leaderlease.paxos.copies import Copy
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.membership import Configuration
 from leaderlease.paxos.messages import Copied
-from leaderlease.paxos.quorum import quorum_of
 from leaderlease.paxos.register import NEVER, Record
 from leaderlease.paxos.timers import end_at
 

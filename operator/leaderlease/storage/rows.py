@@ -62,7 +62,7 @@ class Self(msgspec.Struct, frozen=True, array_like=True):
         return Boot(self.incarnation, self.boot_nonce, self.earlier)
 
 
-class Owner(msgspec.Struct, frozen=True, array_like=True):
+class OwnerRow(msgspec.Struct, frozen=True, array_like=True):
     """The row that stores the disk timeout of the process using the database. A clean shutdown removes the row."""
 
     timeout_s: float
@@ -75,7 +75,7 @@ class Sum(msgspec.Struct, frozen=True, array_like=True):
     total: int
 
 
-Body = Record | Ceiling | Configuration | Self | Owner | Boot | Sum
+Body = Record | Ceiling | Configuration | Self | OwnerRow | Boot | Sum
 Row = tuple[str, str, bytes, int]
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -87,7 +87,7 @@ _decoders: dict[str, msgspec.msgpack.Decoder[Body]] = {
         CEILING: Ceiling,
         CONFIGURATION: Configuration,
         MEMBER: Self,
-        OWNER: Owner,
+        OWNER: OwnerRow,
         PEER: Boot,
         SUM: Sum,
     }.items()
@@ -272,7 +272,7 @@ class Contents:
                 self.configuration = body
             case Self():
                 self.mine = body
-            case Owner():
+            case OwnerRow():
                 self.timeout_s = body.timeout_s
             case Boot():
                 self.peers[key] = body

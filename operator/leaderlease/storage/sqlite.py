@@ -46,7 +46,7 @@ from leaderlease.storage.rows import (
     RECORD,
     SUM,
     Contents,
-    Owner,
+    OwnerRow,
     read_contents,
 )
 from leaderlease.storage.writer import Removal, Writer
@@ -101,7 +101,7 @@ class SqliteStorage:
 
         The node may respond to requests once ``on_durable`` has been called.
         """
-        self._writer.append(OWNER, "", Owner(self.proof.timeout_s), on_durable)
+        self._writer.append(OWNER, "", OwnerRow(self.proof.timeout_s), on_durable)
 
     def load(self) -> Loaded:
         """Return the stored registers, the upper bound on promised ballots, and the cluster configuration.
@@ -285,7 +285,7 @@ def _begin(connection: sqlite3.Connection, contents: Contents, boot: Boot, timeo
     rows = []
     if timeout_s is not None:
         contents.timeout_s = timeout_s
-        rows.append(contents.ledger.row(OWNER, "", Owner(timeout_s)))
+        rows.append(contents.ledger.row(OWNER, "", OwnerRow(timeout_s)))
     rows += contents.begin(boot)
     connection.execute("BEGIN")
     with connection:

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from leaderlease.client.sdk import Client
 from leaderlease.diagnosis.sets import read_parts
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
-from leaderlease.paxos.quorum import majority
+from leaderlease.paxos.majority import majority
 from leaderlease.ui.probe import Probe
 from leaderlease.ui.table import LEASES_MAX, Row, SetRow, Table
 from leaderlease.wire.session import LeaseInfo, NodeStatus, Transition

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from leaderlease.errors import LeaderLeaseError, LeaseRefused
-from leaderlease.paxos.quorum import majority
+from leaderlease.paxos.majority import majority
 from leaderlease.ui.feed import TableFeed
 from leaderlease.ui.probe import FRESH_S, PERIOD_S, Connect, Probe
 from leaderlease.ui.quorum import Health, Learner, Node, describe_learner, describe_nodes

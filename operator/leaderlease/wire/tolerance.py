@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Set
 
 import msgspec
 
-from leaderlease.paxos.quorum import majority
+from leaderlease.paxos.majority import majority
 from leaderlease.wire.session import NodeStatus
 
 

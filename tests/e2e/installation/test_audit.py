@@ -19,7 +19,7 @@ from e2e.harness.kube import App
 from e2e.harness.members import scale_by_hand
 from leaderlease.controller.actions import Apply
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
-from leaderlease.controller.quorums.record import Member, Record
+from leaderlease.controller.quorums.record import Record, RecordedMember
 from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, LABEL_RECORD_OF, plan_store
 from support.prerequisites import require
 
@@ -206,7 +206,7 @@ def leave_record() -> None:
 
     The record makes the operator check the host on which the earlier member ran.
     """
-    record = Record(founded=0, members=(Member("node-0", "disk", kube.nodes()[0]),))
+    record = Record(founded=0, members=(RecordedMember("node-0", "disk", kube.nodes()[0]),))
     empty = plan_store(None, record, origin=str(uuid.uuid4()), quorum=SECOND, nodes="earlier/node")
     assert isinstance(empty, Apply)
     kube.apply(empty.body)

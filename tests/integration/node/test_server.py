@@ -6,7 +6,7 @@ import weakref
 
 import pytest
 
-from leaderlease.node.server import DRAIN_MAX_S, DRAIN_PAUSE_S, SILENCE_CHECK_S, SILENCE_MAX_S, Server
+from leaderlease.node.server import DRAIN_MAX_S, DRAIN_PAUSE_S, SILENCE_CHECK_S, SILENCE_MAX_S, SessionServer
 from leaderlease.wire.codec import CLIENT
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, GoAway, Hello
 from support.bare import bare_server
@@ -71,7 +71,7 @@ async def test_closed_connection_is_freed_without_the_garbage_collector() -> Non
         gc.enable()
 
 
-def _crowded(cluster: Cluster, clients: int) -> Server:
+def _crowded(cluster: Cluster, clients: int) -> SessionServer:
     """Return a server whose connections have no sockets, so outgoing messages stay queued."""
     server = bare_server(
         cluster[1].sessions, lambda: Hello("node", PROTOCOL_MIN, PROTOCOL_MAX), cluster[1].authenticator
@@ -81,7 +81,7 @@ def _crowded(cluster: Cluster, clients: int) -> Server:
     return server
 
 
-def _told(server: Server) -> int:
+def _told(server: SessionServer) -> int:
     return sum(
         connection._out == [GoAway("this node is shutting down", "RequestRefused")]
         for connection in server._connections

@@ -14,7 +14,7 @@ import trustme
 
 from leaderlease.controller.actions import Action, Declare
 from leaderlease.controller.apply import Applier
-from leaderlease.controller.connections.quorum_view import LeaseHistory, Member, QuorumView
+from leaderlease.controller.connections.quorum_view import LeaseHistory, MemberView, QuorumView
 from leaderlease.controller.kube.apiserver import Api, load_configuration
 from leaderlease.controller.kube.pods import Pod, pod_of
 from leaderlease.controller.kube.resource import (
@@ -62,7 +62,7 @@ SEEN = {
     ),
 }
 CLUSTER = "11111111-2222-3333-4444-555555555555"
-MEMBERS = tuple(Member(f"node-{n}", f"uid-{n}", "Healthy", "0.1.0" if n else "", n) for n in range(3))
+MEMBERS = tuple(MemberView(f"node-{n}", f"uid-{n}", "Healthy", "0.1.0" if n else "", n) for n in range(3))
 WELL = msgspec.structs.replace(HEALTHY, cluster=CLUSTER, epoch=1, members=MEMBERS)
 VIEWS = {
     "unreachable": QuorumView(),

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from leaderlease.paxos.quorum import quorum_of
+from leaderlease.paxos.majority import quorum_of
 
 KEY: Final = "l/shop/billing"
 EPOCH: Final = 1

@@ -6,8 +6,8 @@ import pytest
 
 from leaderlease.paxos import proposer, reconfiguration, table
 from leaderlease.paxos.acceptor import Acceptor
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Renew, Renewed
-from leaderlease.paxos.quorum import quorum_of
 from leaderlease.paxos.register import expiry
 from simulation.sim.interruptions import STEPS
 from simulation.sim.plan import CHANGES, plan_of_changes

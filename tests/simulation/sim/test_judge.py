@@ -4,9 +4,9 @@ import pytest
 
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.lease import Value
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Promise
 from leaderlease.paxos.proposer import Attempt, Write
-from leaderlease.paxos.quorum import quorum_of
 from simulation.sim.judge import may_replace
 
 COPIED = Ballot(5, "a", 1)

@@ -14,7 +14,7 @@ from leaderlease.controller.quorums.record import (
     KEY_ERA,
     KEY_LOCKS_ENDED,
     KEY_LONGEST,
-    Pod,
+    PodReport,
     Record,
     Site,
     era_among,
@@ -106,7 +106,7 @@ def _pods(world: World) -> tuple[tuple[Host, bool, bool], ...]:
 @remembered
 def _plan(kubernetes: Kubernetes, hosts: tuple[tuple[Host, bool, bool], ...], ready: str) -> Plan:
     pods = tuple(
-        Pod(host.settings.name, host.pod_uid, host.name, standing(host) if answers else None, is_ready)
+        PodReport(host.settings.name, host.pod_uid, host.name, standing(host) if answers else None, is_ready)
         for host, answers, is_ready in hosts
     )
     site = Site(

@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from leaderlease.paxos.lease import RHO_PPM_WITHOUT_RAW_CLOCK, Holder
+from leaderlease.paxos.majority import majority
 from leaderlease.paxos.messages import Accept, Accepted, Guarded, Nack, Prepare, Promise, Renew, SyncRequest
 from leaderlease.paxos.proposer import Acquire, Attempt, Outcome, Phase, Transfer, Vacate
-from leaderlease.paxos.quorum import majority
 from support.core import KEY, Round, World, holder
 
 RHO = RHO_PPM_WITHOUT_RAW_CLOCK / 1e6

@@ -5,6 +5,7 @@ import pytest
 from leaderlease.errors import InvariantViolated
 from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, ZERO, Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Accept, Accepted, Evidence, Guarded, Nack, Prepare, Promise
 from leaderlease.paxos.proposer import (
     Acquire,
@@ -19,7 +20,6 @@ from leaderlease.paxos.proposer import (
     Write,
     decide,
 )
-from leaderlease.paxos.quorum import quorum_of
 from support.core import ALICE, BOB, CHARLIE, KEY, ballot_of
 
 HELD = Value(4, ALICE, 1_000, 50, 77)

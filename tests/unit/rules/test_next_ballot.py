@@ -14,10 +14,10 @@ from leaderlease.node.engine.lease import advance
 from leaderlease.paxos.acceptor import CEILING_BLOCK, Acceptor, Ceiling, Persist, Respond
 from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, Ballot
 from leaderlease.paxos.lease import Holder, Value, digest
+from leaderlease.paxos.majority import Quorum
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Accept, Accepted, Guarded, Nack, Peeked, Prepare, Release, Renew, RenewItem
 from leaderlease.paxos.proposer import Acquire, Attempt, Outcome, Prepared
-from leaderlease.paxos.quorum import Quorum
 from leaderlease.wire.session import UNDECLARED_LEVEL, Failed, Granted, KeptAlive, Spec
 from support.core import ALICE, BOB, CHARLIE, holder
 from support.nodes import (

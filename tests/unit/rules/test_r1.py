@@ -8,9 +8,9 @@ import pytest
 from leaderlease.paxos.acceptor import Acceptor, Persist, Respond
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Accept, Accepted, Evidence, Guarded, Nack, Peek, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Attempt, Outcome, Phase
-from leaderlease.paxos.quorum import quorum_of
 from support.acceptors import VALUE, having_accepted
 from support.core import ALICE, BOB, CHARLIE, DAVE, KEY, World, ballot_of, holder, number_of
 

@@ -12,10 +12,10 @@ from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.client.core.clock import Instant
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import RHO_PPM_DEFAULT, RHO_PPM_WITHOUT_RAW_CLOCK, validity_ms
+from leaderlease.paxos.majority import Tally, quorum_of
 from leaderlease.paxos.messages import Accept, Accepted, Nack, Prepare, Promise, Renew, Renewed
 from leaderlease.paxos.proposer import Acquire, Attempt, Outcome
 from leaderlease.paxos.proposer import Phase as AttemptPhase
-from leaderlease.paxos.quorum import Tally, quorum_of
 from leaderlease.wire import session as wire
 from leaderlease.wire.session import Granted
 from support import session

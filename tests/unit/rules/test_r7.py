@@ -12,9 +12,9 @@ from leaderlease.errors import ConfigError, RemoteProtocolError
 from leaderlease.paxos.acceptor import Acceptor, Record
 from leaderlease.paxos.ballot import ZERO
 from leaderlease.paxos.lease import TERM_MAX, Value, check_value
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Accept, Accepted, Prepare, Promise
 from leaderlease.paxos.proposer import Acquire, Attempt, Decision, Outcome, Transfer, Vacate, Write, decide
-from leaderlease.paxos.quorum import quorum_of
 from support.core import ALICE, BOB, CHARLIE, KEY, World, ballot_of, holder
 
 

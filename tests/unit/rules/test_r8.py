@@ -17,6 +17,7 @@ from leaderlease.node.peer_directory import Directory
 from leaderlease.paxos.acceptor import Respond
 from leaderlease.paxos.ballot import ZERO, Ballot, first_counter
 from leaderlease.paxos.lease import Value, digest
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.membership import (
     Configuration,
     first_configuration,
@@ -36,7 +37,6 @@ from leaderlease.paxos.messages import (
     WrongEpoch,
 )
 from leaderlease.paxos.proposer import Acquire, Attempt, Phase
-from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import PROTOCOL_MAX, PROTOCOL_MIN, Granted, Hello
 from support import messages as said
 from support.acceptors import VALUE, having_accepted

@@ -6,8 +6,8 @@ from leaderlease.node.engine.core.reads import Reading, ReadState, evaluate
 from leaderlease.paxos.acceptor import Acceptor, Persist, Respond
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Accept, Peek, Peeked, Prepare, Promise
-from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import Granted, Verified, VerifyRequest
 from support.core import ALICE, BOB, KEY, World, ballot_of
 from support.nodes import NAME, Cluster

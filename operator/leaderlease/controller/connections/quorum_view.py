@@ -134,7 +134,7 @@ def _add_term(history: LeaseHistory, new: Term, reason: str, at_ms: int) -> Leas
     return LeaseHistory((new, *older)[:TERMS_MAX])
 
 
-class Member(msgspec.Struct, frozen=True):
+class MemberView(msgspec.Struct, frozen=True):
     """One member of a quorum.
 
     Attributes:
@@ -191,7 +191,7 @@ class QuorumView(msgspec.Struct, frozen=True):
     can_lose: int = 0
     is_available: bool = False
     ballot_highest: int = 0
-    members: tuple[Member, ...] = ()
+    members: tuple[MemberView, ...] = ()
     strangers: tuple[tuple[str, str], ...] = ()
     is_lost: bool = False
     awaits_era: bool = False
@@ -240,9 +240,9 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
     """Build a ``QuorumView`` from one node's status, taking the other members' versions from ``before``."""
     known = {member.uid: member for member in before.members}
 
-    def member(name: str, uid: str, health: str) -> Member:
+    def member(name: str, uid: str, health: str) -> MemberView:
         old = known.get(uid)
-        return Member(
+        return MemberView(
             name=name,
             uid=uid,
             health=health,
@@ -250,7 +250,7 @@ def view_of(status: NodeStatus, before: QuorumView) -> QuorumView:
             incarnation=old.incarnation if old else 0,
         )
 
-    me = Member(
+    me = MemberView(
         name=status.name, uid=status.member, health="Healthy", version=status.version, incarnation=status.incarnation
     )
     others = [member(name, uid, "Healthy" if is_up else "Unreachable") for name, uid, is_up, _ in status.peers]

@@ -30,7 +30,7 @@ ERAS_SEARCHED_MAX: Final = 1_000
 """Maximum number of eras searched for a UUID. An era's UUID is a hash, so its number is found by brute force."""
 
 
-class Member(msgspec.Struct, frozen=True):
+class RecordedMember(msgspec.Struct, frozen=True):
     """A quorum member's pod name, disk identity and last known host."""
 
     name: str
@@ -38,7 +38,7 @@ class Member(msgspec.Struct, frozen=True):
     host: str = ""
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class GiveUpVerdict(msgspec.Struct, frozen=True):
     """The operator's decision to accept or reject a disaster recovery request (the ``give-up`` annotation).
 
     ``refusal`` is empty if the request was accepted.
@@ -68,12 +68,12 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     era: int = 0
     founded: int = NO_ERA
     highest: int = 0
-    members: tuple[Member, ...] = ()
+    members: tuple[RecordedMember, ...] = ()
     epoch: int = 0
     is_permitted: bool = False
     longest_grant_ms: int = 0
     restart: tuple[tuple[str, str], ...] = ()
-    verdicts: tuple[Verdict, ...] = ()
+    verdicts: tuple[GiveUpVerdict, ...] = ()
     bare_era: int | None = None
 
     @property
@@ -87,7 +87,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return self.is_permitted or self.founded > NO_ERA or self.highest > 0
 
 
-class Pod(msgspec.Struct, frozen=True):
+class PodReport(msgspec.Struct, frozen=True):
     """A non-terminating pod in the quorum's StatefulSet.
 
     Attributes:
@@ -127,10 +127,10 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     origin: str
     installation: str
     size: int
-    pods: tuple[Pod, ...]
+    pods: tuple[PodReport, ...]
     give_up: str = ""
     locks_ended: str = ""
-    refused: Verdict | None = None
+    refused: GiveUpVerdict | None = None
     ready_hosts: frozenset[str] = frozenset()
     longest_grant_ms: int = 0
     data: Mapping[str, str] = {}
@@ -195,7 +195,10 @@ def _with_members(record: Record, site: Site) -> Record:
     hosts = {one.identity: one.host for one in record.members}
     hosts |= {pod.standing.member: pod.host for pod in site.pods if pod.standing is not None}
     of_pods = {pod.name: pod.host for pod in site.pods}
-    found = (Member(name, identity, hosts.get(identity) or of_pods.get(name, "")) for name, identity in sorted(members))
+    found = (
+        RecordedMember(name, identity, hosts.get(identity) or of_pods.get(name, ""))
+        for name, identity in sorted(members)
+    )
     return replace(record, members=tuple(found), epoch=epoch)
 
 
@@ -215,7 +218,7 @@ def works(record: Record, site: Site, *, counts_ready: bool = False) -> bool:
     If ``counts_ready`` is true, pods that are Ready but did not respond are assumed to be voting.
     """
 
-    def votes(pod: Pod) -> bool:
+    def votes(pod: PodReport) -> bool:
         if pod.standing is None:
             return counts_ready and pod.is_ready
         return pod.standing.state == VOTING and _era_of(pod.standing) >= record.founded

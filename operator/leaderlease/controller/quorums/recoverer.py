@@ -29,7 +29,7 @@ from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.quorums.config_maps import own_data
 from leaderlease.controller.quorums.nodes import SUFFIX_CLUSTERS, SUFFIX_PEERS, NodeSet
 from leaderlease.controller.quorums.rebalancer import HOST
-from leaderlease.controller.quorums.record import KEY_CLUSTERS, Pod, Record, Site, Verdict
+from leaderlease.controller.quorums.record import KEY_CLUSTERS, GiveUpVerdict, PodReport, Record, Site
 from leaderlease.controller.quorums.record_object import plan_store, predecessor_among, read_record, record_name
 from leaderlease.controller.quorums.recovery import ANNOTATION_GIVE_UP, ANNOTATION_LOCKS_ENDED, Plan, plan_recovery
 from leaderlease.controller.quorums.resize import KEY_PEERS, pods_needed
@@ -64,7 +64,7 @@ class Recoverer:
         self._nodes = f"{settings.namespace}/{settings.nodes}"
         self._unposted: dict[Record, list[Json]] = {}
         """The last record written, with the Events to post once it is confirmed as stored."""
-        self._refused: Verdict | None = None
+        self._refused: GiveUpVerdict | None = None
         self.plan: Plan | None = None
         self.pods_wanted = 0
 
@@ -157,7 +157,7 @@ class Recoverer:
             installation=nodes.uid,
             size=nodes.replicas,
             pods=tuple(
-                Pod(
+                PodReport(
                     name=pod.name,
                     uid=pod.uid,
                     host=pod.host,

@@ -23,11 +23,11 @@ from msgspec.structs import replace
 from leaderlease.controller.kube.resource import GROUP
 from leaderlease.controller.quorums.record import (
     KEY_LOCKS_ENDED,
-    Member,
-    Pod,
+    GiveUpVerdict,
+    PodReport,
     Record,
+    RecordedMember,
     Site,
-    Verdict,
     era_among,
     node_settings,
     observe,
@@ -70,9 +70,9 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     record: Record
     data: dict[str, str] | None = None
-    restart: tuple[Pod, ...] = ()
+    restart: tuple[PodReport, ...] = ()
     permit: Permit | None = None
-    verdict: Verdict | None = None
+    verdict: GiveUpVerdict | None = None
     confirms: int | None = None
     unready_hosts: tuple[str, ...] = ()
     reason: str = ""
@@ -158,7 +158,7 @@ def _judge_give_up(record: Record, site: Site, *, is_new: bool) -> Record:
     era = era_among(site.origin, [cluster])
     if is_new and NO_ERA < era < record.era:
         # An operator of an earlier release has already acted on this value.
-        return replace(record, verdicts=(Verdict(value),))
+        return replace(record, verdicts=(GiveUpVerdict(value),))
     refusal = ""
     if site.refused is not None and site.refused.value == value:
         refusal = site.refused.refusal
@@ -169,7 +169,7 @@ def _judge_give_up(record: Record, site: Site, *, is_new: bool) -> Record:
         refusal = "when it was set, a majority of the nodes answered or was Ready"
     elif not site.may_found:
         refusal = "the nodes may not begin an era: set quorum.bootstrap=true first"
-    record = replace(record, verdicts=(*record.verdicts, Verdict(value, refusal))[-VERDICTS_MAX:])
+    record = replace(record, verdicts=(*record.verdicts, GiveUpVerdict(value, refusal))[-VERDICTS_MAX:])
     return record if refusal else _begin_era(record, site)
 
 
@@ -189,7 +189,7 @@ def _begin_era(record: Record, site: Site) -> Record:
     )
 
 
-def _must_restart(record: Record, site: Site, pod: Pod) -> bool:
+def _must_restart(record: Record, site: Site, pod: PodReport) -> bool:
     if (pod.name, pod.uid) in record.restart:
         return True
     # A pod may have started between the decision and the write of its settings.
@@ -258,7 +258,7 @@ def _permit(record: Record, site: Site) -> Record:
     }
     if not ready or any(set(standing.founders) != ready.keys() for _, standing in ready.values()):
         return record
-    members = tuple(Member(name, standing.member, pod.host) for name, (pod, standing) in sorted(ready.items()))
+    members = tuple(RecordedMember(name, standing.member, pod.host) for name, (pod, standing) in sorted(ready.items()))
     return replace(record, installation=site.installation, members=members, epoch=0, is_permitted=True)
 
 
@@ -326,7 +326,7 @@ def _lost_majority(record: Record, site: Site) -> list[str]:
     """Return the members known to have lost their disks, or an empty list if the rest can form a majority (F2)."""
     identities = {one.name: one.identity for one in record.members}
 
-    def is_lost(pod: Pod) -> bool:
+    def is_lost(pod: PodReport) -> bool:
         standing = pod.standing
         if standing is None:
             return pod.is_disk_lost

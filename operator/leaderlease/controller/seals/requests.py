@@ -17,10 +17,8 @@ from leaderlease.controller.seals import lease_object
 from leaderlease.controller.seals.values import (
     Answer,
     CheckPolicy,
-    Declare,
     Declared,
-    Endpoints,
-    Failed,
+    EndpointState,
     LeaseRecord,
     ListPods,
     Pause,
@@ -29,9 +27,11 @@ from leaderlease.controller.seals.values import (
     Request,
     Seal,
     SetFinalizer,
+    StepFailed,
     Unseal,
     View,
     Win,
+    WriteDeclaration,
 )
 from leaderlease.controller.seals.views import endpoints_of
 from leaderlease.conventions.endpoint import UNSEALER
@@ -77,7 +77,7 @@ class Requests:
             return await self._carry_out(request, view)
         except LeaderLeaseError as error:
             is_outage = isinstance(request, ReadLease) and isinstance(error, ApiError) and not error.status
-            return Failed(str(error), is_refused=isinstance(error, LeaseRefused), is_outage=is_outage)
+            return StepFailed(str(error), is_refused=isinstance(error, LeaseRefused), is_outage=is_outage)
 
     async def _carry_out(self, request: Request, view: View) -> Answer:
         namespace, _, name = view.replaces.partition("/")
@@ -86,7 +86,7 @@ class Requests:
                 return self._note(await self.api.get(LEASE, namespace, name))
             case ReadDeclaration():
                 return Declared(*await self._watcher().read_declaration(view.name))
-            case Declare(spec, after):
+            case WriteDeclaration(spec, after):
                 generation = await self._watcher().replace_declaration(view.name, spec, after.generation, after.origin)
                 return Declared(spec, generation, after.origin)
             case Seal(lease):
@@ -153,7 +153,7 @@ class Requests:
     async def _has_endpoint(self, view: View) -> bool:
         namespace, _, name = view.name.partition("/")
         bodies, version = await self.api.list(POD, namespace, self.pod_selector)
-        if endpoints_of(map(pod_of, bodies), name, view.replaces) is Endpoints.NONE:
+        if endpoints_of(map(pod_of, bodies), name, view.replaces) is EndpointState.NONE:
             return False
         self.cache.replace(POD, bodies, version, namespace)
         return True

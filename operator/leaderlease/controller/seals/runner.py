@@ -29,7 +29,16 @@ from leaderlease.controller.kube.specs import LeaseSpec, is_gone
 from leaderlease.controller.kube.timestamps import now_text
 from leaderlease.controller.seals.requests import Requests
 from leaderlease.controller.seals.steps import RECHECK_S, START, State, Step, advance
-from leaderlease.controller.seals.values import Answer, Declare, Declared, Failed, ReadDeclaration, Rest, Verdict, View
+from leaderlease.controller.seals.values import (
+    Answer,
+    Declared,
+    ReadDeclaration,
+    Rest,
+    StepFailed,
+    Verdict,
+    View,
+    WriteDeclaration,
+)
 from leaderlease.controller.seals.views import view_of
 from leaderlease.controller.writer import Writer
 from leaderlease.log_fields import about
@@ -201,17 +210,17 @@ class Seals:
 
     async def _note(self, key: Key, migration: Migration, state: State, answer: Answer, view: View) -> None:
         """Tell the reconciler about the declaration, and post an Event for a step that changed the election."""
-        if isinstance(state.request, Declare | ReadDeclaration):
+        if isinstance(state.request, WriteDeclaration | ReadDeclaration):
             before = migration.declared, migration.declare_error
             if isinstance(answer, Declared):
                 migration.declared = answer.spec
-                if isinstance(state.request, Declare) or (answer.spec and closed(answer.spec) == view.wanted):
+                if isinstance(state.request, WriteDeclaration) or (answer.spec and closed(answer.spec) == view.wanted):
                     migration.declare_error = ""
-            elif isinstance(answer, Failed):
+            elif isinstance(answer, StepFailed):
                 migration.declare_error = answer.message
             if before != (migration.declared, migration.declare_error):
                 self.queue.add(QueueKey.lease(*key))
-        if isinstance(answer, Failed):
+        if isinstance(answer, StepFailed):
             logger.debug("%s: could not %s: %s", view.name, state.step.value, answer.message, extra=about(view.name))
         elif (entry := self.cache.lease(key)) is not None and (news := news_of(state, view, entry.body)) is not None:
             level = logging.WARNING if news["type"] == "Warning" else logging.INFO

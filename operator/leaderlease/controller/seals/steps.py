@@ -27,10 +27,8 @@ from leaderlease.controller.seals import verdicts
 from leaderlease.controller.seals.values import (
     Answer,
     CheckPolicy,
-    Declare,
     Declared,
-    Endpoints,
-    Failed,
+    EndpointState,
     LeaseRecord,
     ListPods,
     Pause,
@@ -40,10 +38,12 @@ from leaderlease.controller.seals.values import (
     Rest,
     Seal,
     SetFinalizer,
+    StepFailed,
     Unseal,
     Verdict,
     View,
     Win,
+    WriteDeclaration,
     is_unsealing,
     unsealing_spec,
 )
@@ -108,7 +108,7 @@ class State(msgspec.Struct, frozen=True):
     request: Request
     lease: LeaseRecord | None = None
     declared: Declared | None = None
-    failure: Failed | None = None
+    failure: StepFailed | None = None
     refusal: Verdict | None = None
     verdict: Verdict | None = None
 
@@ -118,7 +118,7 @@ START: Final = State(Step.READ_LEASE, ReadLease())
 
 def advance(state: State, answer: Answer, view: View) -> State:
     """Return the state after the answer to ``state.request``, which must not be a ``Rest``."""
-    if isinstance(answer, Failed):
+    if isinstance(answer, StepFailed):
         return _after_failure(state, answer, view)
     if isinstance(answer, LeaseRecord) and state.step is not Step.IN_VERIFY_LEASE:
         state = replace(state, lease=answer)
@@ -165,7 +165,7 @@ def _redeclare(state: State, declared: Declared, view: View) -> State:
     wanted = _opened(view) if _is_open(declared, view) else view.wanted
     is_in_out = is_unsealing(declared.spec) and state.lease is not None and state.lease.sealed_by == view.name
     if declared.spec != wanted and not is_in_out:
-        return _ask(state, Step.REDECLARE, Declare(wanted, declared))
+        return _ask(state, Step.REDECLARE, WriteDeclaration(wanted, declared))
     return _choose(state, declared, view)
 
 
@@ -177,7 +177,7 @@ def _choose(state: State, declared: Declared, view: View) -> State:
     state = replace(state, refusal=why_refused(lease, view, is_open=is_open))
     if not is_open and lease.sealed_by != view.name:
         return _while_unsealed(state, lease, view)
-    if view.endpoints is Endpoints.NONE:
+    if view.endpoints is EndpointState.NONE:
         return _ask(state, Step.OUT_LIST_PODS, ListPods())
     if is_open and _is_intact(lease, view):
         if view.has_finalizer:
@@ -222,9 +222,9 @@ def _while_unsealed(state: State, lease: LeaseRecord, view: View) -> State:
 
 def _may_begin(lease: LeaseRecord, view: View) -> bool:
     """Step 1 of L22."""
-    if view.endpoints is Endpoints.NOT_RUNNING:
+    if view.endpoints is EndpointState.NOT_RUNNING:
         return lease.quiet_s >= (lease.duration_s if lease.holder else 0) + ABANDONED_S
-    return view.endpoints is Endpoints.RUNNING and lease.is_free
+    return view.endpoints is EndpointState.RUNNING and lease.is_free
 
 
 def _report_unsealed(state: State, is_enforced: bool, view: View) -> State:
@@ -232,9 +232,9 @@ def _report_unsealed(state: State, is_enforced: bool, view: View) -> State:
     if not is_enforced:
         return _rest(RECHECK_S, verdicts.policy_missing(view))
     too_short = why_too_short(lease, view)
-    if view.endpoints is Endpoints.NONE:
+    if view.endpoints is EndpointState.NONE:
         return _rest(RECHECK_S, too_short or verdicts.api_server_elects(view, lease))
-    if view.endpoints is Endpoints.NOT_RUNNING:
+    if view.endpoints is EndpointState.NOT_RUNNING:
         return _rest(RECHECK_S, too_short or verdicts.not_running(view))
     return _rest(POLL_S, (too_short or verdicts.waiting_for_holder(view, lease)) if lease.holder else None)
 
@@ -260,7 +260,7 @@ def _close_for_in(state: State, _: None, view: View) -> State:
     lease, declared = _known(state)
     if _is_open(declared, view):
         return _ask(state, Step.RESTORE, Seal(lease), verdicts.seal_broken(view))
-    return _ask(state, Step.IN_CLOSE, Declare(view.wanted, declared), verdicts.sealing(view))
+    return _ask(state, Step.IN_CLOSE, WriteDeclaration(view.wanted, declared), verdicts.sealing(view))
 
 
 def _seal_lease(state: State, _: Declared, view: View) -> State:
@@ -282,8 +282,8 @@ def _verify_lease(state: State, is_enforced: bool, view: View) -> State:
 def _open_declaration(state: State, found: LeaseRecord, view: View) -> State:
     lease, declared = _known(state)
     if found.version != lease.version or not _is_intact(found, view):
-        return _give_up(Step.IN_SEAL, Failed("another client or an admission webhook changes the Lease"), view)
-    return _ask(state, Step.IN_OPEN, Declare(_opened(view), declared))
+        return _give_up(Step.IN_SEAL, StepFailed("another client or an admission webhook changes the Lease"), view)
+    return _ask(state, Step.IN_OPEN, WriteDeclaration(_opened(view), declared))
 
 
 def _explain_refusal(state: State, found: Declared, view: View) -> State:
@@ -305,9 +305,9 @@ def _begin_out(state: State, has_endpoint: bool, view: View) -> State:
 def _close_for_out(state: State, view: View) -> State:
     lease, declared = _known(state)
     if lease.sealed_by != view.name:
-        return _ask(state, Step.OUT_CLOSE, Declare(view.wanted, declared))
+        return _ask(state, Step.OUT_CLOSE, WriteDeclaration(view.wanted, declared))
     verdict = verdicts.seal_not_enforced(view, lease) if lease.holder else verdicts.unsealing(view, state.refusal)
-    return _ask(state, Step.OUT_CLOSE, Declare(unsealing_spec(view.wanted), declared), verdict)
+    return _ask(state, Step.OUT_CLOSE, WriteDeclaration(unsealing_spec(view.wanted), declared), verdict)
 
 
 def _win(state: State, _: Declared, view: View) -> State:
@@ -332,14 +332,14 @@ def _start_again(state: State, _: None, view: View) -> State:
 # --- failures ------------------------------------------------------------------------------------------------
 
 
-def _after_failure(state: State, failure: Failed, view: View) -> State:
+def _after_failure(state: State, failure: StepFailed, view: View) -> State:
     if state.step is Step.READ_LEASE:
         return _ask(replace(state, failure=failure), Step.READ_DECLARATION, ReadDeclaration())
     if state.step is Step.IN_OPEN and failure.is_refused:
         refusal = verdicts.not_opened(view, failure.message)
         return _ask(replace(state, refusal=refusal), Step.IN_EXPLAIN, ReadDeclaration())
     is_unsealed = state.lease is not None and state.lease.sealed_by != view.name
-    is_finished = view.is_deleted and view.endpoints is Endpoints.NONE
+    is_finished = view.is_deleted and view.endpoints is EndpointState.NONE
     if state.step is Step.READ_DECLARATION and is_unsealed and view.has_finalizer and is_finished:
         # No seal is left to remove or restore, so the deletion does not wait for a quorum that may be gone.
         return _ask(state, Step.REMOVE_FINALIZER, SetFinalizer(is_wanted=False))
@@ -349,10 +349,10 @@ def _after_failure(state: State, failure: Failed, view: View) -> State:
 def _report_unread_lease(state: State, declared: Declared, view: View) -> State:
     if not view.is_allowed and not view.has_finalizer and not _is_open(declared, view):
         return _rest(RECHECK_S, verdicts.not_allowed(view))
-    return _give_up(Step.READ_LEASE, state.failure or Failed(""), view)
+    return _give_up(Step.READ_LEASE, state.failure or StepFailed(""), view)
 
 
-def _give_up(step: Step, failure: Failed, view: View) -> State:
+def _give_up(step: Step, failure: StepFailed, view: View) -> State:
     verdict = verdicts.failed(view, step.value, failure.message)
     if step is Step.RESTORE:
         verdict = Verdict(SealReason.SEAL_BROKEN, f"{verdicts.seal_broken(view).message}; {verdict.message}")

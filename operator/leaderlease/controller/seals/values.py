@@ -14,7 +14,7 @@ DURATION_UNKNOWN_S: Final = 60
 """The duration that is assumed for a Lease that has a holder, but no positive ``leaseDurationSeconds``."""
 
 
-class Endpoints(Enum):
+class EndpointState(Enum):
     """The state of the pods whose endpoint serves the Lease. Terminating and completed pods do not count."""
 
     NONE = "none"
@@ -36,7 +36,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     replaces: str
     wanted: Spec
-    endpoints: Endpoints
+    endpoints: EndpointState
     is_allowed: bool = True
     is_deleted: bool = False
     has_finalizer: bool = False
@@ -80,7 +80,7 @@ class Declared(msgspec.Struct, frozen=True):
     origin: str
 
 
-class Failed(msgspec.Struct, frozen=True):
+class StepFailed(msgspec.Struct, frozen=True):
     """The answer to a request that failed. Unless it was refused, it may still take effect.
 
     Attributes:
@@ -128,7 +128,7 @@ class SetFinalizer(msgspec.Struct, frozen=True):
     is_wanted: bool
 
 
-class Declare(msgspec.Struct, frozen=True):
+class WriteDeclaration(msgspec.Struct, frozen=True):
     """Write a declaration, if ``after`` is still the current one. The answer is ``Declared``."""
 
     spec: Spec
@@ -165,13 +165,23 @@ class Rest(msgspec.Struct, frozen=True):
     """
 
     seconds: float = 0.0
-    failure: Failed | None = None
+    failure: StepFailed | None = None
 
 
 Request = (
-    ReadLease | ReadDeclaration | ListPods | CheckPolicy | SetFinalizer | Declare | Seal | Unseal | Pause | Win | Rest
+    ReadLease
+    | ReadDeclaration
+    | ListPods
+    | CheckPolicy
+    | SetFinalizer
+    | WriteDeclaration
+    | Seal
+    | Unseal
+    | Pause
+    | Win
+    | Rest
 )
-Answer = LeaseRecord | Declared | Failed | bool | None
+Answer = LeaseRecord | Declared | StepFailed | bool | None
 
 
 def unsealing_spec(wanted: Spec) -> Spec:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT, LABEL_SEALED, SealReason
-from leaderlease.controller.seals.values import Endpoints, LeaseRecord, Verdict, View
+from leaderlease.controller.seals.values import EndpointState, LeaseRecord, Verdict, View
 from leaderlease.parsing.times import format_duration
 
 QUOTE_CHARS_MAX: Final = 253
@@ -154,7 +154,7 @@ def failed(view: View, doing: str, why: str) -> Verdict:
 
 def _refusal(reason: SealReason, view: View, why: str) -> Verdict:
     who = "the API server elects"
-    if view.endpoints is not Endpoints.NONE:
+    if view.endpoints is not EndpointState.NONE:
         who = "no pod with the endpoint can lead, because only the API server elects"
     return Verdict(reason, f"{who}; Lease {view.replaces} is not sealed, because {why}")
 

@@ -11,7 +11,7 @@ from leaderlease.controller.kube.endpoint_names import FINALIZER_UNSEAL
 from leaderlease.controller.kube.pods import Pod
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.kube.specs import LeaseSpec, declaration
-from leaderlease.controller.seals.values import Endpoints, View
+from leaderlease.controller.seals.values import EndpointState, View
 
 
 def view_of(body: Json, spec: LeaseSpec, *, pods: Sequence[Pod], allowed: Container[tuple[str, str]]) -> View:
@@ -34,13 +34,13 @@ def view_of(body: Json, spec: LeaseSpec, *, pods: Sequence[Pod], allowed: Contai
     )
 
 
-def endpoints_of(pods: Iterable[Pod], lease: str, replaces: str) -> Endpoints:
+def endpoints_of(pods: Iterable[Pod], lease: str, replaces: str) -> EndpointState:
     """Return the state of the endpoints that serve the Lease ``replaces`` for the LeaderLease named ``lease``."""
     serving = [pod for pod in pods if not (pod.is_terminating or pod.is_over) and _serves(pod, lease, replaces)]
     if not serving:
-        return Endpoints.NONE
+        return EndpointState.NONE
     is_running = any(not (pod.is_pending or pod.has_exited or pod.container.not_running) for pod in serving)
-    return Endpoints.RUNNING if is_running else Endpoints.NOT_RUNNING
+    return EndpointState.RUNNING if is_running else EndpointState.NOT_RUNNING
 
 
 def served_lease(pod: Pod) -> str:

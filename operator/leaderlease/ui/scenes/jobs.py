@@ -3,9 +3,9 @@
 from typing import Final, Literal
 
 from leaderlease.paxos.lease import Value, digest
+from leaderlease.paxos.majority import Tally
 from leaderlease.paxos.messages import Accept, Accepted, Guarded, Nack, Prepare, Promise, Renew, Renewed, RenewItem
 from leaderlease.paxos.proposer import Acquire, Attempt, Intent, Outcome, Phase, Proposer, Send, Vacate
-from leaderlease.paxos.quorum import Tally
 from leaderlease.ui.scenes.stage import EPOCH, KEY, NODES, QUORUM, Answer, Grant, Request, Stage, Vote
 from leaderlease.ui.scenes.story import count_text, holder_text, nodes_text, value_text
 from leaderlease.ui.scenes.views import Tone

@@ -7,8 +7,8 @@ import msgspec
 
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Accept, Accepted, Guarded, Nack, Prepare, Promise, Release, Renew, Renewed
-from leaderlease.paxos.quorum import quorum_of
 from leaderlease.ui.scenes.story import Story
 from leaderlease.ui.scenes.views import Fate, MessageView, NoteView, Tone
 

@@ -10,7 +10,7 @@ from leaderlease.controller.connections.quorum_view import (
     EMPTY,
     TERMS_MAX,
     LeaseHistory,
-    Member,
+    MemberView,
     QuorumView,
     apply_info,
     apply_transition,
@@ -94,7 +94,7 @@ def test_timestamp_is_formatted_as_rfc_3339_with_milliseconds() -> None:
 # --- quorums -------------------------------------------------------------------------------------------------
 
 SPEC = QuorumSpec(endpoints=("a:1",), replicas=3, cluster_uid="c")
-MEMBERS = tuple(Member(f"node-{i}", f"u{i}", "Healthy", "1.0", 1) for i in range(3))
+MEMBERS = tuple(MemberView(f"node-{i}", f"u{i}", "Healthy", "1.0", 1) for i in range(3))
 WELL = QuorumView(True, "", "c", 1, 3, 3, 1, True, 8, MEMBERS)
 ONE_LEFT = msgspec.structs.replace(WELL, healthy=1, can_lose=0, is_available=False)
 AWAY = msgspec.structs.replace(WELL, is_known=False, is_available=False, error="refused")

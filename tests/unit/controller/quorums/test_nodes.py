@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from leaderlease.controller.actions import PatchStatus, Post
-from leaderlease.controller.connections.quorum_view import Member, QuorumView
+from leaderlease.controller.connections.quorum_view import MemberView, QuorumView
 from leaderlease.controller.kube.conditions import find
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.kube.specs import quorum_spec
@@ -46,7 +46,7 @@ def nodes(*pods: NodePod, replicas: int = 3, update_from: int | None = 0) -> Nod
 
 def view(*down: str, names: tuple[str, ...] = NAMES) -> QuorumView:
     """Return a quorum view in which the given members are unreachable."""
-    members = tuple(Member(name, name, "Unreachable" if name in down else "Healthy") for name in names)
+    members = tuple(MemberView(name, name, "Unreachable" if name in down else "Healthy") for name in names)
     healthy = len(names) - len(down)
     tolerance = judge(len(names), {"": set(down)}, set())
     return msgspec.structs.replace(

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from leaderlease.controller.quorums.record import Pod, Record, Site
+from leaderlease.controller.quorums.record import PodReport, Record, Site
 from leaderlease.controller.quorums.recovery import VERDICTS_MAX, Plan, plan_recovery
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.paxos.membership import first_configuration
@@ -16,12 +16,12 @@ NAMES = ("node-0", "node-1", "node-2")
 HOSTS = frozenset(f"host of {name}" for name in NAMES)
 
 
-def pod(name: str, standing: Standing | None = None, life: str = "first", **more: Any) -> Pod:
+def pod(name: str, standing: Standing | None = None, life: str = "first", **more: Any) -> PodReport:
     """Return a quorum pod that runs on its own host, which is named after the pod."""
-    return Pod(name, f"{life} {name}", f"host of {name}", standing, **more)
+    return PodReport(name, f"{life} {name}", f"host of {name}", standing, **more)
 
 
-def voters(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "old") -> tuple[Pod, ...]:
+def voters(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "old") -> tuple[PodReport, ...]:
     """Return the pods of a working quorum."""
     members = {f"{disk} {name}": (name, name) for name in names}
     configuration = first_configuration(cluster_of(UID, era), members, era)
@@ -31,7 +31,7 @@ def voters(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "old") -> t
     )
 
 
-def blanks(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "new") -> tuple[Pod, ...]:
+def blanks(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "new") -> tuple[PodReport, ...]:
     """Return pods that have blank disks and are ready to bootstrap a quorum in the given recovery era."""
     return tuple(
         pod(name, Standing(name, name, f"{disk} {name}", WAITING, UID, era=era, founders=names, is_ready=True), disk)
@@ -39,13 +39,13 @@ def blanks(era: int = 0, names: tuple[str, ...] = NAMES, disk: str = "new") -> t
     )
 
 
-def saying(one: Pod, **fields: Any) -> Pod:
+def saying(one: PodReport, **fields: Any) -> PodReport:
     """Return a copy of the pod that reports different values for these fields."""
     assert one.standing is not None
     return replace(one, standing=replace(one.standing, **fields))
 
 
-def settle(record: Record | None, pods: tuple[Pod, ...], **more: Any) -> Plan:
+def settle(record: Record | None, pods: tuple[PodReport, ...], **more: Any) -> Plan:
     """Repeatedly plan and store the resulting recovery record, as the operator does."""
     site = Site(**{"origin": UID, "installation": "first", "size": 3, "ready_hosts": HOSTS, **more}, pods=pods)
     for _ in range(3):
@@ -63,7 +63,7 @@ def running(era: int = 0) -> Record:
     return settle(None, voters(era), longest_grant_ms=60_000).record
 
 
-def two_lost(era: int = 0) -> tuple[Pod, ...]:
+def two_lost(era: int = 0) -> tuple[PodReport, ...]:
     """Return one member, and two learners that have lost their disks."""
     return (voters(era)[0], *(saying(one, state=LEARNING, has_data=True, is_ready=False) for one in blanks(era)[1:]))
 
@@ -146,7 +146,7 @@ def test_disk_counts_as_lost_if_its_node_is_barred_from_voting() -> None:
     ],
     ids=["answers", "is Ready"],
 )
-def test_recovery_request_for_healthy_quorum_is_rejected_permanently(pods: tuple[Pod, ...]) -> None:
+def test_recovery_request_for_healthy_quorum_is_rejected_permanently(pods: tuple[PodReport, ...]) -> None:
     refused = settle(running(), pods, give_up=UID)
     assert (refused.era, refused.restart) == (0, ())
     assert "majority" in refused.refusal
@@ -222,7 +222,7 @@ def test_node_is_restarted_once_if_a_former_member_blocked_its_bootstrap() -> No
     accepted = settle(running(), (*SILENT, pod("node-3")), give_up=UID).record
     first, *others = blanks(1)
 
-    def refusing(name: str) -> Pod:
+    def refusing(name: str) -> PodReport:
         return saying(first, is_ready=False, veto=f"{name} at a:1", reason=f"because {name} at a:1 was voting")
 
     stranger = settle(accepted, (refusing("other"), *others))

@@ -6,12 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from leaderlease.controller.actions import Apply, Merge, PatchStatus, Post
-from leaderlease.controller.connections.quorum_view import Learner, Member, QuorumView, pod_endpoints
+from leaderlease.controller.connections.quorum_view import Learner, MemberView, QuorumView, pod_endpoints
 from leaderlease.controller.kube.conditions import find
 from leaderlease.controller.kube.resource import Json
 from leaderlease.controller.kube.specs import QuorumSpec, is_of_another
 from leaderlease.controller.quorums.quorum_plan import plan_quorum
-from leaderlease.controller.quorums.record import Record, Verdict
+from leaderlease.controller.quorums.record import GiveUpVerdict, Record
 from leaderlease.controller.quorums.record_object import ANNOTATION_RECORD, plan_store, predecessor_among, read_record
 from leaderlease.controller.quorums.recovery import Plan
 from leaderlease.errors import LeaderLeaseError
@@ -26,7 +26,7 @@ WORKS = QuorumView(
     healthy=3,
     total=3,
     is_available=True,
-    members=tuple(Member(name, name, "Healthy") for name in NAMES),
+    members=tuple(MemberView(name, name, "Healthy") for name in NAMES),
 )
 
 
@@ -55,7 +55,7 @@ def test_recovery_message_is_shown_only_while_quorum_is_unavailable() -> None:
 
 
 def test_rejected_recovery_request_is_reported_until_its_annotation_is_removed() -> None:
-    refused, _ = report(WORKS, Plan(record=Record(), verdict=Verdict(UID, "it works"), command="the command"))
+    refused, _ = report(WORKS, Plan(record=Record(), verdict=GiveUpVerdict(UID, "it works"), command="the command"))
     assert "it works" in find(refused, "GiveUpRefused")["message"]
     assert find(report(QuorumView(), None, refused)[0], "GiveUpRefused")
     assert not find(report(WORKS, Plan(record=Record()), refused)[0], "GiveUpRefused")
@@ -69,7 +69,7 @@ def test_status_shows_the_command_that_unblocks_permanent_locks_after_recovery()
 
 
 def test_no_member_replacement_events_are_emitted_after_quorum_recovery() -> None:
-    members = tuple(Member(name, "new", "Healthy") for name in NAMES[:1])
+    members = tuple(MemberView(name, "new", "Healthy") for name in NAMES[:1])
     assert report(replace(WORKS, cluster="next", era=1, total=1, members=members), old=report(WORKS)[0])[1] == []
 
 

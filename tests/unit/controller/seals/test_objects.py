@@ -16,7 +16,7 @@ from leaderlease.controller.leases.observe import without_migration
 from leaderlease.controller.leases.observed import Observed
 from leaderlease.controller.leases.plan import plan_writes
 from leaderlease.controller.seals.lease_object import record_of, sealed_lease, sealing_patch
-from leaderlease.controller.seals.values import DURATION_UNKNOWN_S, Endpoints, Verdict, unsealing_spec
+from leaderlease.controller.seals.values import DURATION_UNKNOWN_S, EndpointState, Verdict, unsealing_spec
 from leaderlease.controller.seals.views import endpoints_of, view_of
 from leaderlease.conventions.endpoint import UNSEALER
 from support.observations import AT_MS, condition, done, ended, held, holder, observed, of, pod, reasons, status
@@ -63,21 +63,24 @@ def test_l24_lease_is_a_mirror_only_until_a_program_renews_it() -> None:
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({}, Endpoints.RUNNING),
-        ({"is_ready": False}, Endpoints.RUNNING),
-        ({"container": replace(ENDPOINT, serves="lock")}, Endpoints.RUNNING),
-        ({"container": SidecarContainer(serves="$(NS)/lock"), "injected": frozenset({"billing"})}, Endpoints.RUNNING),
-        ({"is_pending": True}, Endpoints.NOT_RUNNING),
-        ({"has_exited": True}, Endpoints.NOT_RUNNING),
-        ({"container": replace(ENDPOINT, not_running="CrashLoopBackOff")}, Endpoints.NOT_RUNNING),
-        ({"is_terminating": True}, Endpoints.NONE),
-        ({"is_over": True}, Endpoints.NONE),
-        ({"container": replace(ENDPOINT, serves="")}, Endpoints.NONE),
-        ({"container": replace(ENDPOINT, serves="other/lock")}, Endpoints.NONE),
-        ({"container": replace(ENDPOINT, leases=frozenset({"orders"}))}, Endpoints.NONE),
+        ({}, EndpointState.RUNNING),
+        ({"is_ready": False}, EndpointState.RUNNING),
+        ({"container": replace(ENDPOINT, serves="lock")}, EndpointState.RUNNING),
+        (
+            {"container": SidecarContainer(serves="$(NS)/lock"), "injected": frozenset({"billing"})},
+            EndpointState.RUNNING,
+        ),
+        ({"is_pending": True}, EndpointState.NOT_RUNNING),
+        ({"has_exited": True}, EndpointState.NOT_RUNNING),
+        ({"container": replace(ENDPOINT, not_running="CrashLoopBackOff")}, EndpointState.NOT_RUNNING),
+        ({"is_terminating": True}, EndpointState.NONE),
+        ({"is_over": True}, EndpointState.NONE),
+        ({"container": replace(ENDPOINT, serves="")}, EndpointState.NONE),
+        ({"container": replace(ENDPOINT, serves="other/lock")}, EndpointState.NONE),
+        ({"container": replace(ENDPOINT, leases=frozenset({"orders"}))}, EndpointState.NONE),
     ],
 )
-def test_l22_which_pods_have_the_endpoint(changes: dict[str, Any], expected: Endpoints) -> None:
+def test_l22_which_pods_have_the_endpoint(changes: dict[str, Any], expected: EndpointState) -> None:
     assert endpoints_of([pod(**{"container": ENDPOINT, **changes})], "billing", "shop/lock") is expected
 
 

@@ -11,10 +11,8 @@ from leaderlease.controller.seals.steps import ABANDONED_S, RECHECK_S, REFUSED_S
 from leaderlease.controller.seals.values import (
     Answer,
     CheckPolicy,
-    Declare,
     Declared,
-    Endpoints,
-    Failed,
+    EndpointState,
     LeaseRecord,
     ListPods,
     Pause,
@@ -23,10 +21,12 @@ from leaderlease.controller.seals.values import (
     Rest,
     Seal,
     SetFinalizer,
+    StepFailed,
     Unseal,
     Verdict,
     View,
     Win,
+    WriteDeclaration,
     unsealing_spec,
 )
 from leaderlease.conventions.endpoint import UNSEALER
@@ -34,7 +34,7 @@ from leaderlease.wire.session import Spec
 
 CLOSED = Spec(16_000, source="kubernetes")
 OPEN = replace(CLOSED, replaces="shop/lock")
-VIEW = View(name="shop/billing", replaces="shop/lock", wanted=CLOSED, endpoints=Endpoints.RUNNING)
+VIEW = View(name="shop/billing", replaces="shop/lock", wanted=CLOSED, endpoints=EndpointState.RUNNING)
 FREE = LeaseRecord(version="1")
 HELD = LeaseRecord(version="1", holder="old", duration_s=15)
 SEALED = LeaseRecord(version="1", sealed_by="shop/billing")
@@ -82,7 +82,7 @@ class Round:
                 return self.lease
             case Unseal():
                 self.lease = replace(self.lease, sealed_by=None)
-            case Declare(spec, after):
+            case WriteDeclaration(spec, after):
                 assert after == self.declared
                 self.declared = Declared(spec, after.generation + 1, after.origin)
                 return self.declared
@@ -120,7 +120,7 @@ def test_l22_lease_with_a_holder_is_left_alone_for_its_duration() -> None:
 
 @pytest.mark.parametrize(("lease", "is_missing"), [(LeaseRecord(), True), (FREE, False), (HELD, False)])
 def test_lease_that_does_not_exist_is_pointed_out_before_a_rollout(lease: LeaseRecord, is_missing: bool) -> None:
-    verdict = Round(lease, CLOSED, endpoints=Endpoints.NONE).verdict
+    verdict = Round(lease, CLOSED, endpoints=EndpointState.NONE).verdict
     assert (verdict.reason, "does not exist" in verdict.message) == (SealReason.API_SERVER_ELECTS, is_missing)
 
 
@@ -139,8 +139,8 @@ def test_l22_pods_that_change_at_every_step_do_not_delay_the_opening() -> None:
     [
         {Step.IN_VERIFY_POLICY: False},
         {Step.IN_VERIFY_LEASE: replace(SEALED, version="9")},
-        {Step.IN_ADD_FINALIZER: Failed("403")},
-        {Step.IN_SEAL: Failed("409")},
+        {Step.IN_ADD_FINALIZER: StepFailed("403")},
+        {Step.IN_SEAL: StepFailed("409")},
     ],
 )
 def test_l22_declaration_stays_closed_after_a_failed_step(answers: dict[Step, Answer]) -> None:
@@ -150,13 +150,13 @@ def test_l22_declaration_stays_closed_after_a_failed_step(answers: dict[Step, An
 
 @pytest.mark.parametrize(("quiet_s", "is_sealed"), [(15.0, False), (15.0 + ABANDONED_S, True)])
 def test_pods_that_do_not_run_take_over_only_an_abandoned_lease(quiet_s: float, is_sealed: bool) -> None:
-    done = Round(replace(HELD, quiet_s=quiet_s), CLOSED, endpoints=Endpoints.NOT_RUNNING)
+    done = Round(replace(HELD, quiet_s=quiet_s), CLOSED, endpoints=EndpointState.NOT_RUNNING)
     assert (done.lease.sealed_by is not None) == is_sealed
 
 
-@pytest.mark.parametrize("endpoints", [Endpoints.RUNNING, Endpoints.NOT_RUNNING])
+@pytest.mark.parametrize("endpoints", [EndpointState.RUNNING, EndpointState.NOT_RUNNING])
 @pytest.mark.parametrize("changes", [{}, {"is_deleted": True}, {"is_allowed": False}])
-def test_steady_state_only_reads(endpoints: Endpoints, changes: dict[str, bool]) -> None:
+def test_steady_state_only_reads(endpoints: EndpointState, changes: dict[str, bool]) -> None:
     done = Round(SEALED, OPEN, endpoints=endpoints, has_finalizer=True, **changes)
     assert (done.steps, done.rest, done.verdict.reason) == (READS, Rest(RECHECK_S), SealReason.QUORUM_ELECTS)
 
@@ -165,7 +165,7 @@ def test_steady_state_only_reads(endpoints: Endpoints, changes: dict[str, bool])
 def test_l21_ordinary_change_neither_opens_nor_closes(lease: LeaseRecord, spec: Spec | None) -> None:
     paused = replace(CLOSED, mode="Paused")
     done = Round(lease, spec, wanted=paused, has_finalizer=lease is SEALED)
-    written = [one.request.spec for one in done.states if isinstance(one.request, Declare)]
+    written = [one.request.spec for one in done.states if isinstance(one.request, WriteDeclaration)]
     assert written == [replace(paused, replaces=spec.replaces if spec else "")]
 
 
@@ -175,43 +175,47 @@ def test_l21_declaration_that_is_open_for_another_lease_is_closed() -> None:
 
 @pytest.mark.parametrize(
     "answers",
-    [{Step.READ_LEASE: Failed("", is_outage=True)}, {Step.OUT_LIST_PODS: Failed("403")}, {Step.OUT_LIST_PODS: True}],
+    [
+        {Step.READ_LEASE: StepFailed("", is_outage=True)},
+        {Step.OUT_LIST_PODS: StepFailed("403")},
+        {Step.OUT_LIST_PODS: True},
+    ],
 )
 def test_l23_outage_or_stale_cache_closes_nothing(answers: dict[Step, Answer]) -> None:
-    assert Round(SEALED, OPEN, answers, endpoints=Endpoints.NONE, has_finalizer=True).declared.spec == OPEN
+    assert Round(SEALED, OPEN, answers, endpoints=EndpointState.NONE, has_finalizer=True).declared.spec == OPEN
 
 
 @pytest.mark.parametrize("wanted", [replace(CLOSED, mode="Paused", pods=()), Spec(None, identities=("a",))])
 @pytest.mark.parametrize("is_declared", [True, False])
 def test_l23_operator_can_win_whatever_is_declared(wanted: Spec, is_declared: bool) -> None:
-    done = Round(SEALED, wanted if is_declared else None, wanted=wanted, endpoints=Endpoints.NONE)
+    done = Round(SEALED, wanted if is_declared else None, wanted=wanted, endpoints=EndpointState.NONE)
     assert done.steps[-4:] == OUT
     spec = done.declared.spec
     assert spec is not None
     assert (spec.mode, spec.identities, spec.replaces, spec.duration_ms is None) == ("Active", (UNSEALER,), "", False)
-    assert Round(done.lease, spec, wanted=wanted, endpoints=Endpoints.NONE).declared.spec == wanted
+    assert Round(done.lease, spec, wanted=wanted, endpoints=EndpointState.NONE).declared.spec == wanted
 
 
 def test_l23_seal_stays_while_the_lease_is_held() -> None:
-    done = Round(SEALED, OPEN, {Step.OUT_WIN: False}, endpoints=Endpoints.NONE)
+    done = Round(SEALED, OPEN, {Step.OUT_WIN: False}, endpoints=EndpointState.NONE)
     assert (done.lease, done.verdict.reason) == (SEALED, SealReason.UNSEALING)
-    assert Round(SEALED, unsealing_spec(CLOSED), endpoints=Endpoints.NONE).steps == READS + OUT
+    assert Round(SEALED, unsealing_spec(CLOSED), endpoints=EndpointState.NONE).steps == READS + OUT
 
 
-@pytest.mark.parametrize("endpoints", list(Endpoints))
-def test_l23_finalizer_is_removed_only_from_an_unsealed_lease(endpoints: Endpoints) -> None:
+@pytest.mark.parametrize("endpoints", list(EndpointState))
+def test_l23_finalizer_is_removed_only_from_an_unsealed_lease(endpoints: EndpointState) -> None:
     deleted = {"endpoints": endpoints, "is_deleted": True, "has_finalizer": True}
     assert Round(SEALED, OPEN, {Step.OUT_WIN: False}, **deleted).view.has_finalizer
-    assert Round(SEALED, OPEN, {Step.READ_DECLARATION: Failed("no quorum")}, **deleted).view.has_finalizer
-    assert Round(SEALED, OPEN, {Step.READ_LEASE: Failed("403")}, **deleted).view.has_finalizer
+    assert Round(SEALED, OPEN, {Step.READ_DECLARATION: StepFailed("no quorum")}, **deleted).view.has_finalizer
+    assert Round(SEALED, OPEN, {Step.READ_LEASE: StepFailed("403")}, **deleted).view.has_finalizer
     assert Round(FREE, CLOSED, **deleted).steps == [*READS, Step.REMOVE_FINALIZER]
     # While pods exist, the operator may still have to restore the seal.
-    without_quorum = Round(LeaseRecord(), OPEN, {Step.READ_DECLARATION: Failed("no quorum")}, **deleted)
-    assert without_quorum.view.has_finalizer == (endpoints is not Endpoints.NONE)
+    without_quorum = Round(LeaseRecord(), OPEN, {Step.READ_DECLARATION: StepFailed("no quorum")}, **deleted)
+    assert without_quorum.view.has_finalizer == (endpoints is not EndpointState.NONE)
 
 
 def test_lease_of_a_deleted_namespace_is_not_created_again() -> None:
-    done = Round(LeaseRecord(), OPEN, endpoints=Endpoints.NONE, is_deleted=True, has_finalizer=True)
+    done = Round(LeaseRecord(), OPEN, endpoints=EndpointState.NONE, is_deleted=True, has_finalizer=True)
     assert (done.steps, done.declared.spec) == ([*READS, Step.OUT_LIST_PODS, Step.OUT_CLOSE], CLOSED)
 
 
@@ -223,7 +227,7 @@ def test_finalizer_that_was_removed_is_added_again() -> None:
 def test_l24_broken_seal_is_restored_at_once(lease: LeaseRecord) -> None:
     done = Round(lease, OPEN)
     assert (done.steps[-1], done.lease.sealed_by, done.declared.spec) == (Step.RESTORE, "shop/billing", OPEN)
-    failing = Round(lease, OPEN, {Step.RESTORE: Failed("403")}).verdict
+    failing = Round(lease, OPEN, {Step.RESTORE: StepFailed("403")}).verdict
     assert (failing.reason, "403" in failing.message) == (SealReason.SEAL_BROKEN, True)
 
 
@@ -264,32 +268,32 @@ def test_removed_policy_is_named_while_the_seal_waits_for_the_holder(
 
 
 def test_unreadable_lease_that_is_not_allowed_is_reported_as_not_allowed() -> None:
-    done = Round(FREE, None, {Step.READ_LEASE: Failed("403")}, is_allowed=False)
+    done = Round(FREE, None, {Step.READ_LEASE: StepFailed("403")}, is_allowed=False)
     assert (done.verdict.reason, done.declared.spec) == (SealReason.NOT_ALLOWED, CLOSED)
 
 
 def test_missing_policy_is_reported_before_any_pod_has_the_endpoint() -> None:
-    done = Round(HELD, CLOSED, {Step.CHECK_POLICY: False}, endpoints=Endpoints.NONE)
+    done = Round(HELD, CLOSED, {Step.CHECK_POLICY: False}, endpoints=EndpointState.NONE)
     assert done.verdict.reason is SealReason.POLICY_MISSING
 
 
 def test_seal_is_removed_for_a_while_if_the_nodes_refuse_to_open() -> None:
-    done = Round(FREE, CLOSED, {Step.IN_OPEN: Failed("node-2 has level 5", is_refused=True)})
+    done = Round(FREE, CLOSED, {Step.IN_OPEN: StepFailed("node-2 has level 5", is_refused=True)})
     assert (done.lease.sealed_by, done.states[-1].request) == (None, Pause(REFUSED_S))
     assert "node-2 has level 5" in done.verdict.message
 
 
 def test_opening_that_loses_against_another_write_just_starts_again() -> None:
     answers: dict[Step, Answer] = {
-        Step.IN_OPEN: Failed("", is_refused=True),
+        Step.IN_OPEN: StepFailed("", is_refused=True),
         Step.IN_EXPLAIN: Declared(OPEN, 9, "node"),
     }
     assert Round(FREE, CLOSED, answers).steps[-1] is Step.IN_EXPLAIN
 
 
-@pytest.mark.parametrize("endpoints", Endpoints)
+@pytest.mark.parametrize("endpoints", EndpointState)
 @pytest.mark.parametrize("quiet_s", [0.0, 15.0, 15.0 + ABANDONED_S])
-def test_l24_too_short_duration_changes_the_report_and_no_step(endpoints: Endpoints, quiet_s: float) -> None:
+def test_l24_too_short_duration_changes_the_report_and_no_step(endpoints: EndpointState, quiet_s: float) -> None:
     held = replace(HELD, quiet_s=quiet_s)
     fit, short = (Round(replace(held, asked_s=asked_s), CLOSED, endpoints=endpoints) for asked_s in (15, 60))
     assert (short.steps, short.rest, short.declared) == (fit.steps, fit.rest, fit.declared)

@@ -11,8 +11,8 @@ from leaderlease.node.engine.core.ports import Timer
 from leaderlease.paxos.ballot import ZERO, Ballot, is_ceiling
 from leaderlease.paxos.evidence import lifts_guard
 from leaderlease.paxos.lease import Value, digest
+from leaderlease.paxos.majority import Quorum
 from leaderlease.paxos.messages import CandidateInfo, Evidence, Peek, Peeked, Release
-from leaderlease.paxos.quorum import Quorum
 from leaderlease.paxos.register import LEASE
 
 READ_TIMEOUT_MS: Final = 300

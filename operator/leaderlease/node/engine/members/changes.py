@@ -28,9 +28,9 @@ from leaderlease.node.engine.core.driver import PER_BOOT_BITS, Driver
 from leaderlease.node.engine.members.compaction import check_raise
 from leaderlease.node.engine.members.epochs import Membership
 from leaderlease.parsing.values import refuse
+from leaderlease.paxos.majority import majority
 from leaderlease.paxos.membership import Configuration, Member, encode_configuration
 from leaderlease.paxos.messages import Following, FollowRequest
-from leaderlease.paxos.quorum import majority
 from leaderlease.wire.session import Failed, GoAway
 from leaderlease.wire.session.members import MemberInfo, Members, MembersRequest
 

@@ -6,8 +6,8 @@ from leaderlease.node.engine.core.driver import MOVE_MAX_MS
 from leaderlease.node.engine.core.reads import READ_MAX_MS, READ_TIMEOUT_MS, Reading, ReadState, evaluate
 from leaderlease.paxos.ballot import ZERO, Ballot
 from leaderlease.paxos.lease import Value
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Peek, Peeked
-from leaderlease.paxos.quorum import quorum_of
 from support.core import ALICE, BOB, ballot_of
 from support.nodes import KEY, Cluster, close_epoch, holding, nowhere, of_kind
 from support.traffic import Traffic

@@ -12,9 +12,9 @@ from leaderlease.node.engine.lease.step import RECHECK_MS
 from leaderlease.node.engine.lease.vacancy import CONSECUTIVE_GRANTS_MAX
 from leaderlease.paxos.ballot import Ballot
 from leaderlease.paxos.lease import Holder, Value
+from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Accept, Chosen, DigestReply, Guarded, Peeked, Prepare, SyncPage
 from leaderlease.paxos.proposer import Acquire, Attempt, Outcome
-from leaderlease.paxos.quorum import quorum_of
 from leaderlease.wire.session import CancelRequest, Failed, Granted, Lost, Spec
 from support.core import ALICE, BOB, CHARLIE
 from support.nodes import KEY, NAME, Cluster, declare, holding, lease_at, nowhere, of_kind, reacquire, wake

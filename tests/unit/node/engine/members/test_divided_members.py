@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from leaderlease.errors import QuorumUnavailable
 from leaderlease.node.connection import Connection
 from leaderlease.node.engine.members.changes import INTRODUCE_MAX_MS, RECONNECT_MAX_MS, STEP_MS, why_divided
-from leaderlease.node.server import Server
+from leaderlease.node.server import SessionServer
 from leaderlease.paxos.membership import first_configuration
 from leaderlease.paxos.messages import Following, FollowRequest, Pong
 from leaderlease.wire.session import LEVEL, AcquireRequest, GoAway, own_hello
@@ -120,7 +120,7 @@ def test_membership_change_proceeds_if_older_members_do_not_report_reachability(
     assert cluster.change(1, remove="1").epoch == 2
 
 
-def connect(server: Server, level: int = LEVEL) -> Connection:
+def connect(server: SessionServer, level: int = LEVEL) -> Connection:
     """Return a client connection without a socket. Messages that the node sends accumulate in ``_out``."""
     connection = server.accept()
     server.on_made(connection)
@@ -128,7 +128,7 @@ def connect(server: Server, level: int = LEVEL) -> Connection:
     return connection
 
 
-def server_of(cluster: Cluster) -> Server:
+def server_of(cluster: Cluster) -> SessionServer:
     return bare_server(cluster[1].sessions, lambda: own_hello("node"), cluster[1].authenticator)
 
 

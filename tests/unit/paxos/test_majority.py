@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.paxos.quorum import Tally, quorum_of
+from leaderlease.paxos.majority import Tally, quorum_of
 from support.refusals import raises
 
 
