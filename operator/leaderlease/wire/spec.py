@@ -72,7 +72,7 @@ Nodes validate each listed field, and ``leaderlease declare`` provides a flag fo
 
 
 class Spec(msgspec.Struct, frozen=True, array_like=True):
-    """A lease declaration. It is stored in a separate register from the lease itself.
+    """The declared settings of a lease. The nodes store them apart from the lease itself.
 
     Attributes:
         duration_ms: The lease duration, or None for a permanent lock.
@@ -86,10 +86,10 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
         renew_deadline_ms: The holder stops if no renewal is confirmed for this long. If 0, the client chooses.
         retry_period_ms: The interval between renewals. If 0, the client chooses. Changes to this field and to
             ``renew_deadline_ms`` take effect with the next grant.
-        preference: One of ``PREFERENCES``.
+        preference: The policy for ranking candidates: ``None``, ``Priority``, ``Ordinal`` or ``NewestReplicaSet``.
         no_failback_ms: How long a holder keeps the lease before a preferred candidate can replace it.
         replaces: ``NAMESPACE/NAME`` of the Kubernetes Lease that the operator has sealed for this lease, or empty. If
-            it is set, the declaration is *open*: Lease endpoints may elect here (L21). Only the operator sets it, so
+            it is set, the declaration is *open*: Lease endpoints may elect here. Only the operator sets it, so
             any other declaration closes the lease to them.
         keys: Whether this is a set of locks, with a lease ``namespace/name/KEY`` for any key.
         shards: The number of shards if this is a set of shards, or else 0.

@@ -39,7 +39,7 @@ T = TypeVar("T")
 
 
 class ConnectOptions(TypedDict, total=False):
-    """The keyword arguments of :class:`leaderlease.Client` that an ``Elector`` passes on."""
+    """The keyword arguments of :func:`leaderlease.connect` that an ``Elector`` passes on: all but ``name``."""
 
     tls: sdk.Tls
     token: sdk.Token
@@ -131,7 +131,7 @@ class Client(mixing.OfBlockingClient):
         Args:
             name: The lease name, as ``namespace/name``.
             identity: The holder's display name.
-            duration: The lease duration. See ``leaderlease.Client.acquire``.
+            duration: The lease duration. See ``Duration``.
             timeout: How many seconds to wait for the lease. If None, wait indefinitely.
             on_lost: Called in a separate thread as soon as the lease is lost.
 
@@ -176,7 +176,11 @@ class Client(mixing.OfBlockingClient):
         ready: bool = True,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease:
-        """Block until the lease is granted. See ``leaderlease.Client.acquire``."""
+        """Block until the lease is granted. See ``leaderlease.Client.acquire``.
+
+        Args:
+            on_lost: Called in a separate thread as soon as the lease is lost.
+        """
         ticket = Ticket()
         try:
             ask = partial(
@@ -199,7 +203,11 @@ class Client(mixing.OfBlockingClient):
         nonce: str | None = None,
         on_lost: Callable[[], None] | None = None,
     ) -> Lease | Denied:
-        """Try to acquire the lease without waiting in the queue. See ``leaderlease.Client.try_acquire``."""
+        """Try to acquire the lease without waiting in the queue. See ``leaderlease.Client.try_acquire``.
+
+        Args:
+            on_lost: Called in a separate thread as soon as the lease is lost.
+        """
         ticket = Ticket()
         try:
             ask = partial(self._inner.try_acquire, name, identity, duration=duration, timeout=timeout, nonce=nonce)
@@ -281,7 +289,7 @@ class Client(mixing.OfBlockingClient):
     ) -> Lease:
         """Take over a lease from a process that has exited. See ``leaderlease.Client.resume_for``.
 
-        The ``remaining`` callback runs in a separate thread.
+        The callbacks ``remaining`` and ``on_lost`` run in separate threads.
         """
         ticket = Ticket()
         worker = Worker("leaderlease remaining", linger_s=0.0)

@@ -23,8 +23,8 @@ R = TypeVar("R")
 class Elector:
     """Competes for a lease in the background, and runs the decorated functions only while this process holds it.
 
-    Every process that calls :meth:`start` must schedule every job. A tick can be skipped, or run twice around a
-    handover. A job is never interrupted: after a loss it must stop itself, with ``lease.check()``.
+    Every process that calls :meth:`start` must schedule every job. Around a handover, a scheduled run can be skipped
+    or happen twice. A job is never interrupted: after a loss it must stop itself, with ``lease.check()``.
 
     Args:
         name: The lease name, as ``namespace/name``.
@@ -81,22 +81,24 @@ class Elector:
             candidate.close()
 
     def close(self) -> None:
-        """Start no new call, wait for the running ones, and release the lease. This also happens at a normal exit.
+        """Start no new job, wait for the running ones, and release the lease. This also happens at a normal exit.
 
-        In a job, or in the thread of an event loop that has one, it only begins this. So in async code, use
-        ``await asyncio.to_thread(leader.close)``.
+        If you call it from a job, or from an event loop in which a job is running, it cannot wait, so it returns before
+        the release. In async code, use ``await asyncio.to_thread(elector.close)``.
         """
         if self._candidate is not None:
             self._candidate.close()
 
     @property
     def is_leader(self) -> bool:
-        """Whether a call would run now. Use it for display: only a running call delays a handover."""
+        """Whether a job would run now. Use it only for display, because it does not delay a handover."""
         return self._candidate is not None and self._candidate.is_leader
 
     @property
     def lease(self) -> Lease:
-        """The lease of the latest term, for ``check``, ``term``, ``lost`` and ``ending``. It never changes under a job.
+        """The lease of the latest term, for ``check``, ``term``, ``lost`` and ``ending``.
+
+        It is a ``blocking.Lease``, and stays the same while a job runs.
 
         Raises:
             LeaseLost: This process has not led since :meth:`start`.

@@ -92,7 +92,24 @@ class DeclaredSpecs(SessionMessage, frozen=True, tag="SP"):
 
 
 class NodeStatus(SessionMessage, frozen=True, tag="ST"):
-    """The status of one node, and its view of its peers."""
+    """The status of one node, and its view of its peers.
+
+    Attributes:
+        request: The number by which the client matches this message to its request.
+        name: The node's name.
+        member: The UUID that is stored on the node's disk.
+        cluster: The identifier of the cluster.
+        incarnation: A counter that increases each time the node starts.
+        epoch: The membership version, starting at 1.
+        version: The release that the node runs.
+        ballot_highest: The highest counter of a ballot that the node has seen.
+        fsync_p99_ms: The 99th percentile of the time that its recent writes to disk took.
+        leases_held: The number of leases that are held, as far as this node knows.
+        sessions: The number of clients that are connected to this node.
+        members_total: The number of members.
+        members_healthy: The number of healthy members, as far as this node knows.
+        is_quorum_available: Whether the healthy members are a majority.
+    """
 
     request: int
     name: str
@@ -117,12 +134,12 @@ class NodeStatus(SessionMessage, frozen=True, tag="ST"):
     learners: int | None = None
     """The number of nodes waiting to become members. None if the node's version does not support membership changes."""
     era: int = 0
-    """The cluster's era (its recovery counter). See ``paxos.membership``."""
+    """The cluster's era, which increases with each recovery from a lost majority."""
     locks_wait: bool = False
-    """Whether permanent locks are blocked until an administrator confirms that pre-recovery holders stopped (F8)."""
+    """Whether permanent locks are blocked until an administrator confirms that pre-recovery holders stopped."""
     carried: int = 0
-    """The number of declarations that were preserved from before a cluster recovery and may be out of date (F9)."""
+    """The number of declarations that were preserved from before a cluster recovery and may be out of date."""
     longest_grant_ms: int = 0
-    """The longest duration plus lock delay of any declaration that this node has seen since it started (F7)."""
+    """The longest duration plus lock delay of any declaration that this node has seen since it started."""
     is_disk_stalled: bool = False
-    """Whether a disk write has stalled, which prevents the node from granting leases (H26)."""
+    """Whether a disk write has stalled, which prevents the node from granting leases."""

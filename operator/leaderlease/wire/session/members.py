@@ -33,10 +33,13 @@ class MemberInfo(msgspec.Struct, frozen=True, array_like=True):
     """Information about a member or learner, as seen by the responding node.
 
     Attributes:
+        name: The node's name.
         uuid: The UUID stored on the node's disk.
+        address: The address at which the other nodes reach it.
         role: ``Member``, or ``Learner`` for a node that is waiting to become a member.
         is_reachable: Whether the responding node can reach this node.
-        copied, registers: For a learner, the number of registers copied so far and the total to copy.
+        copied: For a learner, the number of registers that it has copied.
+        registers: For a learner, the number of registers that it has to copy in total.
     """
 
     name: str
@@ -74,13 +77,17 @@ class Endpoints(msgspec.Struct, frozen=True, array_like=True, tag="EP", gc=False
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, tag="MB", gc=False):
-    """The response to ``MembersRequest``.
+    """The members of the quorum, and the progress of a change.
 
     Attributes:
+        request: The number by which the client matches this message to its request.
+        cluster: The identifier of the cluster.
+        nodes: The members, and the nodes that are waiting to join.
         epoch: The membership version, starting at 1.
         step: The current step of the requested change, or an empty string once it is complete. The steps are
             ``copying``, ``changing``, ``opening`` and, for a compaction, ``dropping``.
-        copied, registers: The slowest node's progress while registers are being copied or dropped.
+        copied: How many registers the slowest node has copied or dropped in this step.
+        registers: How many it has to copy or drop in total.
         vacant: The number of vacant leases at the responding node, which a compaction could drop.
         floor: All new terms are greater than this value. None if the node's version does not support compaction.
         unfinished: In the last response to a compaction, the names of the members that may have kept vacant leases,

@@ -76,6 +76,10 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
     """The state of a lease.
 
     Attributes:
+        name: The lease name, as ``namespace/name``.
+        holder: The current holder, or None.
+        term: The latest term.
+        candidates: The first of the identities that are waiting for the lease.
         state: ``held``, ``vacant``, or ``in transition`` if no majority agrees on a value.
         remaining_ms: The time until the lease expires at the acceptors, as seen by the responding node. None if the
             lease never expires.
@@ -83,7 +87,8 @@ class LeaseInfo(msgspec.Struct, frozen=True, array_like=True):
         acquired_at_ms: The wall-clock time at which the lease was acquired, for display only.
         preference: The declared policy for ranking candidates.
         unready: The candidates that are not ready, according to their own report or the operator's.
-        lock_delay_ms: The lock delay of this term, which is part of ``remaining_ms``. Nodes before 0.8.0 report 0.
+        lock_delay_ms: The lock delay of this term, which is part of ``remaining_ms``. Nodes below protocol level 5
+            report 0.
     """
 
     name: str
@@ -120,6 +125,11 @@ class Transition(SessionMessage, frozen=True, tag="T"):
     """An event that reports a change to a watched lease.
 
     Attributes:
+        request: The number by which the client matches this message to its watch.
+        name: The lease name.
+        term: The term that has begun or ended.
+        holder: The holder after the change, or None.
+        at_ms: The wall-clock time of the event, in milliseconds since 1970. See ``is_on_time``.
         kind: ``acquired``, ``released``, ``expired``, ``revoked`` or ``transferred``. The initial event has the kind
             ``state``. The kind ``resync`` means that transitions may have been missed since the previous event.
         leaderless_ms: At the start of a term, the time since the previous term was released, or was last renewed before
