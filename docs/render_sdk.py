@@ -1,0 +1,261 @@
+"""Renders docs/sdk-reference.md from the docstrings; ``make docs`` runs it, and a test compares."""
+
+import inspect
+import pkgutil
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import griffe
+
+ROOT: Final = Path(__file__).parents[1]
+TARGET: Final = ROOT / "docs" / "sdk-reference.md"
+CHAPTERS: Final = ("connect", "Client", "Lease", "elect", "Elector", "Quorum")
+"""The names with a chapter of their own. The others are results, errors, or types of arguments."""
+CONSTRUCTED: Final = ("Elector",)
+"""The classes whose constructors are shown. The SDK creates the instances of the others."""
+SIGNATURE_CHARS_MAX: Final = 80
+HEAD: Final = """\
+# SDK reference
+
+This page lists every public name of the Python package. The [SDK guide](sdk.md) has examples.
+
+## What is public
+
+Import only from `leaderlease` and `leaderlease.blocking`. Both modules have these names:
+
+{names}.
+
+`leaderlease.__version__` is the version of the package. The other types on this page describe results and arguments. \
+Their attributes and methods are public, but the modules that define them are not.
+
+Later releases [keep all of this working](upgrade.md#compatibility). **Everything else is internal**, and can change \
+in any release: every other module, such as `leaderlease.client`, and every name that begins with one underscore.
+
+A few details depend on the [protocol level](protocol.md#levels) of the nodes.
+
+This page shows the async API. [`leaderlease.blocking`](#blocking) has the same calls without `async` and `await`.
+"""
+BLOCKING: Final = """\
+## Blocking
+
+`leaderlease.blocking` is for programs without an event loop. Its `connect`, `Client`, `Lease` and `elect` take the \
+arguments above. Use `with` and `for` instead of `async with` and `async for`, and plain functions as callbacks. The \
+events of a lease are `threading.Event` objects, and any thread may use the client. The results, the errors and \
+`Elector` are the same classes in both modules.
+
+The following calls have further differences.
+"""
+SECTION: Final = griffe.DocstringSectionKind
+
+
+def exports(module: griffe.Module) -> dict[str, griffe.Object]:
+    """Return the classes and functions that a module imports for its users."""
+    found = {name: member.final_target for name, member in module.members.items() if member.is_alias}
+    return {name: target for name, target in found.items() if target.is_class or target.is_function}
+
+
+def members(owner: griffe.Object) -> dict[str, griffe.Object]:
+    """Return the public attributes and methods of a class: its own in the order of the source, then the inherited."""
+    inherited = {name: alias.final_target for name, alias in owner.inherited_members.items()}
+    found = owner.members | {name: member for name, member in inherited.items() if name not in owner.members}
+    return {name: member for name, member in found.items() if not name.startswith("_")}
+
+
+def annotations(item: griffe.Object) -> Iterator[griffe.Expr | str | None]:
+    if item.is_function:
+        yield from (parameter.annotation for parameter in item.parameters)
+        yield item.returns
+    elif item.is_attribute:
+        yield item.annotation
+    else:
+        shown = [*members(item).values(), *([item["__init__"]] if item.name in CONSTRUCTED else [])]
+        yield from (annotation for member in shown for annotation in annotations(member))
+
+
+def with_types(package: griffe.Module, roots: dict[str, griffe.Object]) -> dict[str, griffe.Object]:
+    """Add the package's documented types that the roots take or return, directly or not."""
+    found = list(roots.values())
+    for item in found:
+        for annotation in annotations(item):
+            for part in annotation.iterate(flat=True) if isinstance(annotation, griffe.Expr) else ():
+                if isinstance(part, griffe.ExprName) and part.canonical_path.startswith("leaderlease."):
+                    target = package[part.canonical_path.removeprefix("leaderlease.")]
+                    target = target.final_target if target.is_alias else target
+                    is_type = target.is_class or (target.is_attribute and target.docstring)
+                    if is_type and target.name not in {known.name for known in found}:
+                        found.append(target)
+    return {item.name: item for item in found}
+
+
+def type_text(annotation: griffe.Expr | str | None) -> str:
+    return re.sub(r"\b(wire|sdk|builtins)\.", "", str(annotation))
+
+
+def signature(function: griffe.Function, name: str) -> str:
+    """Return a function's signature as a block of code, with the values of its defaults instead of their names."""
+    actual = inspect.signature(pkgutil.resolve_name(function.path)).parameters
+    parts: list[str] = []
+    for parameter in function.parameters:
+        default = actual[parameter.name].default
+        if parameter.kind is griffe.ParameterKind.keyword_only and "*" not in parts:
+            parts.append("*")
+        if parameter.name != "self":
+            stars = "**" if parameter.kind is griffe.ParameterKind.var_keyword else ""
+            value = parameter.default if callable(default) else repr(default).replace("'", '"')
+            parts.append(f"{stars}{parameter.name}: {type_text(parameter.annotation)}")
+            parts[-1] += "" if default is inspect.Parameter.empty else f" = {value}"
+    start = f"{'async ' if 'async' in function.labels else ''}def {name}("
+    end = f") -> {type_text(function.returns)}: ..."
+    text = f"{start}{', '.join(parts)}{end}"
+    if len(text) > SIGNATURE_CHARS_MAX:
+        text = "\n".join([start, *(f"    {part}," for part in parts), end])
+    return f"```python\n{text}\n```"
+
+
+def sections(item: griffe.Object) -> list[griffe.DocstringSection]:
+    return item.docstring.parse("google", warnings=False) if item.docstring else []
+
+
+def anchor(title: str) -> str:
+    return title.lower().replace(".", "")
+
+
+class Page:
+    """Turns the documented objects into blocks of Markdown that link to each other."""
+
+    def __init__(self, names: dict[str, griffe.Object]) -> None:
+        self._links = {name: anchor(name) for name in names}
+        for name, item in names.items():
+            for inner, member in members(item).items() if item.is_class else ():
+                self._links[f"{name}.{inner}"] = anchor(f"{name}.{inner}" if member.is_function else name)
+
+    def link(self, name: str) -> str:
+        name = name.removeprefix("leaderlease.")
+        return f"[`{name}`](#{self._links[name]})" if name in self._links else f"`{name}`"
+
+    def type_link(self, kind: str) -> str:
+        known = [name for name in re.findall(r"\w+", kind) if name in self._links]
+        return f"[`{kind}`](#{self._links[known[0]]})" if known else f"`{kind}`"
+
+    def prose(self, text: str, title: str) -> str:
+        """Convert a part of the docstring of ``title``, and join the lines of each paragraph."""
+        owner = title.removeprefix("blocking.").partition(".")[0]
+
+        def convert(found: re.Match[str]) -> str:
+            name = found["method"] or found["other"] or found["code"] or found["error"]
+            if found["method"] and "." not in name:
+                name = f"{owner}.{name}"
+            is_plain = name == title or (found["error"] and name not in self._links)
+            return (name if found["error"] else f"`{name}`") if is_plain else self.link(name)
+
+        references = r":meth:`(?P<method>.+?)`|:\w+:`(?P<other>.+?)`|``(?P<code>.+?)``"
+        text = re.sub(r"(?<!\n)\n(?!\n|- ) *", " ", text.strip())
+        text = re.sub(rf"{references}|\b(?P<error>(?:[A-Z][a-z]+){{2,}})\b", convert, text)
+        return re.sub(r"(?m)^(Returns|Raises):", r"**\1:**", text)
+
+    def docstring(self, item: griffe.Object, title: str) -> Iterator[str]:
+        for section in sections(item):
+            if section.kind is SECTION.text:
+                yield self.prose(section.value, title)
+            elif section.kind is SECTION.parameters and (item.is_function or item.name in CONSTRUCTED):
+                yield table(
+                    "Argument | Meaning",
+                    [(f"`{one.name}`", self.prose(one.description, title)) for one in section.value],
+                )
+            elif section.kind is SECTION.raises:
+                rows = [(self.link(str(one.annotation)), self.prose(one.description, title)) for one in section.value]
+                yield table("Raises | When", rows)
+            elif section.kind not in (SECTION.parameters, SECTION.attributes):
+                raise ValueError(f"{item.path}: cannot render the section {section.kind.value!r} of the docstring")
+
+    def attributes(self, owner: griffe.Object) -> Iterator[str]:
+        listed = [one for section in sections(owner) if section.kind is SECTION.attributes for one in section.value]
+        described = {one.name: one.description for one in listed}
+        rows = []
+        for name, member in members(owner).items():
+            if not member.is_attribute or (is_error(owner) and name in ("code", "exit_code") and name not in described):
+                continue
+            parts = [described[name]] if name in described else []
+            for section in sections(member):
+                if section.kind is SECTION.raises:
+                    parts += [f"Raises {one.annotation}: {one.description}" for one in section.value]
+                else:
+                    parts.append(section.value)
+            if not parts:
+                raise ValueError(f"{member.path} is public, so describe it in a docstring")
+            if member.annotation is None:
+                raise ValueError(f"{member.path} is public, so annotate its type")
+            kind = type_text(member.annotation)
+            rows.append((f"`{name}`", self.type_link(kind), self.prose(" ".join(parts), owner.name)))
+        if rows:
+            yield table("Attribute | Type | Meaning", rows)
+
+    def entry(self, item: griffe.Object, title: str, level: int) -> Iterator[str]:
+        """Yield the section about a function, a type, or a class with its methods."""
+        yield f"{'#' * level} {title}"
+        if item.is_function:
+            yield signature(item.overloads[-1] if item.overloads else item, item.name)
+        elif item.name in CONSTRUCTED:
+            yield signature(item["__init__"], "__init__")
+        yield from self.docstring(item, title)
+        if is_error(item):
+            error = pkgutil.resolve_name(item.path)
+            yield f'Its `code` is `"{error.code}"`, and its `exit_code` is {error.exit_code}.'
+        if item.is_class and not any("TypedDict" in str(base) for base in item.bases):
+            yield from self.attributes(item)
+            for name, member in members(item).items():
+                if member.is_function:
+                    yield from self.entry(member, f"{title}.{name}", 3)
+
+
+def table(head: str, rows: list[tuple[str, ...]]) -> str:
+    lines = (" | ".join(" ".join(cell.split()).replace("|", "\\|") for cell in row) for row in rows)
+    return "\n".join([f"| {head} |", "|---" * len(rows[0]) + "|", *(f"| {line} |" for line in lines)])
+
+
+def is_error(item: griffe.Object) -> bool:
+    return item.is_class and issubclass(pkgutil.resolve_name(item.path), Exception)
+
+
+def differences(names: dict[str, griffe.Object], blocking: dict[str, griffe.Object]) -> dict[str, griffe.Object]:
+    """Return the blocking calls whose docstrings have more than a summary, and are not those of the async calls."""
+    pairs = {name: (item, names[name]) for name, item in blocking.items() if item.is_function}
+    for name in ("Client", "Lease"):
+        twins = members(names[name])
+        pairs |= {f"{name}.{inner}": (member, twins[inner]) for inner, member in members(blocking[name]).items()}
+    return {
+        f"blocking.{title}": item
+        for title, (item, twin) in pairs.items()
+        if "\n" in item.docstring.value and item.docstring.value != twin.docstring.value
+    }
+
+
+def render() -> str:
+    """Return the page."""
+    package = griffe.load("leaderlease", search_paths=[ROOT / "operator"])
+    public = exports(package)
+    names = with_types(package, public)
+    page = Page(names)
+    others = [item for name, item in sorted(names.items()) if name not in CHAPTERS]
+    errors = sorted(filter(is_error, others), key=lambda item: item.name != "LeaderLeaseError")
+    arguments = [item for item in others if item.is_attribute or item.name.endswith("Options")]
+    results = [item for item in others if item not in errors and item not in arguments]
+
+    blocks = [HEAD.format(names=", ".join(page.link(name) for name in sorted(public, key=str.lower))).strip()]
+    for name in CHAPTERS:
+        blocks += page.entry(names[name], name, 2)
+    blocks.append(BLOCKING.strip())
+    for title, item in differences(names, exports(package["blocking"])).items():
+        blocks += page.entry(item, title, 3)
+    for heading, items in {"Results": results, "Errors": errors, "Types of arguments": arguments}.items():
+        blocks.append(f"## {heading}")
+        blocks += (block for item in items for block in page.entry(item, item.name, 3))
+    return "\n\n".join(blocks) + "\n"
+
+
+if __name__ == "__main__":
+    TARGET.write_text(render())
+    sys.stdout.write(f"{TARGET.relative_to(ROOT)}\n")
