@@ -3,11 +3,9 @@
 - An older version of an object never replaces a newer version or restores a deleted object. Otherwise, a write response
   that arrives after the watch has reported a deletion would restore the object.
 - An object that is missing from a list result is removed, unless the object is newer than the list.
-- A LeaderLease whose Service name is taken is reconciled whenever the name may have become available.
 - Changes to a pod or to a LeaderLease's spec are processed first, because they determine which pods may lead.
   Candidates must not have to wait until all other changes have been reported.
-- A pod is an orphan if it has a role label that no LeaderLease manages. Any pod reported as deleted may be an orphan,
-  because a watch also reports a deletion when a pod stops matching its selector.
+- A pod is an orphan if it has a role label that no LeaderLease manages.
 """
 
 from collections.abc import Iterable, Iterator, Set
@@ -217,7 +215,13 @@ class Cache:
             self.put(POD, body)
 
     def remove(self, kind: Kind, namespace: str, name: str, version: int) -> None:
-        """Remove a deleted object from the cache, unless the cached object is newer than ``version``."""
+        """Remove a deleted object from the cache, and queue the objects that this concerns.
+
+        Args:
+            version: The resourceVersion of the deletion, or of a list that lacks the object. A cached object with a
+                higher version has appeared since, and stays.
+        """
+        # Otherwise ``put`` would restore the object from the late response to a write.
         self._remember_deletion((kind.name, namespace, name), version)
         if kind is POD:
             pod = self.pod(namespace, name)
@@ -225,6 +229,7 @@ class Cache:
                 del self._pods[namespace][name]
                 self._note_unready(pod.uid, is_last=False)
                 self._announce_pod(pod)
+                # The pod may still exist with its role label, and only have stopped matching the watch's selector.
                 self._queue.add(QueueKey(Subject.ROLE, namespace, name))
             return
         entry = self._objects[kind.name].get((namespace, name))
@@ -236,6 +241,7 @@ class Cache:
         if kind in CHILDREN:
             self._index_child(kind, key=(namespace, name), before=entry, body=None)
         self._announce(kind, (namespace, name), entry.body, is_urgent=True)
+        # The name of a Service may be free now, so the LeaderLeases that want it try again.
         service = name if kind is SERVICE else ""
         if kind is LEADER_LEASE and entry.spec is not None and entry.spec.leader_service is not None:
             service = entry.spec.leader_service.name

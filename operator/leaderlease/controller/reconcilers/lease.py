@@ -1,9 +1,15 @@
-"""Reconciles a LeaderLease: its declaration, the leader's Service, the role labels, the mirror Lease and the status.
+"""The operator's pass over one LeaderLease, which carries its spec to the quorum and its holder back to Kubernetes.
 
-``leases/plan.py`` plans the writes, and ``leases/status.py`` the status.
+The pass *declares* the lease: it tells the nodes who may hold it, and for how long. It then points the leader's Service
+at the holder, and writes the role labels of the pods, the Kubernetes Lease that mirrors the holder, and the status.
 
-Writes that traffic and candidates depend on have priority, across all leases. Writes that only report a change wait
-until no urgent work remains, because one host failure can move 200 leases at once. The queue limits that wait.
+The nodes decide who leads. The operator can ask a holder to step down, but it grants nothing. So a pass that is late or
+fails leaves these objects out of date, and makes no second holder. A pass does not depend on the change that caused it:
+it observes what exists, and writes what differs. So it is safe to repeat. ``leases/plan.py`` plans the writes, and
+``leases/status.py`` the status.
+
+The caller runs one pass at a time for each LeaderLease, and only in the operator replica that may write. It queues the
+lease again after the time that ``reconcile`` returns.
 """
 
 import logging
@@ -160,7 +166,9 @@ class LeaseReconciler:
     async def _report(self, writes: Writes, actions: Sequence[Action]) -> bool:
         """Execute low-priority writes, such as Events and status updates.
 
-        If another lease has urgent writes pending, put the key back on the work queue and return False.
+        Writes that traffic and candidates depend on have priority across all leases, because one host failure can move
+        200 leases at once. If another lease has such writes pending, put the key back on the work queue and return
+        False. The queue limits that wait.
         """
         is_between = False
         for action in actions:

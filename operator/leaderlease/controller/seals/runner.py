@@ -170,7 +170,14 @@ class Seals:
                 self.queue.add(QueueKey.lease(*key))
 
     async def _run_round(self, key: Key, migration: Migration, requests: Requests) -> float | None:
-        """Run one round, and return the pause until the next one, or None if the task must end."""
+        """Run one round: send each request that ``steps.advance`` returns, and pass it the answer, until it rests.
+
+        The view is taken from the cache again after each answer. There is none once this replica may not write, or the
+        LeaderLease is gone or replaces no Lease.
+
+        Returns: The pause until the next round, or None if there is no view and the task must end.
+        """
+        # ``check`` sets the event during a reconciliation. A change from now on sets it again, and ends the next pause.
         is_awaited = migration.changed.is_set()
         migration.changed.clear()
         view = migration.began_with = self._view(key, migration.uid)

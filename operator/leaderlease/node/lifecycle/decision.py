@@ -1,11 +1,15 @@
-"""Pure logic that decides at startup whether to resume voting, create or join a cluster, archive data, or wait.
+"""What a starting node does with its disk before it votes: resume, create a quorum, join one, wait or exit.
 
-``decide`` mirrors the table for rule F1 in ``docs/protocol.md``, in which the first matching row applies.
+Paxos is safe only while every member remembers what it has promised. An empty disk, or one that was restored from a
+backup, has forgotten. So a node first asks its peers what they know. If one of them proves that the disk is out of
+date, the node does not vote with it. To vote again, it must *set the data aside* in a folder, and join as a new member.
 
-- A damaged disk is set aside only while a majority works without it. Swapped volumes thus stay recoverable, and terms
-  never restart at 1.
-- A node that refuses to found a cluster keeps running, so that it can say why and pass its mark on. If it exited, its
-  supervisor would repeat the request until the other nodes were silent for a moment.
+A quorum is created, or *founded*, only when all nodes in ``--peers`` are ready and have empty disks. After the loss of
+a majority, an administrator can have it founded again as the next *era*, whose terms lie above all earlier ones.
+Silence proves nothing, so a network fault neither sets a disk aside nor founds a second quorum.
+
+``decide`` is pure. The caller collects the ``Facts`` from the settings, the disk and the peers, and carries out the
+decision. It repeats both until the decision is ``Resume``, ``Join`` or ``Exit``.
 """
 
 import msgspec
@@ -92,7 +96,10 @@ Decision = Resume | Found | Join | SetAside | Wait | Stop | Exit
 
 
 def decide(facts: Facts) -> Decision:
-    """Return the next action for a starting node, based on its settings, its disk and its peers' responses."""
+    """Return the next action for a starting node, based on its settings, its disk and its peers' responses.
+
+    The branches mirror the table of rule F1 in ``docs/protocol.md``, in which the first matching row applies.
+    """
     if facts.answers is None:
         return Wait(reasons.FIRST_TRY)
     if (listed := _as_listed_member(facts)) is not None:
@@ -103,6 +110,7 @@ def decide(facts: Facts) -> Decision:
         decision = _as_founder(facts)
         return replace(decision, cause=CauseCode.WAITING_FOR_ERA) if isinstance(decision, Wait) else decision
     if facts.disk.is_damaged:
+        # Only a working majority can replace the data. So swapped volumes stay recoverable, and no term restarts at 1.
         if _works_without_it(facts):
             return SetAside(SET_ASIDE, reasons.DAMAGED)
         return Exit(None, reasons.KEEPS_DAMAGED)
@@ -134,6 +142,11 @@ def _as_listed_member(facts: Facts) -> Decision | None:
 
 
 def _as_founder(facts: Facts) -> Decision:
+    """Return the decision for a node that is asked to found a cluster.
+
+    A node that refuses keeps running, so that it can say why, and pass on the highest era that it knows. If it exited,
+    its supervisor would repeat the request until the other nodes were silent for a moment.
+    """
     settings = facts.settings
     if facts.veto:
         return Wait(reasons.vetoed(facts), needs_person=True)

@@ -1,13 +1,14 @@
-"""Passes messages to the pure Paxos core, and executes the resulting effects in order.
+"""Connects the acceptor and the proposer, which only compute, to the disk, the network and the clock.
 
-The same driver runs in production and in the simulator, with different ``Ports`` and ``Storage`` implementations.
+The driver passes each message to one of them, and carries out the effects that it returns, in order. That order keeps
+a crash harmless: the driver tells the acceptor of a write only when it is durable, and gets the reply only then.
 
-- Effects are executed in order. Effects that depend on a ``Persist`` are returned by ``Acceptor.persisted`` once the
-  write is durable (R4).
-- Messages that a node sends to itself use the same handlers as peer messages. They are queued to avoid recursion.
-- The driver never blocks. Every slow operation completes through a callback, within an explicit time limit.
-- A non-member may learn the current membership and copy registers. Its other messages are ignored (K7, K8).
-- A message about a lease that is only on disk waits until the lease has been read (V1). Renewals never wait.
+The driver never blocks. A write or a ballot ends in a callback, within a time limit, so a slow disk delays no renewal.
+It reaches the world only through ``Ports`` and ``Storage``, which the simulator replaces.
+
+The caller passes in what other nodes send with ``on_message``, and which of them it reaches with ``peer_changed``. The
+other parts of the engine run a ballot with ``start`` or ``resume``. If one times out, they must treat its result as
+unknown, because the members may still accept its value.
 """
 
 from collections import deque
@@ -206,6 +207,7 @@ class Driver:
         if self.is_stopped or (self.acceptor.next is not None and self.upcalls.postpone(origin, message)):
             return
         if origin and origin not in self.quorum.members and type(message) not in FROM_ANYBODY:
+            # K7, K8: a non-member may learn who the members are, and copy registers. Its other messages are ignored.
             self.upcalls.on_behind(origin)
             return
         if self.acceptor.has_unloaded and self._waits_for_disk(origin, message):
@@ -222,6 +224,7 @@ class Driver:
             self.stats.protocol_errors["peer"] += 1
 
     def _waits_for_disk(self, origin: str, message: Any) -> bool:
+        """Hold back a message about a lease that is only on disk until it has been read (V1). Renewals never wait."""
         if type(message) not in NEED_REGISTER or not self.acceptor.is_unloaded(message.key):
             return False
         # Dropping a message is as safe as packet loss.
@@ -291,6 +294,7 @@ class Driver:
         self.attempts.clear()
 
     def _to_self(self, message: Any) -> None:
+        """Queue a message for the same handler that a peer's would reach. A direct call would recurse."""
         self._local.append(message)
         if not (self._is_draining or self._is_drain_planned):
             self._is_drain_planned = True
@@ -342,6 +346,7 @@ class Driver:
     def _durable(self, record: Record | Ceiling, *, is_repair: bool = False) -> None:
         if self.is_stopped:
             return
+        # R4: the effects that depend on the write exist only from here on.
         effects = self.acceptor.persisted(record, self.ports.now_ms())
         self.released.note_soon()
         if isinstance(record, Record) and (is_repair or record.promised == record.accepted != ZERO):

@@ -1,18 +1,18 @@
 """Phase 1 in advance: a node that already has the promises of a majority grants a lease in one round trip.
 
-It gets them in three ways, and each has its own safety condition (protocol, "Phase 1 in advance"):
+Phase 1 normally proves that the last holder has stopped, because a member promises nothing to others while its timer
+for a holder runs. Promises that were collected earlier are safe only if they have that proof, or if the holder's own
+release replaces it. A node gets them in three ways (protocol, "Phase 1 in advance"):
 
-- A *prepared ballot* (``Lease.prepared``) runs while the lease is vacant. It has no nonce, so only members that guard
-  nobody promise it (R1). It may therefore propose at any time.
-- The *next ballot* (``NextBallots``) is promised with the Accept of this node's last grant. It may propose only after
-  the release of exactly the ballot that brought the promises (S15).
-- A *standby ballot* (``Lease.standby``) runs while the lease is held. It has the holder's nonce, so it passes the
-  guards (R1), and renewals continue (S2). It may propose only after the release of exactly the ballot that its phase 1
-  has found (S7).
+- A *prepared ballot* runs while the lease is vacant. It names no candidate, so only members without a running timer
+  promise it. It has the proof, and may propose at any time.
+- The *next ballot* is promised in the answers to this node's last grant. It may propose only after the release of
+  exactly that grant.
+- A *standby ballot* runs while the lease is held. It asks in the holder's name, so the timers let it pass. It may
+  propose only after the release of exactly the grant that it has found.
 
-The last two have waited for no timer, so they do not prove that the holder has stopped, and are never used after an
-expiry. ``usable_promises`` selects one of the three for ``StartBallot``. Each proposes once (R3), only in its epoch
-(K7), and loses to any higher ballot. All are kept only in memory, because losing one costs just a round trip.
+The last two have waited for no timer, so they are never used after an expiry. The caller must report each release with
+``record_release``, and take promises only from ``usable_promises``.
 
 The functions here are part of the state machine. The two classes set limits across leases, so ``Leases`` owns them.
 """
@@ -44,7 +44,11 @@ STAND_BY_AGAIN_MS: Final = 1_000
 
 
 def usable_promises(step: Step) -> Prepared | None:
-    """Return the promises with which this node may propose the next holder now, if it has any."""
+    """Return the promises with which this node may propose the next holder now, if it has any.
+
+    Each of the three kinds proposes once (R3), only in its epoch (K7), and loses to any higher ballot. All are kept
+    only in memory, because losing one costs just a round trip.
+    """
     lease = step.lease
     standby = lease.standby
     if standby is None or standby.prepared is None or not standby.is_released:
@@ -63,6 +67,7 @@ def on_prepare_allowed(step: Step, event: events.PrepareAllowed) -> None:
     is_unused = not (lease.attempt or lease.tenure or lease.queue.size or lease.pending_releases or lease.prepared)
     is_needed = context.next_ballot is None and not (event.if_undeclared and (lease.pause or context.is_stalled))
     if is_unused and is_needed and context.remaining_ms == 0 and context.is_connected:
+        # R1: without a nonce, only members that guard nobody promise. The promises go to ``Lease.prepared``.
         start_ballot(step, Preparing(), StartBallot(nonce="", intent=None, if_undeclared=event.if_undeclared))
 
 
@@ -121,6 +126,9 @@ class PrepareQueue:
 
 class NextBallots:
     """The next ballot of each lease that this node has granted recently.
+
+    The Accept of the grant has asked for the promises. They are usable only after the release of exactly the ballot
+    that brought them (S15).
 
     One promise for a range of names would have one owner, and forwarding to it would cost the saved round trip.
     """
@@ -194,6 +202,7 @@ def stand_by(step: Step, hints: Hints) -> None:
     elif 0 < standby.due_ms <= step.now_ms:
         lease.standby = replace(standby, due_ms=0)
         if not 0 < order.promised_place < order.place:
+            # With the holder's nonce, the ballot passes the guards (R1), and renewals continue (S2).
             step.effects.append(StartStandby(context.accepted, value.nonce))
 
 
@@ -223,4 +232,5 @@ def record_release(step: Step, ballot: Ballot) -> None:
     """Record that the holder has released the lease held under ``ballot``, so that a prepared handover can proceed."""
     standby = step.lease.standby
     if standby is not None and standby.accepted == ballot:
+        # S7: only the release of exactly the ballot that phase 1 has found frees the promises.
         step.lease.standby = replace(standby, is_released=True)
