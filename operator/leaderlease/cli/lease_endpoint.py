@@ -2,8 +2,8 @@
 
 import asyncio
 import gc
-import socket
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -11,13 +11,12 @@ from leaderlease.cli import log_to_stderr, pod_options, types
 from leaderlease.cli.grouped import CONNECTION, GroupedCommand
 from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.conventions.endpoint import COMMAND, PORT_ENDPOINT, parse_gate, parse_kubernetes_lease
-from leaderlease.conventions.sidecar import SECONDS_MAX
+from leaderlease.conventions.settings import ENDPOINT_SETTINGS
 from leaderlease.endpoint.config import EndpointConfig
 from leaderlease.errors import ConfigError
 from leaderlease.parsing.hosts import is_loopback, refuse_address
-from leaderlease.parsing.names import parse_declarable_name, parse_identity, parse_leases
-from leaderlease.parsing.values import plain_line
-from leaderlease.sidecar.config import parse_listen
+from leaderlease.parsing.names import parse_declarable_name, parse_leases
+from leaderlease.pod.config import parse_listen
 
 
 def _parse_loopback(text: str, flag: str) -> Endpoint:
@@ -54,7 +53,9 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
     help="Loopback host:port for the program. It serves plain HTTP, or HTTPS with --pass-through.",
 )
 @pod_options.listen_pod
-@types.option("--write-kubeconfig", type=pod_options.PATH, help="Path of a kubeconfig to write for the program.")
+@types.option(
+    "--write-kubeconfig", "kubeconfig", type=pod_options.PATH, help="Path of a kubeconfig to write for the program."
+)
 @types.option(
     "--pass-through",
     type=click.Path(path_type=Path, file_okay=False),
@@ -62,20 +63,18 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
 )
 @types.option(
     "--gate-writes",
+    "ungated",
     type=types.Parsed("rule", parse_gate),
     help="Pass writes to the API server only while this endpoint leads: 'all', or 'except PATH...' in quotes.",
 )
-@types.option("--sealed", is_flag=True, help="Claim the lease only while the operator has sealed the real Lease.")
 @types.option(
-    "--release-on-exit",
-    is_flag=True,
-    help="Release the lease about 3 s after SIGTERM or Ctrl-C. Only safe if the program always ends first.",
+    "--sealed", "is_sealed", is_flag=True, help="Claim the lease only while the operator has sealed the real Lease."
 )
 @types.option(
-    "--step-down-grace",
-    type=types.seconds(0, SECONDS_MAX),
-    default=2.0,
-    help="Time from the program's release until another pod may lead.",
+    "--release-on-exit",
+    "releases_on_exit",
+    is_flag=True,
+    help="Release the lease about 3 s after SIGTERM or Ctrl-C. Only safe if the program always ends first.",
 )
 @types.option(
     "--state-dir",
@@ -83,30 +82,9 @@ def _parse_loopback(text: str, flag: str) -> Endpoint:
     help="Directory that keeps the claim and the certificate, so that the program survives a restart of the endpoint.",
 )
 @pod_options.credentials
-@pod_options.log
-def lease_endpoint(
-    *,
-    leases: tuple[str, ...],
-    serve_as: str,
-    namespace: str,
-    identity: str,
-    pod_uid: str,
-    endpoints: str,
-    listen: Endpoint,
-    listen_pod: str,
-    write_kubeconfig: Path | None,
-    pass_through: Path | None,
-    gate_writes: tuple[str, ...] | None,
-    sealed: bool,
-    release_on_exit: bool,
-    step_down_grace: float,
-    state_dir: Path | None,
-    token_file: Path | None,
-    tls_ca: Path | None,
-    tls_cert: Path | None,
-    tls_key: Path | None,
-    log_level: str,
-) -> None:
+@pod_options.declared(ENDPOINT_SETTINGS)
+@types.log_format_option()
+def lease_endpoint(*, leases: tuple[str, ...], serve_as: str, namespace: str, log_level: str, **options: Any) -> None:
     """Let an unmodified controller elect at the quorum, through a Kubernetes Lease on localhost.
 
     The controller keeps its leader while the API server is away. It gets no fencing, and no faster failover than its
@@ -120,27 +98,9 @@ def lease_endpoint(
     if len(names) != 1:
         raise ConfigError(f"--lease: specify exactly one lease, for example --lease shop/billing; got {len(names)}")
     parse_declarable_name(names[0], "--lease")
-    if gate_writes is not None and pass_through is None:
+    if options["ungated"] is not None and options["pass_through"] is None:
         raise ConfigError("--gate-writes needs --pass-through, because the endpoint sees no other writes without it")
-    config = EndpointConfig(
-        lease=names[0],
-        serve_as=serve_as or names[0],
-        identity=parse_identity(identity or socket.gethostname(), "--identity"),
-        pod_uid=plain_line(pod_uid),
-        endpoints=endpoints or None,
-        listen=listen,
-        listen_pod=parse_listen("--listen-pod", listen_pod) if listen_pod else None,
-        kubeconfig=write_kubeconfig,
-        pass_through=pass_through,
-        ungated=gate_writes,
-        state_dir=state_dir,
-        token_file=token_file,
-        tls=pod_options.tls_files(cert=tls_cert, key=tls_key, ca=tls_ca),
-        grace_s=step_down_grace,
-        is_sealed=sealed,
-        releases_on_exit=release_on_exit,
-        is_idle=pod_options.is_idle(),
-    )
+    config = pod_options.configure(EndpointConfig, lease=names[0], serve_as=serve_as or names[0], **options)
     # The objects that exist now live until exit, so the garbage collector need not scan them.
     gc.collect()
     gc.freeze()

@@ -1,18 +1,25 @@
-"""The options that ``sidecar`` and ``lease-endpoint`` share."""
+"""The options that ``sidecar`` and ``lease-endpoint`` share, and the configuration that follows from them."""
 
+import math
 import os
+import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
 from leaderlease.cli import types
-from leaderlease.cli.options import Tls, tls_paths
+from leaderlease.cli.options import tls_paths
+from leaderlease.conventions.settings import HEALTH_SETTINGS, Choices, Integers, Seconds, Setting
 from leaderlease.conventions.sidecar import VARIABLE_POD_LABEL
 from leaderlease.errors import ConfigError
+from leaderlease.parsing.names import parse_identity
+from leaderlease.parsing.values import plain_line
+from leaderlease.pod.config import PodConfig, parse_listen
 
 Decorator = Callable[[Any], Any]
+Config = TypeVar("Config", bound=PodConfig)
 
 PATH = click.Path(path_type=Path)
 
@@ -50,23 +57,56 @@ credentials = _together(
     types.option("--tls-cert", type=PATH, help="PEM file: client certificate for the nodes."),
     types.option("--tls-key", type=PATH, help="PEM file: private key of the certificate."),
 )
-log = _together(
-    types.option("--log-level", type=types.LOG_LEVEL, default="info", help="Minimum log level."),
-    types.log_format_option(),
-)
 
 
-def is_idle() -> bool:
-    """Return whether this is a copy of a pod that lacks the injection label, and so must not compete."""
-    return os.environ.get(VARIABLE_POD_LABEL) in ("", "false")
+def declared(settings: tuple[Setting[Any], ...]) -> Decorator:
+    """Add an option for each setting. The command receives its value under the name ``setting.attribute``."""
+    return _together(*map(_option, settings))
 
 
-def tls_files(*, cert: Path | None, key: Path | None, ca: Path | None) -> Tls | None:
-    """Return the files for TLS to the nodes, or None if none are used.
+def _option(setting: Setting[Any]) -> Decorator:
+    # The bounds of a health setting apply only with --health, so ``parse_health_check`` checks them.
+    is_bounded = setting not in HEALTH_SETTINGS
+    parsing: dict[str, Any] = {}
+    match setting.allowed:
+        case Seconds(least, most):
+            parsing = {"type": types.seconds(least, most) if is_bounded else types.seconds(-math.inf)}
+        case Integers() if is_bounded:
+            parsing = {"type": int, "callback": lambda _context, _option, value: setting.check(value)}
+        case Integers():
+            parsing = {"type": int}
+        case Choices(words):
+            parsing = {"type": click.Choice(words, case_sensitive=False)}
+    return types.option(setting.flag, setting.attribute, default=setting.default, help=setting.summary, **parsing)
+
+
+def configure(
+    config_class: Callable[..., Config],
+    *,
+    identity: str,
+    pod_uid: str,
+    endpoints: str,
+    listen_pod: str,
+    tls_ca: Path | None,
+    tls_cert: Path | None,
+    tls_key: Path | None,
+    **attributes: Any,
+) -> Config:
+    """Convert the shared options, and build a configuration from them and the other ``attributes``.
 
     Raises:
-        ConfigError: The options do not fit together.
+        ConfigError: An option is invalid, or the options do not fit together.
     """
-    if ca is None and (cert is not None or key is not None):
+    if tls_ca is None and (tls_cert is not None or tls_key is not None):
         raise ConfigError("--tls-cert and --tls-key require --tls-ca")
-    return None if is_idle() else tls_paths(cert, key, ca)
+    # A copy of a pod lacks the injection label, and so must not compete.
+    is_idle = os.environ.get(VARIABLE_POD_LABEL) in ("", "false")
+    return config_class(
+        identity=parse_identity(identity or socket.gethostname(), "--identity"),
+        pod_uid=plain_line(pod_uid),
+        endpoints=endpoints or None,
+        listen_pod=parse_listen("--listen-pod", listen_pod) if listen_pod else None,
+        tls=None if is_idle else tls_paths(tls_cert, tls_key, tls_ca),
+        is_idle=is_idle,
+        **attributes,
+    )

@@ -15,7 +15,7 @@ from click.core import ParameterSource
 from leaderlease.bounds import WIRE_INTEGER_MAX
 from leaderlease.parsing.names import parse_declarable_name, parse_lease, plain_identity
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds
-from leaderlease.parsing.values import LOG_FORMATS, parse_restriction, parse_switch, refuse
+from leaderlease.parsing.values import LOG_FORMATS, LOG_LEVELS, parse_restriction, parse_switch, refuse
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic since click 8.4 only
@@ -142,7 +142,7 @@ TERM = positive("term", WIRE_INTEGER_MAX)
 """The option type for a lease term (fencing token). Only the nodes can check whether it is current."""
 IDENTITY = Parsed("text", lambda value, field: value and plain_identity(value, field))
 """The option type for a holder's name. If it is empty, the command chooses a default."""
-LOG_LEVEL = click.Choice(["debug", "info", "warning", "error"], case_sensitive=False)
+LOG_LEVEL = click.Choice(LOG_LEVELS, case_sensitive=False)
 PULL_POLICY = click.Choice(["", "Always", "IfNotPresent", "Never"], case_sensitive=False)
 """The option type for an image pull policy. If it is empty, Kubernetes chooses the policy."""
 

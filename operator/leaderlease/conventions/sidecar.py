@@ -5,15 +5,6 @@ from typing import Final
 PORT_API: Final = 4040
 LEASES_MAX: Final = 64
 """Maximum number of leases per sidecar."""
-SUCCESSOR_PREFERENCES: Final = ("none", "newest-replicaset", "lowest-ordinal")
-SECONDS_MAX: Final = 3_600.0
-STALE_AFTER_MIN_S: Final = 0.5
-MAX_REMAINING_MIN_S: Final = 0.5
-"""The sidecar extends a deadline capped by ``--max-remaining`` five times per period, so at most every 100 ms."""
-HEALTH_PERIOD_MIN_S: Final = 0.05
-HEALTH_TIMEOUT_MIN_S: Final = 0.01
-THRESHOLD_MAX: Final = 100
-"""The upper limit for a health check threshold, in consecutive results."""
 FILE_TERMINATING: Final = "terminating"
 """The file in the state directory that the pod's ``preStop`` hook creates."""
 FILE_INIT_CONTAINERS: Final = "has-init-containers"

@@ -69,7 +69,7 @@ class LeaseEndpoint:
             serve_as=config.serve_as,
             identity=config.identity,
             is_sealed=config.is_sealed,
-            grace_ms=config.grace_s * 1_000,
+            grace_ms=config.step_down_grace_s * 1_000,
             rho_ppm=rho_ppm,
         )
         self._stop = asyncio.Event()

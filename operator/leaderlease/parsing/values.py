@@ -28,6 +28,7 @@ SWITCHES: Final = {
 
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 LOG_FORMATS: Final = ("text", "json")
+LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 _UNSEEN: Final = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Characters that control a terminal or reorder its text, except line ends."""
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")

@@ -42,7 +42,7 @@ class LeaseDriver:
         self, view: View, *, client: Client, config: SidecarConfig, directory: StateDir, clock: Clock, outlet: Outlet
     ) -> None:
         self.view = view
-        self.releases = Releases(view, client, directory, preference=config.preference, outlet=outlet)
+        self.releases = Releases(view, client, directory, preference=config.successor_preference, outlet=outlet)
         self._client = client
         self._config = config
         self._directory = directory

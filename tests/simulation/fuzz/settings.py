@@ -31,7 +31,8 @@ from leaderlease.parsing.hosts import parse_address
 from leaderlease.parsing.names import parse_identities, parse_leases, parse_name, parse_term
 from leaderlease.parsing.times import format_duration, parse_duration, parse_seconds, parse_span
 from leaderlease.parsing.values import parse_switch
-from leaderlease.sidecar.config import parse_health_check, parse_listen
+from leaderlease.pod.config import parse_listen
+from leaderlease.sidecar.config import parse_health_check
 from leaderlease.wire.session import Spec
 from leaderlease.wire.spec import check_spec
 from simulation.fuzz.codec import changed

@@ -494,7 +494,7 @@ async def test_sidecar_picks_ready_successor_unless_lease_declares_preference(
     node.answers[wire.GetRequest] = lambda connection, message: connection.push(wire.Leases(message.request, found))
     if declared == "no answer":
         node.silent.add(wire.GetRequest)
-    async with living(quorum, tmp_path, grace_s=0, preference=own, max_remaining_s=1) as life:
+    async with living(quorum, tmp_path, grace_s=0, successor_preference=own, max_remaining_s=1) as life:
         await settle()
         if is_shutdown:
             await life.candidate.retire(True)

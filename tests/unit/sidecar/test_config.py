@@ -3,7 +3,8 @@
 import pytest
 
 from leaderlease.errors import ConfigError
-from leaderlease.sidecar.config import SidecarConfig, parse_health_check, parse_listen
+from leaderlease.pod.config import parse_listen
+from leaderlease.sidecar.config import SidecarConfig, parse_health_check
 from support.refusals import raises
 
 

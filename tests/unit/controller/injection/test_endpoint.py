@@ -66,10 +66,10 @@ def refusal(pod: Pod, *told: str) -> None:
 def test_l21_injected_endpoint_claims_only_while_sealed_and_releases_on_exit() -> None:
     pod = inject(controller(step_down_grace_seconds="5", log_level="debug", log_format="json"), INJECTION)
     found = options(pod)
-    assert (found["sealed"], found["release_on_exit"]) == (True, True)
+    assert (found["is_sealed"], found["releases_on_exit"]) == (True, True)
     assert (found["leases"], found["serve_as"]) == (("billing",), LEASE)
     assert (str(found["listen"]), found["listen_pod"]) == ("127.0.0.1:4042", ":4041")
-    assert (found["step_down_grace"], found["log_level"]) == (5, "debug")
+    assert (found["step_down_grace_s"], found["log_level"]) == (5, "debug")
     assert variables(pod)["LEADERLEASE_LOG_FORMAT"] == "json"
     assert sidecar(pod)["restartPolicy"] == "Always"
 
@@ -158,7 +158,7 @@ def test_l15_without_pass_through_the_program_gets_only_a_kubeconfig() -> None:
     app = named(pod, "app")
     assert env(app) == {"LEADERLEASE_KUBECONFIG": "/leaderlease/kubeconfig", "KUBERNETES_SERVICE_HOST": "elsewhere"}
     assert mounts(app) == {PATH_SERVICE_ACCOUNT: "kube-api-access-x", "/leaderlease": "leaderlease"}
-    assert (str(options(pod)["write_kubeconfig"]), options(pod)["pass_through"]) == ("/leaderlease/kubeconfig", None)
+    assert (str(options(pod)["kubeconfig"]), options(pod)["pass_through"]) == ("/leaderlease/kubeconfig", None)
 
 
 @pytest.mark.parametrize(
@@ -224,8 +224,8 @@ def test_invalid_annotations_of_an_endpoint_are_refused() -> None:
     ],
 )
 def test_gate_is_passed_as_a_flag_which_an_older_image_rejects(text: str, exempt: tuple[str, ...]) -> None:
-    assert options(inject(controller(gate_writes=text), INJECTION))["gate_writes"] == exempt
-    assert options(inject(controller(), INJECTION))["gate_writes"] is None
+    assert options(inject(controller(gate_writes=text), INJECTION))["ungated"] == exempt
+    assert options(inject(controller(), INJECTION))["ungated"] is None
 
 
 def test_gate_needs_an_endpoint_that_passes_through() -> None:

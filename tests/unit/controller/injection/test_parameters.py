@@ -1,13 +1,16 @@
 """How pod annotations are converted to sidecar flags, and how invalid ones are rejected."""
 
+import re
+from pathlib import Path
+
 import pytest
 
 from leaderlease.cli.sidecar import configure
 from leaderlease.cli.sidecar import sidecar as sidecar_command
 from leaderlease.controller.injection.inject import inject
-from leaderlease.controller.injection.parameters import check_defaults, read_parameters
+from leaderlease.controller.injection.parameters import KNOWN, check_defaults, read_parameters
 from leaderlease.controller.injection.sizing import quantity
-from leaderlease.conventions.sidecar import SUCCESSOR_PREFERENCES
+from leaderlease.conventions.settings import SUCCESSOR_PREFERENCE
 from leaderlease.errors import ConfigError
 from support.pods import INJECTION, Pod, flags, make, sidecar
 from support.refusals import refused
@@ -73,11 +76,17 @@ def test_injected_arguments_produce_expected_sidecar_configuration() -> None:
     config = configure(**settings)
     assert config.leases == ("default/billing", "default/reports")
     assert (config.health and config.health.failures, config.drain, config.drain_timeout_s) == (2, "health", 9.0)
-    assert config.preference == "lowest-ordinal"
+    assert config.successor_preference == "lowest-ordinal"
+
+
+def test_manual_lists_exactly_the_annotations_that_injection_knows() -> None:
+    page = (Path(__file__).parents[4] / "docs/inject.md").read_text()
+    rows = page.partition("| `leaderlease.dev/...` |")[2].partition("\n\n")[0].splitlines()[2:]
+    assert {name for row in rows for name in re.findall(r"`(.+?)`", row.split("|")[1])} == KNOWN
 
 
 def test_successor_preference_annotation_is_passed_to_the_sidecar_as_a_flag() -> None:
-    for preference in SUCCESSOR_PREFERENCES:
+    for preference in SUCCESSOR_PREFERENCE.allowed.words:
         assert flags(inject(make(successor_preference=preference), INJECTION))["--successor-preference"] == [preference]
 
 
