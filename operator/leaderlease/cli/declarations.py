@@ -61,11 +61,11 @@ def declarations(files: tuple[Path, ...], connection: Connection, output: str) -
     """
     if files:
         exported = _read_exports(files)
-        # L21: the backup may be older than the removal of a seal.
+        # L21: the backup may be older than the removal of a seal, so its ``replaces`` is never applied.
         wanted = {name: closed(spec) for name, spec in exported.items()}
-        connection.run(lambda client: _apply(client, wanted))
+        names = connection.run(lambda client: _apply(client, exported))
         show(output, _export_document(wanted, set()), f"declarations applied: {len(wanted)}", wanted)
-        if names := [name for name, spec in exported.items() if spec.replaces]:
+        if names:
             click.echo(CLOSED.format(", ".join(names)), err=True)
         return
     found, carried = connection.run(lambda client: _export(connection, client))
@@ -130,13 +130,22 @@ async def _export(connection: Connection, client: "Client") -> tuple[dict[str, S
     return found, found.keys() & await client.carried()
 
 
-async def _apply(client: "Client", wanted: dict[str, Spec]) -> None:
-    from leaderlease.client.queries import declare_spec
+async def _apply(client: "Client", exported: dict[str, Spec]) -> list[str]:
+    """Declare the leases of a backup. Return those that have ``replaces`` in the backup, but not at the quorum."""
+    from leaderlease.client.queries import declare_by_hand
+
+    async def stays_closed(name: str) -> bool:
+        await declare_by_hand(client, name, exported[name])
+        if not exported[name].replaces:
+            return False
+        spec = (await client.declaration(name)).spec
+        return spec is None or spec.replaces != exported[name].replaces
 
     try:
-        await _for_each(list(wanted), lambda name: declare_spec(client, name, wanted[name]))
+        answers = await _for_each(list(exported), stays_closed)
     except LeaderLeaseError as error:
         raise type(error)(f"{error}. Part of the file may have been applied; you can retry the command") from error
+    return [name for name, is_closed in zip(exported, answers, strict=True) if is_closed]
 
 
 async def _for_each(names: Sequence[str], request: Callable[[str], Awaitable[T]]) -> list[T]:

@@ -3,16 +3,18 @@
 import asyncio
 import io
 import json
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from leaderlease import blocking, connect
+from leaderlease import LeaseRefused, blocking, connect
 from leaderlease.cli.declarations import REQUESTS_MAX
 from leaderlease.client.queries import declare_spec
 from leaderlease.wire.spec import Spec
 from support.commands import Cli
+from support.endpoints import declare
 
 EVERYTHING: dict[str, Any] = {
     "duration": "90s",
@@ -27,6 +29,7 @@ EVERYTHING: dict[str, Any] = {
     "preference": "Priority",
     "no_failback": "87600h",
 }
+KEPT, SERVED = "kept/controller", "kept/lock"
 GOOD = {"name": "refused/good", "duration_ms": 1_000}
 
 
@@ -50,7 +53,7 @@ def test_applying_exported_declarations_restores_every_field(
         assert client.declaration(f"{prefix}later").spec is not None
 
 
-def test_l21_backup_shows_replaces_but_applying_it_closes_the_declaration(
+def test_l21_backup_shows_replaces_but_applying_it_opens_no_declaration(
     ask: Cli, endpoints: str, tmp_path: Path
 ) -> None:
     async def declare_both() -> None:
@@ -65,11 +68,48 @@ def test_l21_backup_shows_replaces_but_applying_it_closes_the_declaration(
     items = [item for item in json.loads(ask("declarations", "-o", "json").out)["items"] if "sealed/" in item["name"]]
     assert [item.get("replaces") for item in items] == [None, "kube-system/my.controller"]
     (tmp_path / "backup").write_text(json.dumps({"items": items}))
+    declare(endpoints, "sealed/open", Spec(16_000))
     applied = ask("declarations", "--apply", tmp_path / "backup")
     assert (applied.code, "sealed/open" in applied.err, "sealed/closed" in applied.err) == (0, True, False)
     with blocking.connect(endpoints) as client:
-        assert client.declaration("sealed/open") == (Spec(16_000), 2)
+        assert client.declaration("sealed/open") == (Spec(16_000), 3)
     assert "REPLACES" not in ask("declarations").out
+
+
+@pytest.fixture
+def opened(endpoints: str) -> Iterator[blocking.Client]:
+    """A client of a quorum in which the operator has opened the lease ``KEPT`` for Lease endpoints."""
+    declare(endpoints, KEPT, Spec(16_000, replaces=SERVED))
+    with blocking.connect(endpoints) as client:
+        yield client
+        client.withdraw(KEPT)
+
+
+def test_l21_sdk_keeps_replaces_of_the_declaration_that_it_changes(opened: blocking.Client) -> None:
+    generation = opened.declare(KEPT, duration="20s")
+    assert opened.declaration(KEPT) == (Spec(20_000, replaces=SERVED), generation)
+    opened.declare(KEPT, duration="30s", after=generation)
+    with pytest.raises(LeaseRefused):
+        opened.declare(KEPT, duration="40s", after=generation)
+    assert opened.declaration(KEPT).spec == Spec(30_000, replaces=SERVED)
+
+
+def test_l21_commands_keep_replaces_of_the_declaration_that_they_change(
+    opened: blocking.Client, ask: Cli, tmp_path: Path
+) -> None:
+    declared = ask("declare", KEPT, "--duration", "20s")
+    assert (declared.code, declared.err, opened.declaration(KEPT).spec) == (0, "", Spec(20_000, replaces=SERVED))
+    item = {"name": KEPT, "duration_ms": 30_000, "replaces": SERVED}
+    (tmp_path / "backup").write_text(json.dumps({"items": [item]}))
+    applied = ask("declarations", "--apply", tmp_path / "backup")
+    assert (applied.code, applied.err, opened.declaration(KEPT).spec) == (0, "", Spec(30_000, replaces=SERVED))
+
+
+def test_declaration_that_no_endpoint_can_use_is_still_accepted_and_clears_replaces(
+    opened: blocking.Client, ask: Cli
+) -> None:
+    declared = ask("declare", KEPT, "--duration", "never")
+    assert (declared.code, SERVED in declared.err, opened.declaration(KEPT).spec) == (0, True, Spec(None))
 
 
 def test_declarations_applied_from_stdin_appear_in_listing(ask: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

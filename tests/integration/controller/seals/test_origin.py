@@ -38,6 +38,18 @@ async def test_l21_generation_from_another_origin_is_not_replaced(nodes: FakeQuo
         assert nodes.specs[NAME] == OPEN
 
 
+async def test_l21_sdk_does_not_repeat_a_declaration_that_keeps_replaces(nodes: FakeQuorum) -> None:
+    first, second = await nodes.node(), await nodes.node()
+    first.answers[wire.SpecsRequest] = lambda connection, asked: connection.push(
+        wire.DeclaredSpecs(asked.request, ((NAME, OPEN),), generations=(1,))
+    )
+    first.answers[wire.DeclareRequest] = lambda connection, _: connection.transport.abort()
+    async with leaderlease.connect([first.endpoint, second.endpoint]) as client:
+        with pytest.raises(leaderlease.OutcomeUnknown):
+            await client.declare(NAME, duration="20s")
+    assert NAME not in nodes.specs
+
+
 async def test_l21_declaration_is_not_repeated_on_the_next_connection(nodes: FakeQuorum) -> None:
     first, second = await nodes.node(), await nodes.node()
     first.answers[wire.DeclareRequest] = lambda connection, _: connection.transport.abort()

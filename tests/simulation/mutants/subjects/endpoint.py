@@ -207,7 +207,7 @@ MUTANTS = (
            ("test_l21_opening_that_was_prepared_before_a_recovery_is_refused_after_it",)),
     Mutant("a backup opens a declaration", "L21", "closed",
            'msgspec.structs.replace(spec, replaces="")', "spec",
-           ("test_l21_backup_shows_replaces_but_applying_it_closes_the_declaration",)),
+           ("test_l21_backup_shows_replaces_but_applying_it_opens_no_declaration",)),
     Mutant("an ordinary declaration opens", "L21", "_redeclare",
            "_opened(view) if _is_open(declared, view) else view.wanted", "_opened(view)",
            ("test_l22_l23_two_operators_never_let_both_sides_elect",)),
