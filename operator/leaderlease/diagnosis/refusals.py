@@ -160,7 +160,7 @@ def _is_admitted_now(facts: Facts, pod: PodFacts, field: str) -> bool:
 
 
 def _wrong_duration(facts: Facts, refusal: RefusalReport) -> Cause | None:
-    text = f"cannot use this lease: {refusal.message}"
+    text = f"cannot use this lease ({refusal.code}): {refusal.message}"
     if not (least_s := refusal.least_duration_s):
         return Cause(causes.DURATION_UNFIT, text, ADVICE_FOR_NEW_CODES)
     spec = facts.spec or Spec(None)

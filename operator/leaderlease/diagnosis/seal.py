@@ -17,7 +17,10 @@ ADVICE: Final = {
         "This is normal while that holder runs, and until its Lease expires. If it lasts longer, check that the "
         "operator is running, because nobody leads until it has sealed the Lease. To see the pods"
     ),
-    causes.DURATION_UNFIT: "Correct that; until then, a rollout of the endpoint stops. To see the conditions",
+    causes.DURATION_UNFIT: (
+        "Correct that; until then, the condition Sealed has the reason DurationTooShort, and a rollout of the endpoint "
+        "stops. To see the conditions"
+    ),
     causes.SEAL_NOT_ALLOWED: "Ask the administrator of the chart for that value. To see the conditions",
     causes.POLICY_MISSING: "Tell the cluster's administrator, and give no pod the endpoint yet. To see the conditions",
     causes.LEASE_TAKEN: "Keep only one LeaderLease for this Lease. To see the conditions",

@@ -57,7 +57,9 @@ def test_unfit_duration_is_explained_until_the_recommended_command_has_run(
     for duration_ms, code, words in ((3_000, "DurationTooShort", "too short"), (None, "PermanentLock", "permanent")):
         declare(node, name, Spec(duration_ms))
         endpoint.until_answer((422, code), "a", 15)
-        _, *command = shlex.split(expect(cli, node, name, "DurationUnfit", words)["command"])
+        found = expect(cli, node, name, "DurationUnfit", words)
+        assert code in found["message"]
+        _, *command = shlex.split(found["command"])
         assert cli(*command).code == 0
         assert why(cli, node, name)["candidates"] == []
     endpoint.until_accepted("a", 15)
