@@ -27,6 +27,7 @@ from leaderlease.controller.kube.resource import (
     SIDECAR,
     VOLUME_IDENTITY,
     Json,
+    container_statuses,
 )
 from leaderlease.controller.kube.sidecar_container import SidecarContainer, read_sidecar
 from leaderlease.manifest.workloads import list_at, value_at
@@ -266,7 +267,7 @@ def _failure(status: Json, application: Json) -> str:
 
 
 def _running_since(status: Json, application: str) -> str:
-    statuses = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    statuses = container_statuses(status)
     starts: Json = {one["name"]: ((one.get("state") or {}).get("running") or {}).get("startedAt") for one in statuses}
     return str(max(starts[application], starts.get(SIDECAR) or "")) if starts.get(application) else ""
 

@@ -102,6 +102,11 @@ def controllers_of(body: Mapping[str, Any]) -> list[Json]:
     return [owner for owner in (body.get("metadata") or {}).get("ownerReferences") or () if owner.get("controller")]
 
 
+def container_statuses(status: Mapping[str, Any]) -> tuple[Json, ...]:
+    """Return the statuses of all containers in a pod's status, init containers first."""
+    return (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+
+
 def lease_named(kind: str, metadata: Mapping[str, Any]) -> str:
     """Return the lease that an object declares, as ``namespace/name``, or an empty string for any other kind."""
     return f"{metadata.get('namespace')}/{metadata.get('name')}" if kind == LEADER_LEASE.name else ""

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from leaderlease.controller.kube.resource import SET_OPTIONS
+from leaderlease.controller.kube.resource import SET_OPTIONS, container_statuses
 from leaderlease.conventions.endpoint import COMMAND
 from leaderlease.parsing.hosts import is_port
 from leaderlease.parsing.values import split_list
@@ -77,7 +77,7 @@ def _values(container: Mapping[str, Any], option: str) -> list[str]:
 
 
 def _why_not_running(name: str, status: Mapping[str, Any]) -> str:
-    statuses = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    statuses = container_statuses(status)
     state = next((one.get("state") or {} for one in statuses if one.get("name") == name), None)
     if state is None:
         conditions = status.get("conditions") or ()

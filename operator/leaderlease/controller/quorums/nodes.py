@@ -21,7 +21,7 @@ from typing import Any, Final
 import msgspec
 
 from leaderlease.controller.connections.quorum_view import QuorumView
-from leaderlease.controller.kube.resource import GROUP, Json
+from leaderlease.controller.kube.resource import GROUP, Json, container_statuses
 from leaderlease.controller.quorums.pod_trouble import CONTAINER, STARTED_S, is_unwritable, seconds, trouble_of
 from leaderlease.wire.session import NodeStatus
 
@@ -191,7 +191,7 @@ def _pod(body: Mapping[str, Any], now_s: float) -> NodePod:
     metadata = body["metadata"]
     status = body.get("status") or {}
     containers = _own(status.get("containerStatuses") or ())
-    every = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    every = container_statuses(status)
     is_node_ready = bool(containers) and all(one.get("ready") for one in containers)
     is_other_unready = is_node_ready and not all(one.get("ready") for one in every)
     states = [state for one in containers for state in (one.get("state"), one.get("lastState")) if state]

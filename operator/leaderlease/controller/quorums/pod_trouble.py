@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from leaderlease.controller.kube.resource import container_statuses
 from leaderlease.errors import StorageError
 
 CONTAINER: Final = "node"
@@ -39,7 +40,7 @@ def trouble_of(status: Mapping[str, Any], now_s: float) -> str:
         if condition.get("reason") == "Unschedulable":
             is_late = now_s >= seconds(condition.get("lastTransitionTime")) + SCHEDULED_S
             return f"cannot be scheduled: {_detail(condition)}" if is_late else ""
-    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    containers = container_statuses(status)
     troubles = {one.get("name", CONTAINER): _container_trouble(one, now_s) for one in containers}
     others = (f"{trouble} (container {name})" for name, trouble in troubles.items() if trouble)
     return troubles.get(CONTAINER) or next(others, "")

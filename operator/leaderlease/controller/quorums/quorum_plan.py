@@ -89,64 +89,37 @@ def plan_quorum(
     status["conditions"] = merge(old.get("conditions") or [], [*conditions, *problems], generation, now)
     if is_same_status(status, old, ignored="ballotHighest"):  # it rises with every election
         return []
-    metadata = body["metadata"]
+    return [
+        *_change_events(body, status, now),
+        *_problem_events(body, problems, now),
+        PatchStatus(kind=LEADER_QUORUM, namespace="", name=name, uid=body["metadata"]["uid"], status=status),
+    ]
+
+
+def _change_events(body: Json, status: Json, now: str) -> Iterator[Post]:
+    """Yield an Event for each change from the stored status to ``status`` that an administrator should know of."""
+    old = body.get("status") or {}
+
+    def post(reason: str, condition: Json, *, key: str, kind: str = "Warning") -> Post:
+        return Post(event(body, reason=reason, action="Watch", note=condition["message"], key=key, now=now, kind=kind))
+
     before, after = find(old, AVAILABLE), find(status, AVAILABLE)
-    actions: list[Action] = []
-    # The name of the Event contains the previous transition, so a second try has the same name.
-    key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit())
     if before.get("status") == TRUE and after["status"] != TRUE:
-        note = after["message"]
-        actions.append(
-            Post(
-                event(body, reason="QuorumLost", action="Watch", note=note, key=f"{key}.lost", now=now, kind="Warning")
-            )
-        )
+        yield post("QuorumLost", after, key=f"{_transition_key(before)}.lost")
     elif before.get("reason", STARTING) != STARTING and before["status"] != TRUE and after["status"] == TRUE:
-        actions.append(
-            Post(
-                event(
-                    body, reason="QuorumRestored", action="Watch", note=after["message"], key=f"{key}.restored", now=now
-                )
-            )
-        )
+        yield post("QuorumRestored", after, key=f"{_transition_key(before)}.restored", kind="Normal")
     before, after = find(old, ACCEPTOR_AMNESIA), find(status, UNKNOWN_MEMBER)
     if before.get("status") != TRUE and after["status"] == TRUE:
-        key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit()) or "first"
-        actions.append(
-            Post(
-                event(
-                    body,
-                    reason="MemberLost",
-                    action="Watch",
-                    note=after["message"],
-                    key=f"{key}.member",
-                    now=now,
-                    kind="Warning",
-                )
-            )
-        )
-    actions += map(Post, member_events(body, status, now))
+        yield post("MemberLost", after, key=f"{_transition_key(before) or 'first'}.member")
+    yield from map(Post, member_events(body, status, now))
     before, after = find(old, SPREAD), find(status, SPREAD)
     if before.get("status") != FALSE and after.get("status") == FALSE:
-        key = "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit()) or "first"
-        actions.append(
-            Post(
-                event(
-                    body,
-                    reason="SharedHost",
-                    action="Watch",
-                    note=after["message"],
-                    key=f"{key}.host",
-                    now=now,
-                    kind="Warning",
-                )
-            )
-        )
-    actions += _problem_events(body, problems, now)
-    return [
-        *actions,
-        PatchStatus(kind=LEADER_QUORUM, namespace="", name=metadata["name"], uid=metadata["uid"], status=status),
-    ]
+        yield post("SharedHost", after, key=f"{_transition_key(before) or 'first'}.host")
+
+
+def _transition_key(before: Json) -> str:
+    """Return the digits of a stored condition's last transition. They name the Event, so a second try has that name."""
+    return "".join(c for c in before.get("lastTransitionTime", "") if c.isdigit())
 
 
 def _problem_events(body: Json, problems: Sequence[Condition], now: str) -> Iterator[Post]:
