@@ -80,7 +80,7 @@ def _published(world: World, rules: Rules) -> float:
 
 
 def _context(state: State, event: object, validity: float, file: float, limit: float) -> StepContext:
-    is_valid = (state.is_renewing and not state.is_expiring) or isinstance(event, events.TermGranted)
+    is_valid = (state.is_holding and not state.is_expiring) or isinstance(event, events.TermGranted)
     return StepContext(
         now_ms=0,
         remaining_ms=validity if is_valid and not isinstance(event, events.TermLost) else 0,
@@ -181,7 +181,7 @@ def _happenings(world: World, rules: Rules) -> Iterator[tuple[World, object]]:
     state, full = world.sidecar, math.inf if rules.is_permanent else VALIDITY
     if not world.is_granted or (state.phase is Phase.RESUMING and world.validity > 0):
         yield replace(world, is_granted=True, validity=full), events.TermGranted(rules.term)
-    if state.is_renewing and not state.is_expiring and world.validity > 0:
+    if state.is_holding and not state.is_expiring and world.validity > 0:
         yield replace(world, validity=full), events.TermRenewed()
     for event in ALWAYS_POSSIBLE:
         yield world, event

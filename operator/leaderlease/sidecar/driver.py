@@ -61,7 +61,7 @@ class LeaseDriver:
         return self._state.phase is Phase.IDLE
 
     @property
-    def is_holding(self) -> bool:
+    def keeps_term(self) -> bool:
         """Return whether there is a term that has not been left to expire."""
         term = self._state.term
         return term is not None and (term.is_permanent or self._state.phase is not Phase.ABANDONED)
@@ -104,7 +104,7 @@ class LeaseDriver:
 
         Return False if this sidecar does not hold the lease.
         """
-        is_held = self._state.is_renewing
+        is_held = self._state.is_holding
         self.handle(events.StepDownRequested(successor, reason))
         return is_held
 
@@ -146,7 +146,7 @@ class LeaseDriver:
             has_lock_delay=lease.lock_delay != 0,
         )
         self.handle(events.TermGranted(term))
-        if self._state.is_renewing:
+        if self._state.is_holding:
             lease.on_change = lambda: self._lease_changed(lease)
             self._lease_changed(lease)
 
@@ -223,7 +223,7 @@ class LeaseDriver:
         view = self.view
         state = self._state
         before = self.view.lease
-        view.lease = self._lease if state.is_renewing else None
+        view.lease = self._lease if state.is_holding else None
         view.remaining_max_ms = limit_ms(state, self._context())
         if state.phase is Phase.STOPPING and not view.is_stepping_down:
             view.stepped_down = self._clock()

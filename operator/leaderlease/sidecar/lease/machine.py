@@ -1,26 +1,15 @@
-"""The sidecar's state machine for one lease. Each step takes a state and an event, and returns a new state and effects.
+"""Decides when a sidecar reports that it leads, and when it releases its lease.
 
-- No other holder starts before a deadline that the sidecar has published, unless the application has released the lease
-  or has provably stopped its work (H23). Proof comes from the file lock, the drain check, or outliving the kubelet's
-  SIGTERM. The signal itself is no proof, because the application may work for 2 s more. Only the ``preStop`` hook shows
-  that a signal is the kubelet's: an ordinary container, and a host that shuts down, signal sidecar and application at
-  once.
-- A permanent lock has no deadline. It is not released on a timer or when the application dies.
-- If the application dies, a lease with a lock delay is left to expire, so that the full delay applies.
-- A terminating sidecar that will get proof keeps renewing the lease until then. Any other one steps down, and renews
-  only until the lease lasts to the time of its release. If it is killed before that, nobody waits for a longer lease.
-- The nonce is saved before leadership is announced, and is marked for release before the loss of leadership is
-  announced (H18).
-- A nonce saved by the previous process is used only to resume the same term. If that fails, the lease is left to
-  expire, because the application may have been given a later deadline than the saved record shows.
-- Proof that the application has stopped is valid only if ``leader.json`` stops reporting leadership in the same event
-  loop iteration. Otherwise the application, possibly after a restart, could read the old term from the file. After a
-  slow write, the proof is submitted again if it still holds.
-- A candidate whose application appears to be down is elected if no other candidate is waiting. Because nodes never take
-  a lease from a holder, the sidecar steps down unless the application recovers soon. Meanwhile it publishes only short
-  deadlines, because it cannot release the lease until they have passed.
-- A native sidecar that is still running ``OUTLIVE_KUBELET_MS`` after the kubelet's SIGTERM has outlived its
-  application. An open port or a held lock shows that the signal was for the sidecar alone.
+A sidecar cannot stop its application. It publishes a deadline, and the application may work until then. So a term ends
+in two steps. First the sidecar steps down: it stops reporting leadership, but keeps the lease. It releases the lease
+only after the last deadline that it has published, or with proof that the work has stopped. If it cannot wait for
+either, it lets the lease expire, which is slower but safe.
+
+``handle`` takes a state and an event, and returns a new state and effects. It does no I/O. The caller must:
+
+- execute the effects in order, because the sidecar may be killed between any two of them;
+- publish no deadline that is further away than ``limit_ms``;
+- send ``TimePassed`` at ``due_ms``, regularly while it leads, and immediately if the new state has ``has_proof``.
 
 The table shows what happens to a lease that has a duration, in a pod that is not terminating. An empty cell leaves the
 phase and the time of release unchanged, "-" cannot occur, and "expire" is ABANDONED with no release scheduled. In
@@ -96,9 +85,9 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
             return state, (SaveRecord(), PublishState()) if state.phase is Phase.LEADING else ()
         case events.TermLost(reason):
             # The client also reports a loss when it is told to stop renewing.
-            return _handle_loss(state, reason, context) if state.is_renewing and not state.is_expiring else (state, ())
+            return _handle_loss(state, reason, context) if state.is_holding and not state.is_expiring else (state, ())
         case events.StepDownRequested(successor, reason):
-            return _step_down(state, context, successor=successor, reason=reason) if state.is_renewing else (state, ())
+            return _step_down(state, context, successor=successor, reason=reason) if state.is_holding else (state, ())
         case events.HealthChanged(is_healthy, reason):
             return _check_health(_update_application(state, is_healthy=is_healthy), reason, context)
         case events.PortChecked(is_open):
@@ -179,6 +168,12 @@ def _inherit(state: State, found: events.TermInherited, context: StepContext) ->
 
 
 def _begin(state: State, term: Term, context: StepContext) -> StepResult:
+    """Begin a new term.
+
+    A candidate whose application appears to be down is elected if no other candidate is waiting. Because nodes never
+    take a lease from a holder, the sidecar steps down unless the application recovers soon. Meanwhile it publishes only
+    short deadlines, because it cannot release the lease until they have passed.
+    """
     if not state.application.wants_lease:
         return state, (ReleaseTerm(term, ""),)
     # A new grant also proves that an abandoned term has ended.
@@ -190,6 +185,7 @@ def _begin(state: State, term: Term, context: StepContext) -> StepResult:
         start_by_ms=context.now_ms + wait_ms,
         awaits_application=wait_ms == START_MS,
     )
+    # The nonce is saved before leadership is announced, so that the next process knows of the term (H18).
     return state, (SaveRecord(), PublishState(Notice.ELECTED))
 
 
@@ -201,6 +197,7 @@ def _time_to_start_ms(application: Application) -> float:
 
 
 def _resume(state: State, term: Term, context: StepContext) -> StepResult:
+    """Continue the previous process's term. Its nonce is never used for another term (H18)."""
     if term.number != _term(state).number:
         return _idle(state, ""), (EraseRecord(), PublishState(), ReleaseTerm(term, ""))
     until_ms = min(state.inherited_until_ms, context.now_ms + context.remaining_ms)
@@ -213,7 +210,10 @@ def _resume(state: State, term: Term, context: StepContext) -> StepResult:
 
 
 def _handle_failed_resume(state: State, reason: str) -> StepResult:
-    """Give up the previous process's term after the quorum has failed to confirm it."""
+    """Give up the previous process's term after the quorum has failed to confirm it.
+
+    The lease is left to expire, because the application may have been given a later deadline than the record shows.
+    """
     if _term(state).is_permanent:
         return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkReleased(math.inf), PublishState())
     return _idle(state, reason), (EraseRecord(), PublishState())
@@ -245,6 +245,7 @@ def _check_port(state: State, is_open: bool, context: StepContext) -> StepResult
     if is_open == before.is_listening:
         return state, ()
     if is_open:
+        # An open port also shows that the kubelet's SIGTERM, if there was one, was for the sidecar alone.
         as_standby = before.listens_as_standby or state.phase is Phase.IDLE
         return _save_observations(
             _update_application(
@@ -275,7 +276,7 @@ def _check_lock(state: State, is_held: bool, context: StepContext) -> StepResult
         return _save_observations(state)
     if state.term.has_lock_delay and not is_final:
         return _abandon(state, LOCK_FREED)
-    return _handle_proof(state if state.is_renewing else replace(state, successor=""), LOCK_FREED, context)
+    return _handle_proof(state if state.is_holding else replace(state, successor=""), LOCK_FREED, context)
 
 
 def _save_observations(state: State) -> StepResult:
@@ -294,16 +295,21 @@ def _save_observations(state: State) -> StepResult:
 
 
 def _step_down(state: State, context: StepContext, *, successor: str, reason: str) -> StepResult:
+    """Stop reporting leadership, and schedule the release for the last published deadline (H23)."""
     state = replace(state, successor=successor or state.successor)
     if state.phase is Phase.STOPPING and not state.is_suspended:
         return state, ()
     at_ms = _last_deadline_ms(state, context)
     state = replace(state, phase=Phase.STOPPING, release_at_ms=at_ms, is_suspended=False, reason=reason)
+    # The nonce is marked before the loss is announced, so that the next process does not resume the term (H18).
     return state, (MarkReleased(at_ms - context.now_ms), PublishState(Notice.STOPPING))
 
 
 def _last_deadline_ms(state: State, context: StepContext) -> float:
-    """Return the time until which the application may work if leadership ends now."""
+    """Return the time until which the application may work if leadership ends now.
+
+    A permanent lock has no deadline, so no timer releases it.
+    """
     if _term(state).is_permanent:
         return math.inf
     # A lost lease has no validity left, although the application was promised some.
@@ -322,29 +328,40 @@ def _handle_loss(state: State, reason: str, context: StepContext) -> StepResult:
 
 
 def _abandon(state: State, reason: str) -> StepResult:
-    """Stop renewing the lease and let it expire.
+    """Stop renewing the lease and let it expire, because the application seems to have died.
 
-    The lease is still released if the pod terminates first, for example during a rollout.
+    A release would skip the lock delay, which must apply in full after a crash. The lease is still released if the pod
+    terminates first, for example during a rollout.
     """
     effects = (
         (EraseRecord(), PublishState(Notice.STOPPED), StopRenewing(_term(state)))
-        if state.is_renewing
+        if state.is_holding
         else (EraseRecord(), PublishState())
     )
     return replace(state, phase=Phase.ABANDONED, release_at_ms=math.inf, reason=reason), effects
 
 
 def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult:
-    """Stop leading because the application has stopped its work. The lease is released in the next step."""
+    """Stop leading because the application has stopped its work. The lease is released in the next step.
+
+    Proof is the application's own release, or its free lock file (H23). ``_exit`` takes the proof of the drain check,
+    and ``_terminate`` that of outliving the kubelet's SIGTERM.
+    """
     if state.term is None:
         return _idle(state, state.reason), ()
     at_ms = _last_deadline_ms(state, context) if state.phase is Phase.LEADING else state.release_at_ms
-    phase = Phase.STOPPING if state.is_renewing else Phase.ABANDONED
+    phase = Phase.STOPPING if state.is_holding else Phase.ABANDONED
     state = replace(state, phase=phase, release_at_ms=at_ms, has_proof=True, is_suspended=False, reason=reason)
     return state, (MarkReleased(at_ms - context.now_ms), PublishState())
 
 
 def _check_time(state: State, context: StepContext) -> StepResult:
+    """Release the lease if its time has come, or if there is valid proof.
+
+    Proof is valid only if ``leader.json`` stops reporting leadership in the same event loop iteration. Otherwise the
+    application, possibly after a restart, could read the old term from the file. After a slow write, the caller submits
+    the proof again if it still holds.
+    """
     if state.phase is Phase.LEADING and not state.application.is_ready and context.now_ms >= state.start_by_ms:
         return _step_down(state, context, successor="", reason=STILL_DOWN)
     is_proven = state.has_proof and not context.is_in_file
@@ -353,20 +370,27 @@ def _check_time(state: State, context: StepContext) -> StepResult:
             return _idle(state, ""), (EraseRecord(), PublishState())
         return _stop_needless_renewals(replace(state, has_proof=False), context)
     # The application's own release is on the path of every handover, so it does not wait for a list of candidates.
-    is_chosen = bool(state.successor) or state.reason == RELEASED or not state.is_renewing
+    is_chosen = bool(state.successor) or state.reason == RELEASED or not state.is_holding
     return _release(state, state.successor if is_chosen else None)
 
 
 def _release(state: State, successor: str | None) -> StepResult:
-    publish = PublishState(Notice.RELEASED if state.is_renewing else None)
+    publish = PublishState(Notice.RELEASED if state.is_holding else None)
     return _idle(state, state.reason), (MarkReleased(0.0), publish, ReleaseTerm(_term(state), successor))
 
 
 def _terminate(state: State, event: events.TerminationStarted, context: StepContext) -> StepResult:
-    """Stop campaigning, and step down unless the end of the application will be reported."""
+    """Stop campaigning, and step down unless the end of the application will be reported.
+
+    A sidecar that will get such proof keeps renewing the lease until then. SIGTERM itself is no proof, because the
+    application may work for 2 s more. But a native sidecar that still runs ``OUTLIVE_KUBELET_MS`` after the kubelet's
+    SIGTERM has outlived its application, unless an open port or a held lock shows that the signal was for the sidecar
+    alone. Only the ``preStop`` hook shows that a signal is the kubelet's: an ordinary container, and a host that shuts
+    down, signal sidecar and application at once.
+    """
     ended_by_ms = context.now_ms + OUTLIVE_KUBELET_MS if event.is_last else math.inf
     state = _update_application(state, is_terminating=True, has_drain=event.has_drain, ended_by_ms=ended_by_ms)
-    if not state.is_renewing:
+    if not state.is_holding:
         # An inherited term would otherwise name this sidecar as its successor.
         return replace(state, successor=""), ()
     if state.application.is_draining:
@@ -377,7 +401,10 @@ def _terminate(state: State, event: events.TerminationStarted, context: StepCont
 
 
 def _stop_needless_renewals(state: State, context: StepContext) -> StepResult:
-    """Stop renewing if the sidecar is terminating, and the lease already lasts for as long as the work may (H23)."""
+    """Stop renewing if the sidecar is terminating, and the lease already lasts for as long as the work may (H23).
+
+    If the sidecar is killed before its release, nobody then waits for a longer lease.
+    """
     is_leaving = state.application.is_terminating and state.phase is Phase.STOPPING and not state.is_expiring
     # Nothing is due while the sidecar waits for proof.
     is_release_far = context.now_ms + RELEASE_SOON_MS < due_ms(state) < math.inf
@@ -391,9 +418,9 @@ def _exit(state: State, has_ended: bool) -> StepResult:
     if state.term is None:
         return state, ()
     if has_ended:
-        return _release(replace(state, reason=SHUTDOWN), (state.successor or None) if state.is_renewing else "")
+        return _release(replace(state, reason=SHUTDOWN), (state.successor or None) if state.is_holding else "")
     record = MarkReleased(math.inf) if state.term.is_permanent else EraseRecord()
-    return _idle(state, OUTLIVED), (record, PublishState(Notice.STOPPED if state.is_renewing else None))
+    return _idle(state, OUTLIVED), (record, PublishState(Notice.STOPPED if state.is_holding else None))
 
 
 # --- helpers -----------------------------------------------------------------------------------------------------

@@ -104,7 +104,7 @@ class State(Struct, frozen=True, kw_only=True, cache_hash=True):
     reason: str = ""
 
     @property
-    def is_renewing(self) -> bool:
+    def is_holding(self) -> bool:
         """Whether the sidecar holds the lease. It renews it, unless ``is_expiring`` is set."""
         return self.phase in (Phase.LEADING, Phase.STOPPING)
 
