@@ -9,8 +9,8 @@ import posixpath
 from typing import Final
 
 from leaderlease.client.transport import pod_directory
-from leaderlease.controller.injection.istio import REDIRECTORS
-from leaderlease.controller.kube.pods import MESH_PROXIES, containers_of, lease_names
+from leaderlease.controller.injection.istio import outside_mesh
+from leaderlease.controller.kube.pods import lease_names
 from leaderlease.controller.kube.resource import ANNOTATION_SIDECAR, GROUP, LABEL_INJECT, SIDECAR, VOLUME_IDENTITY, Json
 from leaderlease.errors import ConfigError
 
@@ -43,10 +43,9 @@ def add_pod_directory(pod: Json, *, path: str, endpoints: tuple[str, ...], crede
     items = [{"path": name, "fieldRef": {"fieldPath": field}} for name, field in fields.items()]
     sources = [*credentials, {"downwardAPI": {"items": items}}]
     spec["volumes"] = [*(spec.get("volumes") or ()), {"name": VOLUME_IDENTITY, "projected": {"sources": sources}}]
-    for container in containers_of(spec):
-        if container.get("name") not in (*MESH_PROXIES, *REDIRECTORS):
-            _check(container, path)
-            _configure(container, path)
+    for container in outside_mesh(spec):
+        _check(container, path)
+        _configure(container, path)
 
 
 def _configure(container: Json, path: str) -> None:

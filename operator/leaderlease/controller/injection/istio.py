@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from leaderlease.controller.kube.pods import containers_of
+from leaderlease.controller.kube.pods import MESH_PROXIES, containers_of
 from leaderlease.controller.kube.resource import Json
 from leaderlease.manifest.workloads import value_at
 from leaderlease.parsing.values import split_list
@@ -17,6 +17,11 @@ VARIABLE_PROBES: Final = "ISTIO_KUBE_APP_PROBERS"
 ANNOTATION_EXCLUDED: Final = "traffic.sidecar.istio.io/excludeInboundPorts"
 REDIRECTORS: Final = ("istio-init", "istio-validation")
 """Names of the Istio init containers that take the excluded inbound ports in their ``-d`` argument."""
+
+
+def outside_mesh(spec: Json) -> list[Json]:
+    """Return the containers that are not a part of a service mesh, whether Istio or another."""
+    return [one for one in containers_of(spec) if one.get("name") not in (*MESH_PROXIES, *REDIRECTORS)]
 
 
 def rewritten_probes(spec: Json) -> Any:

@@ -17,9 +17,9 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from leaderlease.controller.injection.istio import REDIRECTORS
+from leaderlease.controller.injection.istio import outside_mesh
 from leaderlease.controller.kube.endpoint_names import ANNOTATION_ENDPOINT
-from leaderlease.controller.kube.pods import MESH_PROXIES, application_container, containers_of
+from leaderlease.controller.kube.pods import application_container, containers_of
 from leaderlease.controller.kube.resource import GROUP, SIDECAR, Json
 from leaderlease.conventions.endpoint import PATH_MOVED_ACCOUNT, PATH_SERVICE_ACCOUNT, VARIABLE_HOST, VARIABLE_PORT
 from leaderlease.errors import ConfigError
@@ -43,7 +43,7 @@ def mount_account(spec: Json) -> None:
 
     A pod that mounts an account itself is left alone: its ServiceAccount may forbid a token for the other containers.
     """
-    if spec.get("automountServiceAccountToken") is False or any(map(_account, _candidates(spec))):
+    if spec.get("automountServiceAccountToken") is False or any(map(_account, outside_mesh(spec))):
         return
     if any(volume.get("name") == VOLUME_TOKEN for volume in spec.get("volumes") or ()):
         raise ConfigError(f"volume {VOLUME_TOKEN!r}: this name is reserved for the Lease endpoint; rename the volume")
@@ -56,7 +56,7 @@ def mount_account(spec: Json) -> None:
         {"configMap": {"name": "openshift-service-ca.crt", "items": [service_ca], "optional": True}},
     ]
     spec["volumes"] = [*(spec.get("volumes") or ()), {"name": VOLUME_TOKEN, "projected": {"sources": sources}}]
-    for container in _candidates(spec):
+    for container in outside_mesh(spec):
         mount = {"name": VOLUME_TOKEN, "mountPath": PATH_SERVICE_ACCOUNT, "readOnly": True}
         container["volumeMounts"] = [*_mounts(container), mount]
 
@@ -80,7 +80,7 @@ def redirect(pod: Json, endpoint: Json, *, volume: str, port: int) -> None:
     upstream, address = _address(source), _loopback(str(port))
     if upstream != address:
         _set_upstream(endpoint, upstream, source)
-    for container in _candidates(pod["spec"]):
+    for container in outside_mesh(pod["spec"]):
         if (account := _account(container)) is None or _has_other_address(container, upstream):
             continue
         _check(container, account)
@@ -128,7 +128,7 @@ def restore(container: Json, volume: str) -> None:
 
 def about_bypass(pod: Json) -> Iterator[str]:
     """Yield a warning if a container seems to reach the API server without the endpoint."""
-    containers = _candidates(pod.get("spec") or {})
+    containers = outside_mesh(pod.get("spec") or {})
     name = application_container(pod)
     for container in (one for one in containers if one.get("name") == name):
         if _account(container) is None and any(map(_account, containers)):
@@ -146,7 +146,7 @@ def about_bypass(pod: Json) -> Iterator[str]:
 
 def _source(pod: Json) -> Json | None:
     """Return the container whose API server the endpoint uses: if possible, the application's."""
-    found = {one.get("name"): one for one in _candidates(pod.get("spec") or {}) if _account(one)}
+    found = {one.get("name"): one for one in outside_mesh(pod.get("spec") or {}) if _account(one)}
     return found.get(application_container(pod)) or next(reversed(found.values()), None)
 
 
@@ -199,11 +199,6 @@ def _check(container: Json, account: Json) -> None:
                 f"{where}: mountPath {mount['mountPath']} would hide a file that the Lease endpoint needs; mount the "
                 f"whole service account as one volume at {PATH_SERVICE_ACCOUNT}, {WITHOUT}"
             )
-
-
-def _candidates(spec: Json) -> list[Json]:
-    """Return the containers that are not a part of a service mesh."""
-    return [one for one in containers_of(spec) if one.get("name") not in (*MESH_PROXIES, *REDIRECTORS)]
 
 
 def _account(container: Json) -> Json | None:
