@@ -21,7 +21,7 @@ from leaderlease.sidecar.lease.state import Application, Phase, State, StepConte
 VALIDITY, GRACE = 2, 1
 STATES_MAX = 1_000_000
 ALWAYS_POSSIBLE = (
-    events.ResumeFailed(""),
+    events.ResumeFailed(),
     events.TermLost(""),
     events.StepDownRequested("", ""),
     events.TimePassed(),

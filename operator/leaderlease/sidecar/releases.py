@@ -147,9 +147,9 @@ class Releases:
         return problem
 
     async def _repeat(self, term: Term, successor: str) -> None:
-        """Retry releasing the lease until a majority responds.
+        """Ask again until a majority has responded to the release of a lease that the client no longer holds.
 
-        This is needed only for leases that the client no longer holds, because the client retries its own releases.
+        The client repeats the release too, but it does not report a late answer, which is needed to erase the record.
         """
         retry_s = RETRY_FIRST_S
         while True:

@@ -9,9 +9,9 @@ import pytest
 import leaderlease
 from leaderlease.net import dns
 from leaderlease.net.dns import GONE_MAX_S, REFRESH_S, Known, Names, after, refresh_in_s, resolve_any
-from leaderlease.sidecar import health
 from leaderlease.sidecar.config import HealthCheck
 from leaderlease.wire import session as wire
+from support import health
 from support.durations import LONG_LEASE
 from support.fakenode import FakeQuorum
 from support.resolver import Resolver

@@ -14,6 +14,7 @@ from leaderlease.run.check_watchdog import CheckWatchdog
 from leaderlease.sidecar import health
 from leaderlease.sidecar.config import parse_health_check
 from support.hanging import HangingFile
+from support.health import check
 from support.sidecars import Sidecars
 from support.waiting import PATIENCE_S, until, until_async
 from support.wrappers import descendants, is_alive
@@ -115,8 +116,5 @@ async def test_process_group_of_health_check_is_killed_even_without_procfs(
 ) -> None:
     monkeypatch.setattr(health, "has_proc", lambda: False)
     file = tmp_path / "pid"
-    assert (
-        await health.check(parse_health_check(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S))
-        == ""
-    )
+    assert await check(parse_health_check(f"exec:sh -c 'sleep 1000 & echo $! > {file}'", timeout_s=PATIENCE_S)) == ""
     await until_async(lambda: not is_alive(int(file.read_text())))

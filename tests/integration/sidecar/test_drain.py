@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 from leaderlease.sidecar.config import HealthCheck, parse_health_check
-from leaderlease.sidecar.health import has_ended
 from support import messages as said
+from support.health import has_ended
 from support.program import free_ports
 from support.sidecars import Sidecars
 

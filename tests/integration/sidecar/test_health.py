@@ -9,8 +9,9 @@ import sys
 import pytest
 
 from leaderlease.sidecar.config import HealthCheck, parse_health_check
-from leaderlease.sidecar.health import HealthMonitor, check
+from leaderlease.sidecar.health import HealthMonitor
 from support import messages as said
+from support.health import check
 from support.refusals import names
 
 

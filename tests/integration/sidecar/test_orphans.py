@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.pod.tasks import REAP_PERIOD_S
 from leaderlease.sidecar.config import parse_health_check
-from leaderlease.sidecar.health import check
+from support.health import check
 from support.waiting import until, until_async
 from support.wrappers import Runs, end, is_alive, next_line
 

@@ -38,8 +38,6 @@ class TermGranted(Struct, frozen=True):
 class ResumeFailed(Struct, frozen=True):
     """The previous process's term could not be resumed, because the quorum did not confirm it in time."""
 
-    reason: str
-
 
 class TermRenewed(Struct, frozen=True):
     """The lease has been renewed, which extends its validity."""

@@ -1,9 +1,9 @@
 """Decides when a sidecar reports that it leads, and when it releases its lease.
 
-A sidecar cannot stop its application. It publishes a deadline, and the application may work until then. So a term ends
-in two steps. First the sidecar steps down: it stops reporting leadership, but keeps the lease. It releases the lease
-only after the last deadline that it has published, or with proof that the work has stopped. If it cannot wait for
-either, it lets the lease expire, which is slower but safe.
+A sidecar cannot stop its application. It publishes a deadline, and the application may work until then, so no other
+holder may start earlier. A term therefore ends in two steps. First the sidecar steps down: it stops reporting
+leadership, but keeps the lease. It releases the lease only after the last deadline that it has published, or with proof
+that the work has stopped. If it cannot wait for either, it lets the lease expire, which is slower but safe.
 
 ``handle`` takes a state and an event, and returns a new state and effects. It does no I/O. The caller must:
 
@@ -79,8 +79,8 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
             return _inherit(state, event, context), ()
         case events.TermGranted(term):
             return _resume(state, term, context) if state.phase is Phase.RESUMING else _begin(state, term, context)
-        case events.ResumeFailed(reason):
-            return _handle_failed_resume(state, reason) if state.phase is Phase.RESUMING else (state, ())
+        case events.ResumeFailed():
+            return _handle_failed_resume(state) if state.phase is Phase.RESUMING else (state, ())
         case events.TermRenewed():
             return state, (SaveRecord(), PublishState()) if state.phase is Phase.LEADING else ()
         case events.TermLost(reason):
@@ -209,14 +209,14 @@ def _resume(state: State, term: Term, context: StepContext) -> StepResult:
     return state, (SaveRecord(), PublishState(Notice.ELECTED))
 
 
-def _handle_failed_resume(state: State, reason: str) -> StepResult:
+def _handle_failed_resume(state: State) -> StepResult:
     """Give up the previous process's term after the quorum has failed to confirm it.
 
     The lease is left to expire, because the application may have been given a later deadline than the record shows.
     """
     if _term(state).is_permanent:
         return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkReleased(math.inf), PublishState())
-    return _idle(state, reason), (EraseRecord(), PublishState())
+    return _idle(state, ""), (EraseRecord(), PublishState())
 
 
 # --- what the application does -----------------------------------------------------------------------------------

@@ -7,6 +7,9 @@ Times are readings of CLOCK_BOOTTIME in milliseconds.
 - Proof covers only the promises made before it, because a later one may have gone to a restarted application.
 - SIGTERM, a closed port and the ``--drain`` check prove nothing. A server closes its port first, and then finishes its
   requests, which hold the locks.
+
+The rules of ``lease.machine`` for a lease differ: there the ``--drain`` check is proof, proof ends the whole term, and
+a release without proof waits at least ``--step-down-grace``.
 """
 
 import math

@@ -109,7 +109,7 @@ def test_state_machine_matches_the_transition_table(row: str, phase: str, cell: 
     [
         ("IDLE", TIMED, [UNHEALTHY, events.TermGranted(TIMED)], [ReleaseTerm(TIMED, "")]),
         ("IDLE", TIMED, [WORK_ENDED], []),
-        ("LEADING", TIMED, [events.ResumeFailed("")], []),
+        ("LEADING", TIMED, [events.ResumeFailed()], []),
         ("STOPPING", TIMED, [events.TermRenewed()], []),
         ("LEADING", TIMED, [DRAINS, PORT_CLOSES], [SaveRecord()]),
         ("LEADING", PERMANENT, [PORT_CLOSES, LOCK_FREED], [SaveRecord(), SaveRecord()]),
@@ -168,7 +168,7 @@ def test_choice_of_successor_depends_on_why_the_lease_is_released(
         ("LEADING", PERMANENT, [UNHEALTHY, HEALTHY], ""),
         ("LEADING", TIMED, [EXITS], machine.SHUTDOWN),
         ("LEADING", TIMED, [events.ExitStarted(False)], machine.OUTLIVED),
-        ("RESUMING", PERMANENT, [events.ResumeFailed("")], machine.AWAITED),
+        ("RESUMING", PERMANENT, [events.ResumeFailed()], machine.AWAITED),
         ("ABANDONED", PERMANENT, [], machine.AWAITED),
         ("ABANDONED", TIMED, [], ""),
     ],
