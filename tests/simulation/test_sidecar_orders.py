@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from leaderlease.sidecar.lease import effects, events, machine
-from leaderlease.sidecar.lease.state import Application, Phase, State, StepContext, Term
+from leaderlease.sidecar.lease.state import Application, State, StepContext, Term, TermPhase
 
 VALIDITY, GRACE = 2, 1
 STATES_MAX = 1_000_000
@@ -73,7 +73,7 @@ class Violated(Exception):
 
 
 def _published(world: World, rules: Rules) -> float:
-    if world.sidecar is None or world.sidecar.phase is not Phase.LEADING:
+    if world.sidecar is None or world.sidecar.phase is not TermPhase.LEADING:
         return 0
     limit = machine.limit_ms(world.sidecar, _context_now(world))
     return world.validity if rules.is_permanent else min(world.validity, limit)
@@ -179,7 +179,7 @@ def _restart(world: World, rules: Rules) -> Iterator[World]:
 def _happenings(world: World, rules: Rules) -> Iterator[tuple[World, object]]:
     """Yield each event that the running sidecar can receive, together with the model's state at that moment."""
     state, full = world.sidecar, math.inf if rules.is_permanent else VALIDITY
-    if not world.is_granted or (state.phase is Phase.RESUMING and world.validity > 0):
+    if not world.is_granted or (state.phase is TermPhase.RESUMING and world.validity > 0):
         yield replace(world, is_granted=True, validity=full), events.TermGranted(rules.term)
     if state.is_holding and not state.is_expiring and world.validity > 0:
         yield replace(world, validity=full), events.TermRenewed()

@@ -1,4 +1,4 @@
-"""Runs a sidecar's ``Candidate`` with a real client and state directory, in virtual time."""
+"""Runs a sidecar's ``LeaseCandidate`` with a real client and state directory, in virtual time."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ import msgspec
 import leaderlease
 from leaderlease.client.core.clock import Instant
 from leaderlease.pod.state_dir import SavedLease, StateDir
-from leaderlease.sidecar.candidate import Candidate
+from leaderlease.sidecar.candidate import LeaseCandidate
 from leaderlease.sidecar.config import HealthCheck, SidecarConfig
 from leaderlease.sidecar.driver import with_observations
 from leaderlease.sidecar.lease.events import HealthChanged
@@ -58,7 +58,7 @@ class Boot:
         self.state = StateDir(directory, clock)
         self.refreshed: list[str] = []
         """The state at each update of ``leader.json`` that was not caused by an event."""
-        self.candidate = Candidate(
+        self.candidate = LeaseCandidate(
             self.view,
             client=client,
             config=config,

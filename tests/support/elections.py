@@ -4,7 +4,7 @@ import itertools
 
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records
-from leaderlease.endpoint.election.state import Context, Phase, Settings, State
+from leaderlease.endpoint.election.state import ClaimPhase, Context, Settings, State
 from leaderlease.endpoint.messages import Record, Refusal, Write
 from leaderlease.paxos.lease import validity_ms
 from leaderlease.wire.spec import Spec
@@ -45,7 +45,7 @@ class Election:
     def step(self, event: events.Event) -> tuple[effects.Effect, ...]:
         """Handle an event, and return its effects."""
         self.state, self.last = machine.handle(self.state, event, self.context)
-        assert (self.state.claim is None) == (self.state.phase is Phase.FREE)
+        assert (self.state.claim is None) == (self.state.phase is ClaimPhase.FREE)
         for effect in self.last:
             if isinstance(effect, effects.Answer):
                 assert effect.request not in self.answers

@@ -14,8 +14,8 @@ from leaderlease.client.transport.endpoints import Endpoint
 from leaderlease.endpoint.api.routes import LeaseApi
 from leaderlease.endpoint.api.status import StatusApi
 from leaderlease.endpoint.config import EndpointConfig
-from leaderlease.endpoint.election.state import Phase, Settings
-from leaderlease.endpoint.elector import IDLE, Elector, Idle
+from leaderlease.endpoint.election.state import ClaimPhase, Settings
+from leaderlease.endpoint.elector import IDLE, ElectionDriver, Idle
 from leaderlease.endpoint.http.gate import Gate
 from leaderlease.endpoint.http.server import LeaseServer
 from leaderlease.endpoint.kubeconfig import write_kubeconfig
@@ -74,7 +74,7 @@ class LeaseEndpoint:
         )
         self._stop = asyncio.Event()
         self._tasks = Tasks("the Lease endpoint", log=log, stop=self._stop.set)
-        self._elector = Elector(
+        self._elector = ElectionDriver(
             settings, client=self._client, directory=self._directory, clock=clock, tasks=self._tasks
         )
         self._servers: list[LeaseServer | Server] = []
@@ -115,7 +115,7 @@ class LeaseEndpoint:
         self._elector.begin()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RESUME_WAIT_S):
-                await self._elector.wait_while(Phase.CLAIMING)
+                await self._elector.wait_while(ClaimPhase.CLAIMING)
         return self._elector
 
     async def _listen(self, election: Election) -> LeaseServer:
@@ -163,7 +163,7 @@ class LeaseEndpoint:
         """Release the lease, unless the program is still connected: then the signal was for the endpoint alone."""
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + DISCONNECT_WAIT_S
-        while self._elector.phase is Phase.CLAIMED and server.has_clients():
+        while self._elector.phase is ClaimPhase.CLAIMED and server.has_clients():
             if loop.time() >= give_up_at:
                 name = self._config.lease
                 log.warning(

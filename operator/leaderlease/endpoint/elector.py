@@ -16,7 +16,7 @@ from leaderlease.client.lease import Denied, Lease
 from leaderlease.client.sdk import Client
 from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.election import effects, events, machine, records, writes
-from leaderlease.endpoint.election.state import Claim, Context, Phase, Settings, State
+from leaderlease.endpoint.election.state import Claim, ClaimPhase, Context, Settings, State
 from leaderlease.endpoint.messages import ElectionStatus, Record, Refusal, Write
 from leaderlease.errors import CauseCode, ConfigError, LeaderLeaseError, LeaseRefused
 from leaderlease.log_fields import LogEvent, about
@@ -34,7 +34,7 @@ READ_TOO_LATE: Final = f"the nodes took longer than {format_duration(machine.WAI
 IDLE: Final = "this pod lacks the label leaderlease.dev/inject, so its Lease endpoint does not compete"
 
 
-class Elector:
+class ElectionDriver:
     """The ``Election`` of a running endpoint.
 
     Attributes:
@@ -76,7 +76,7 @@ class Elector:
     async def read(self) -> Record:
         """Answer a GET (L9)."""
         reading = None
-        if self._state.phase is Phase.FREE:
+        if self._state.phase is ClaimPhase.FREE:
             is_done, _ = await asyncio.wait([self._read_holder()], timeout=machine.WAIT_MS / 1_000)
             reading = self._reading if is_done else None
             self._is_read_late |= not is_done
@@ -93,7 +93,7 @@ class Elector:
     def status(self) -> ElectionStatus:
         """Return the present state."""
         state = self._state
-        is_held = state.claim is not None and state.phase in (Phase.CLAIMED, Phase.CLOSING)
+        is_held = state.claim is not None and state.phase in (ClaimPhase.CLAIMED, ClaimPhase.CLOSING)
         reading = self._reading or records.Reading(is_vacant=False)
         return ElectionStatus(
             phase=state.phase.value,
@@ -115,7 +115,7 @@ class Elector:
     # --- start and exit (L8) ---------------------------------------------------------------------------------
 
     @property
-    def phase(self) -> Phase:
+    def phase(self) -> ClaimPhase:
         """The phase of the election."""
         return self._state.phase
 
@@ -128,7 +128,7 @@ class Elector:
         self._saved = saved
         self._handle(events.Inherited(claimant=saved.claimant, asked_s=saved.asked_s, term=saved.term))
 
-    async def wait_while(self, phase: Phase) -> None:
+    async def wait_while(self, phase: ClaimPhase) -> None:
         """Wait until the election is in another phase."""
         while self._state.phase is phase:
             self._changed.clear()
@@ -140,7 +140,7 @@ class Elector:
             # The SDK releases a grant that arrives after this.
             self._asking.cancel()
         self._handle(events.ProgramEnded())
-        await self.wait_while(Phase.CLOSING)
+        await self.wait_while(ClaimPhase.CLOSING)
         await asyncio.gather(*self._releases)
 
     def notice_client(self) -> None:
@@ -283,7 +283,7 @@ class Elector:
             why = "the program cannot be asked to stop leading; delete its pod instead"
             self._log(logging.WARNING, lease, "ignoring a request to step down from term %d: %s", why)
             return
-        self._lost += self._state.phase is Phase.CLAIMED
+        self._lost += self._state.phase is ClaimPhase.CLAIMED
         self._log(logging.WARNING, lease, "term %d was lost: %s", lease.reason, event=LogEvent.TERM_ENDED)
         self._handle(events.Lost(attempt))
         if lease is self._lease:

@@ -16,8 +16,8 @@ from leaderlease.pod.state_dir import SavedLease, StateDir
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.lease import effects, events, machine
 from leaderlease.sidecar.lease.machine import due_ms, horizon_ms, limit_ms
-from leaderlease.sidecar.lease.state import Application, Phase, State, StepContext, Term
-from leaderlease.sidecar.releases import Released, Releases
+from leaderlease.sidecar.lease.state import Application, State, StepContext, Term, TermPhase
+from leaderlease.sidecar.releases import PendingReleases, Released
 from leaderlease.sidecar.view import Outlet, View
 
 PULSE_MIN_S: Final = 0.02
@@ -42,7 +42,7 @@ class LeaseDriver:
         self, view: View, *, client: Client, config: SidecarConfig, directory: StateDir, clock: Clock, outlet: Outlet
     ) -> None:
         self.view = view
-        self.releases = Releases(view, client, directory, preference=config.successor_preference, outlet=outlet)
+        self.releases = PendingReleases(view, client, directory, preference=config.successor_preference, outlet=outlet)
         self._client = client
         self._config = config
         self._directory = directory
@@ -58,13 +58,13 @@ class LeaseDriver:
     @property
     def is_free(self) -> bool:
         """Return whether there is no term, meaning that the application cannot still be acting as the leader."""
-        return self._state.phase is Phase.IDLE
+        return self._state.phase is TermPhase.IDLE
 
     @property
     def keeps_term(self) -> bool:
         """Return whether there is a term that has not been left to expire."""
         term = self._state.term
-        return term is not None and (term.is_permanent or self._state.phase is not Phase.ABANDONED)
+        return term is not None and (term.is_permanent or self._state.phase is not TermPhase.ABANDONED)
 
     def exit_delay_s(self) -> float:
         """Return the longest time for which the terminating sidecar keeps running in order to release this lease."""
@@ -225,9 +225,9 @@ class LeaseDriver:
         before = self.view.lease
         view.lease = self._lease if state.is_holding else None
         view.remaining_max_ms = limit_ms(state, self._context())
-        if state.phase is Phase.STOPPING and not view.is_stepping_down:
+        if state.phase is TermPhase.STOPPING and not view.is_stepping_down:
             view.stepped_down = self._clock()
-        view.is_stepping_down = state.phase is Phase.STOPPING
+        view.is_stepping_down = state.phase is TermPhase.STOPPING
         view.state = state_name(state, "pausing" if before is not None else "waiting")
         view.reason = state.reason
         view.cause = ""
@@ -280,10 +280,10 @@ def first_state(config: SidecarConfig) -> State:
 
 def state_name(state: State, otherwise: str) -> str:
     """Return the value of the ``state`` field in the lease status document."""
-    if state.phase is Phase.LEADING:
+    if state.phase is TermPhase.LEADING:
         return "leading"
-    is_awaited = state.phase is Phase.ABANDONED and state.term is not None and state.term.is_permanent
-    if state.phase is Phase.STOPPING or is_awaited:
+    is_awaited = state.phase is TermPhase.ABANDONED and state.term is not None and state.term.is_permanent
+    if state.phase is TermPhase.STOPPING or is_awaited:
         return "stepping_down"
     return "stopped" if state.application.is_terminating else otherwise
 

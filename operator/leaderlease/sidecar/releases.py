@@ -44,7 +44,7 @@ class Released(NamedTuple):
     problem: str
 
 
-class Releases:
+class PendingReleases:
     """Manages the pending release requests for one lease.
 
     Args:

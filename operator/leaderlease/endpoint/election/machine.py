@@ -39,7 +39,7 @@ from leaderlease.endpoint.election.effects import (
     Resume,
     Store,
 )
-from leaderlease.endpoint.election.state import Claim, Context, Pending, Phase, Stage, State
+from leaderlease.endpoint.election.state import Claim, ClaimPhase, Context, Pending, Stage, State
 from leaderlease.endpoint.messages import Refusal, Write
 from leaderlease.parsing.times import format_duration
 from leaderlease.parsing.values import shown
@@ -111,9 +111,9 @@ def _on_write(state: State, request: int, write: Write, context: Context) -> Ste
         refusal = _why_no_claim(state, write, context)
         if refusal is None:
             return _begin_claim(state, request, write, context)
-    elif state.phase is Phase.CLAIMING:
+    elif state.phase is ClaimPhase.CLAIMING:
         refusal = _no_majority(context) if context.trouble else Refusal(Code.BUSY, f"{lease} is being acquired")
-    elif state.phase is Phase.CLOSING:
+    elif state.phase is ClaimPhase.CLOSING:
         refusal = Refusal(Code.BUSY, f"{lease} is being released")
     elif _is_renewal(claim, write):
         return _renew(state, claim, request, write, context)
@@ -170,7 +170,7 @@ def _begin_claim(state: State, request: int, write: Write, context: Context) -> 
     waiting = Pending(request=request, asked_s=claim.asked_s, until_ms=context.now_ms + WAIT_MS)
     attempt = state.attempt + 1
     state = replace(
-        state, phase=Phase.CLAIMING, claim=claim, stage=Stage.DECLARATION, attempt=attempt, pending=(waiting,)
+        state, phase=ClaimPhase.CLAIMING, claim=claim, stage=Stage.DECLARATION, attempt=attempt, pending=(waiting,)
     )
     return state, (ReadDeclaration(attempt),)
 
@@ -210,7 +210,7 @@ def _on_granted(state: State, asked: Claim, grant: events.Granted, context: Cont
 def _complete_claim(state: State, claim: Claim, context: Context) -> Step:
     claim = replace(claim, heard_ms=context.now_ms)
     renewals = (Renew(one.request, one.until_ms - context.now_ms) for one in state.pending)
-    return replace(state, phase=Phase.CLAIMED, claim=claim, stage=None), (Store(claim), Announce(claim), *renewals)
+    return replace(state, phase=ClaimPhase.CLAIMED, claim=claim, stage=None), (Store(claim), Announce(claim), *renewals)
 
 
 def _give_up_claim(state: State, refusal: Refusal) -> Step:
@@ -223,7 +223,7 @@ def _give_up_claim(state: State, refusal: Refusal) -> Step:
 def _inherit(state: State, saved: events.Inherited, context: Context) -> Step:
     claim = Claim(claimant=saved.claimant, asked_s=saved.asked_s, term=saved.term, is_inherited=True)
     attempt = state.attempt + 1
-    state = replace(state, phase=Phase.CLAIMING, claim=claim, stage=Stage.RESUME, attempt=attempt)
+    state = replace(state, phase=ClaimPhase.CLAIMING, claim=claim, stage=Stage.RESUME, attempt=attempt)
     return state, (Resume(attempt, _duration_to_ask_s(claim, context)),)
 
 
@@ -276,7 +276,7 @@ def _close(state: State, context: Context, *, is_end_assumed: bool) -> Step:
     answers = (Answer(one.request, refusal) for one in state.pending)
     # The kubelet may have sent SIGTERM at the end of the grace period, while the program still runs (L8).
     release_ms = context.now_ms + max(context.settings.grace_ms, OUTLIVE_KUBELET_MS if is_end_assumed else 0)
-    closing = replace(state, phase=Phase.CLOSING, pending=(), release_ms=release_ms, is_end_assumed=is_end_assumed)
+    closing = replace(state, phase=ClaimPhase.CLOSING, pending=(), release_ms=release_ms, is_end_assumed=is_end_assumed)
     return closing, (Erase(), *answers)
 
 
@@ -284,23 +284,23 @@ def _exit(state: State, context: Context) -> Step:
     if state.claim is not None and state.claim.is_inherited:
         # The restart has closed the program's connections, so nothing would show that it still runs.
         return state, ()
-    if state.phase is Phase.CLAIMED:
+    if state.phase is ClaimPhase.CLAIMED:
         return _close(state, context, is_end_assumed=True)
-    if state.phase is Phase.CLAIMING:
+    if state.phase is ClaimPhase.CLAIMING:
         return _give_up_claim(state, Refusal(Code.BUSY, "the Lease endpoint is shutting down"))
     return state, ()
 
 
 def _release_due_ms(state: State) -> float:
-    if state.phase is Phase.CLAIMED and state.claim is not None:
+    if state.phase is ClaimPhase.CLAIMED and state.claim is not None:
         return records.silence_ends_ms(state.claim)
-    return state.release_ms if state.phase is Phase.CLOSING else math.inf
+    return state.release_ms if state.phase is ClaimPhase.CLOSING else math.inf
 
 
 def _release_if_due(state: State, context: Context) -> Step:
     if state.claim is None or context.now_ms < _release_due_ms(state):
         return state, ()
-    if state.phase is Phase.CLAIMED:
+    if state.phase is ClaimPhase.CLAIMED:
         reason = f"the program has not written the Lease for {format_duration(state.claim.granted_ms)}"
     else:
         reason = "the program has ended" if state.is_end_assumed else "the program has released the Lease"

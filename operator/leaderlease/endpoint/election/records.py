@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from leaderlease.endpoint.election.checks import FOREIGN_PREFIX
-from leaderlease.endpoint.election.state import Claim, Context, Phase, State
+from leaderlease.endpoint.election.state import Claim, ClaimPhase, Context, State
 from leaderlease.endpoint.messages import Record
 
 FOREIGN_DURATION_S: Final = 3_600
@@ -33,13 +33,13 @@ class Reading(msgspec.Struct, frozen=True, kw_only=True):
 def record(state: State, reading: Reading | None, context: Context) -> Record:
     """Return the answer to a GET. ``reading`` is None if no majority has answered, or none was asked."""
     claim = state.claim
-    if claim is not None and state.phase in (Phase.CLAIMED, Phase.CLOSING):
-        if state.phase is Phase.CLAIMED and _may_start(claim, context):
+    if claim is not None and state.phase in (ClaimPhase.CLAIMED, ClaimPhase.CLOSING):
+        if state.phase is ClaimPhase.CLAIMED and _may_start(claim, context):
             return claimed(claim, context)
         return foreign(context.settings.identity, claim.term)
     if reading is None:
         return foreign(UNKNOWN, 0)
-    if state.phase is Phase.FREE and reading.is_vacant:
+    if state.phase is ClaimPhase.FREE and reading.is_vacant:
         return vacant(reading.term)
     return foreign(reading.holder or UNKNOWN, reading.term)
 

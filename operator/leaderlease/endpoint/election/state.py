@@ -5,7 +5,7 @@ from enum import Enum
 import msgspec
 
 
-class Phase(Enum):
+class ClaimPhase(Enum):
     """The four states of the election."""
 
     FREE = "free"
@@ -64,7 +64,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         is_exiting: Whether the endpoint exits, and so begins no further claim.
     """
 
-    phase: Phase = Phase.FREE
+    phase: ClaimPhase = ClaimPhase.FREE
     claim: Claim | None = None
     stage: Stage | None = None
     attempt: int = 0

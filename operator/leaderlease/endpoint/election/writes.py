@@ -10,7 +10,7 @@ from typing import Final
 from urllib.parse import parse_qsl, unquote
 
 from leaderlease.endpoint.election.records import silence_ends_ms
-from leaderlease.endpoint.election.state import Context, Phase, State
+from leaderlease.endpoint.election.state import ClaimPhase, Context, State
 
 LANDING_SHARE: Final = 8
 """The gate closes an eighth of the duration early, so that the API server can finish what it has received."""
@@ -36,7 +36,7 @@ class Verdict(Enum):
 
 def open_term(state: State, context: Context) -> int:
     """Return the term in which the program may write now, or 0 (L25)."""
-    if state.claim is None or state.phase is not Phase.CLAIMED:
+    if state.claim is None or state.phase is not ClaimPhase.CLAIMED:
         return 0
     # L6 releases a lease that is still valid, and without a grace period.
     left_ms = min(context.remaining_ms, silence_ends_ms(state.claim) - context.now_ms)

@@ -40,10 +40,10 @@ from leaderlease.sidecar.api.feed import Entry, Feed, event_id, frame, parse_eve
 from leaderlease.sidecar.api.handover import named_successor, successor_if_valid, term_if_valid
 from leaderlease.sidecar.api.parts import SetNames
 from leaderlease.sidecar.api.shards import parse_shard, shard_and_term
-from leaderlease.sidecar.candidate import Candidate
+from leaderlease.sidecar.candidate import LeaseCandidate
 from leaderlease.sidecar.config import QUORUM_TIMEOUT_S, SidecarConfig
 from leaderlease.sidecar.health import HealthMonitor
-from leaderlease.sidecar.releases import Released, Releases
+from leaderlease.sidecar.releases import PendingReleases, Released
 from leaderlease.sidecar.view import View
 
 if TYPE_CHECKING:
@@ -58,13 +58,13 @@ READ: Final = (*GET, "OPTIONS")
 Result = TypeVar("Result")
 
 
-class Parts(Protocol):
+class Components(Protocol):
     """The parts of the sidecar that the API uses."""
 
     client: Client
     health: HealthMonitor
     feed: Feed
-    candidates: dict[str, Candidate]
+    candidates: dict[str, LeaseCandidate]
     owners: "dict[str, ShardOwner]"
     servers: list[Server]
     locks: "LocksApi | None"
@@ -85,7 +85,7 @@ class Api:
         host: The host that the server listens on.
     """
 
-    def __init__(self, parts: Parts, *, is_local: bool, host: str = "") -> None:
+    def __init__(self, parts: Components, *, is_local: bool, host: str = "") -> None:
         self._parts = parts
         self._host = host
         self._is_local = is_local
@@ -152,7 +152,7 @@ class Api:
     def _is_lease(self, name: str) -> bool:
         return any(one.view.name == name for one in self._parts.candidates.values())
 
-    def _named(self, name: str) -> Candidate:
+    def _named(self, name: str) -> LeaseCandidate:
         """Return the candidate for a lease, given its short or fully qualified name."""
         candidates = self._parts.candidates
         if name in self._owners:
@@ -168,7 +168,7 @@ class Api:
             )
         return candidate
 
-    def _asked(self, request: Request) -> Candidate:
+    def _asked(self, request: Request) -> LeaseCandidate:
         return self._named(request.query.get("lease", self._first))
 
     def _index(self, request: Request) -> Answer:
@@ -336,7 +336,7 @@ class Api:
             )
         check_origin(request, self._host)
 
-    async def _step_down(self, candidate: Candidate, successor: str, term: int | None) -> Answer:
+    async def _step_down(self, candidate: LeaseCandidate, successor: str, term: int | None) -> Answer:
         view = candidate.view
         favour = f" in favour of {successor}" if successor else ""
         lease = view.lease
@@ -364,7 +364,7 @@ class Api:
         if spec is not None and spec.mode != "Active":
             raise HttpError(503, f"{name} is {spec.mode}: it admits no new holder, so there would be no leader")
 
-    async def _release(self, candidate: Candidate, successor: str, term: int | None) -> Answer:
+    async def _release(self, candidate: LeaseCandidate, successor: str, term: int | None) -> Answer:
         name = candidate.view.name
         released = await candidate.release(successor, term)
         if released is None:
@@ -377,7 +377,7 @@ class Api:
             raise HttpError(409, f"this sidecar does not hold term {term} of shard {number} of {owner.name}")
         return await self._confirm_release(owner.shards[number].releases, released, owner.name, shard=number)
 
-    async def _confirm_release(self, releases: Releases, released: Released, name: str, **part: int) -> Answer:
+    async def _confirm_release(self, releases: PendingReleases, released: Released, name: str, **part: int) -> Answer:
         """Return the answer to a release.
 
         The status is 200 if a majority confirmed the release. Otherwise it is 202 for a lease that will expire, or 504

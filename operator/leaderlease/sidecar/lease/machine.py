@@ -45,7 +45,7 @@ from leaderlease.sidecar.lease.effects import (
     SaveRecord,
     StopRenewing,
 )
-from leaderlease.sidecar.lease.state import Application, Phase, State, StepContext, Term
+from leaderlease.sidecar.lease.state import Application, State, StepContext, Term, TermPhase
 
 StepResult = tuple[State, tuple[Effect, ...]]
 
@@ -78,11 +78,11 @@ def handle(state: State, event: events.Event, context: StepContext) -> StepResul
         case events.TermInherited():
             return _inherit(state, event, context), ()
         case events.TermGranted(term):
-            return _resume(state, term, context) if state.phase is Phase.RESUMING else _begin(state, term, context)
+            return _resume(state, term, context) if state.phase is TermPhase.RESUMING else _begin(state, term, context)
         case events.ResumeFailed():
-            return _handle_failed_resume(state) if state.phase is Phase.RESUMING else (state, ())
+            return _handle_failed_resume(state) if state.phase is TermPhase.RESUMING else (state, ())
         case events.TermRenewed():
-            return state, (SaveRecord(), PublishState()) if state.phase is Phase.LEADING else ()
+            return state, (SaveRecord(), PublishState()) if state.phase is TermPhase.LEADING else ()
         case events.TermLost(reason):
             # The client also reports a loss when it is told to stop renewing.
             return _handle_loss(state, reason, context) if state.is_holding and not state.is_expiring else (state, ())
@@ -157,10 +157,10 @@ def _inherit(state: State, found: events.TermInherited, context: StepContext) ->
         replace(state, term=found.term), is_listening=found.is_listening, is_locked=found.is_locked
     )
     if found.work_ms is None:
-        return replace(state, phase=Phase.RESUMING, inherited_until_ms=context.now_ms + found.horizon_ms)
+        return replace(state, phase=TermPhase.RESUMING, inherited_until_ms=context.now_ms + found.horizon_ms)
     return replace(
         state,
-        phase=Phase.ABANDONED,
+        phase=TermPhase.ABANDONED,
         release_at_ms=context.now_ms + found.work_ms,
         successor=found.identity,
         reason=AWAITED if found.term.is_permanent else "",
@@ -179,7 +179,7 @@ def _begin(state: State, term: Term, context: StepContext) -> StepResult:
     # A new grant also proves that an abandoned term has ended.
     wait_ms = math.inf if term.is_permanent else _time_to_start_ms(state.application)
     state = State(
-        phase=Phase.LEADING,
+        phase=TermPhase.LEADING,
         term=term,
         application=state.application,
         start_by_ms=context.now_ms + wait_ms,
@@ -201,7 +201,7 @@ def _resume(state: State, term: Term, context: StepContext) -> StepResult:
     if term.number != _term(state).number:
         return _idle(state, ""), (EraseRecord(), PublishState(), ReleaseTerm(term, ""))
     until_ms = min(state.inherited_until_ms, context.now_ms + context.remaining_ms)
-    state = replace(state, phase=Phase.LEADING, term=term, inherited_until_ms=until_ms)
+    state = replace(state, phase=TermPhase.LEADING, term=term, inherited_until_ms=until_ms)
     if state.application.is_terminating and not state.application.is_draining:
         return _step_down(state, context, successor="", reason=SHUTDOWN)
     if state.application.is_healthy is False:
@@ -215,7 +215,7 @@ def _handle_failed_resume(state: State) -> StepResult:
     The lease is left to expire, because the application may have been given a later deadline than the record shows.
     """
     if _term(state).is_permanent:
-        return replace(state, phase=Phase.ABANDONED, reason=AWAITED), (MarkReleased(math.inf), PublishState())
+        return replace(state, phase=TermPhase.ABANDONED, reason=AWAITED), (MarkReleased(math.inf), PublishState())
     return _idle(state, ""), (EraseRecord(), PublishState())
 
 
@@ -226,17 +226,19 @@ def _check_health(state: State, reason: str, context: StepContext) -> StepResult
     if state.application.is_healthy:
         if not state.is_suspended:
             return state, ()
-        return replace(state, phase=Phase.LEADING, is_suspended=False, reason=""), (
+        return replace(state, phase=TermPhase.LEADING, is_suspended=False, reason=""), (
             SaveRecord(),
             PublishState(Notice.ELECTED),
         )
-    if state.phase is not Phase.LEADING:
+    if state.phase is not TermPhase.LEADING:
         return state, ()
     reason = "the application fails its health check" + (f": {reason}" if reason else "")
     if _term(state).is_permanent:
         # No timer releases a permanent lock, so leadership must resume when the application recovers. The record stays
         # valid for the same reason.
-        return replace(state, phase=Phase.STOPPING, is_suspended=True, reason=reason), (PublishState(Notice.STOPPING),)
+        return replace(state, phase=TermPhase.STOPPING, is_suspended=True, reason=reason), (
+            PublishState(Notice.STOPPING),
+        )
     return _step_down(state, context, successor="", reason=reason)
 
 
@@ -246,23 +248,27 @@ def _check_port(state: State, is_open: bool, context: StepContext) -> StepResult
         return state, ()
     if is_open:
         # An open port also shows that the kubelet's SIGTERM, if there was one, was for the sidecar alone.
-        as_standby = before.listens_as_standby or state.phase is Phase.IDLE
+        as_standby = before.listens_as_standby or state.phase is TermPhase.IDLE
         return _save_observations(
             _update_application(
                 state, is_listening=True, listens_as_standby=as_standby, is_port_missing=False, ended_by_ms=math.inf
             )
         )
     # An application that listens only as leader closes its port after each term, and so does one that shuts down.
-    is_missing = before.listens_as_standby or state.phase in (Phase.LEADING, Phase.RESUMING)
+    is_missing = before.listens_as_standby or state.phase in (TermPhase.LEADING, TermPhase.RESUMING)
     if before.is_terminating or (state.term is not None and state.term.is_permanent):
         is_missing = False
     state = _update_application(state, is_listening=False, is_port_missing=is_missing)
     if not is_missing or state.term is None:
         return _save_observations(state)
-    if state.term.has_lock_delay or state.phase is Phase.RESUMING:
+    if state.term.has_lock_delay or state.phase is TermPhase.RESUMING:
         return _abandon(state, PORT_CLOSED)
     # A closed port does not prove that the work has ended.
-    return _step_down(state, context, successor="", reason=PORT_CLOSED) if state.phase is Phase.LEADING else (state, ())
+    return (
+        _step_down(state, context, successor="", reason=PORT_CLOSED)
+        if state.phase is TermPhase.LEADING
+        else (state, ())
+    )
 
 
 def _check_lock(state: State, is_held: bool, context: StepContext) -> StepResult:
@@ -284,7 +290,7 @@ def _save_observations(state: State) -> StepResult:
 
     Once the application is ready, also remove the ``WHILE_DOWN_MS`` limit on reported deadlines.
     """
-    if state.phase is not Phase.LEADING:
+    if state.phase is not TermPhase.LEADING:
         return state, ()
     if state.awaits_application and state.application.is_ready:
         return replace(state, awaits_application=False), (SaveRecord(), PublishState())
@@ -297,10 +303,10 @@ def _save_observations(state: State) -> StepResult:
 def _step_down(state: State, context: StepContext, *, successor: str, reason: str) -> StepResult:
     """Stop reporting leadership, and schedule the release for the last published deadline (H23)."""
     state = replace(state, successor=successor or state.successor)
-    if state.phase is Phase.STOPPING and not state.is_suspended:
+    if state.phase is TermPhase.STOPPING and not state.is_suspended:
         return state, ()
     at_ms = _last_deadline_ms(state, context)
-    state = replace(state, phase=Phase.STOPPING, release_at_ms=at_ms, is_suspended=False, reason=reason)
+    state = replace(state, phase=TermPhase.STOPPING, release_at_ms=at_ms, is_suspended=False, reason=reason)
     # The nonce is marked before the loss is announced, so that the next process does not resume the term (H18).
     return state, (MarkReleased(at_ms - context.now_ms), PublishState(Notice.STOPPING))
 
@@ -323,8 +329,8 @@ def _handle_loss(state: State, reason: str, context: StepContext) -> StepResult:
     if term.is_permanent or term.has_lock_delay or math.isinf(context.remaining_max_ms):
         return _idle(state, reason), effects
     # The published deadlines end long before the lease would expire.
-    at_ms = state.release_at_ms if state.phase is Phase.STOPPING else _last_deadline_ms(state, context)
-    return replace(state, phase=Phase.ABANDONED, release_at_ms=at_ms, reason=reason), effects
+    at_ms = state.release_at_ms if state.phase is TermPhase.STOPPING else _last_deadline_ms(state, context)
+    return replace(state, phase=TermPhase.ABANDONED, release_at_ms=at_ms, reason=reason), effects
 
 
 def _abandon(state: State, reason: str) -> StepResult:
@@ -338,7 +344,7 @@ def _abandon(state: State, reason: str) -> StepResult:
         if state.is_holding
         else (EraseRecord(), PublishState())
     )
-    return replace(state, phase=Phase.ABANDONED, release_at_ms=math.inf, reason=reason), effects
+    return replace(state, phase=TermPhase.ABANDONED, release_at_ms=math.inf, reason=reason), effects
 
 
 def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult:
@@ -349,8 +355,8 @@ def _handle_proof(state: State, reason: str, context: StepContext) -> StepResult
     """
     if state.term is None:
         return _idle(state, state.reason), ()
-    at_ms = _last_deadline_ms(state, context) if state.phase is Phase.LEADING else state.release_at_ms
-    phase = Phase.STOPPING if state.is_holding else Phase.ABANDONED
+    at_ms = _last_deadline_ms(state, context) if state.phase is TermPhase.LEADING else state.release_at_ms
+    phase = TermPhase.STOPPING if state.is_holding else TermPhase.ABANDONED
     state = replace(state, phase=phase, release_at_ms=at_ms, has_proof=True, is_suspended=False, reason=reason)
     return state, (MarkReleased(at_ms - context.now_ms), PublishState())
 
@@ -362,11 +368,11 @@ def _check_time(state: State, context: StepContext) -> StepResult:
     application, possibly after a restart, could read the old term from the file. After a slow write, the caller submits
     the proof again if it still holds.
     """
-    if state.phase is Phase.LEADING and not state.application.is_ready and context.now_ms >= state.start_by_ms:
+    if state.phase is TermPhase.LEADING and not state.application.is_ready and context.now_ms >= state.start_by_ms:
         return _step_down(state, context, successor="", reason=STILL_DOWN)
     is_proven = state.has_proof and not context.is_in_file
     if not is_proven and context.now_ms < due_ms(state):
-        if state.phase is Phase.ABANDONED and context.latest_term > _term(state).number:
+        if state.phase is TermPhase.ABANDONED and context.latest_term > _term(state).number:
             return _idle(state, ""), (EraseRecord(), PublishState())
         return _stop_needless_renewals(replace(state, has_proof=False), context)
     # The application's own release is on the path of every handover, so it does not wait for a list of candidates.
@@ -405,7 +411,7 @@ def _stop_needless_renewals(state: State, context: StepContext) -> StepResult:
 
     If the sidecar is killed before its release, nobody then waits for a longer lease.
     """
-    is_leaving = state.application.is_terminating and state.phase is Phase.STOPPING and not state.is_expiring
+    is_leaving = state.application.is_terminating and state.phase is TermPhase.STOPPING and not state.is_expiring
     # Nothing is due while the sidecar waits for proof.
     is_release_far = context.now_ms + RELEASE_SOON_MS < due_ms(state) < math.inf
     is_work_covered = context.now_ms + context.remaining_ms >= state.release_at_ms

@@ -6,7 +6,7 @@ from enum import Enum
 from msgspec import Struct
 
 
-class Phase(Enum):
+class TermPhase(Enum):
     """The sidecar's phase in a term's life cycle. In every phase except ``IDLE``, the application may be working."""
 
     IDLE = "has no term"
@@ -90,7 +90,7 @@ class State(Struct, frozen=True, kw_only=True, cache_hash=True):
         reason: Why the sidecar stopped leading.
     """
 
-    phase: Phase = Phase.IDLE
+    phase: TermPhase = TermPhase.IDLE
     term: Term | None = None
     application: Application = Application()
     inherited_until_ms: float = 0.0
@@ -106,7 +106,7 @@ class State(Struct, frozen=True, kw_only=True, cache_hash=True):
     @property
     def is_holding(self) -> bool:
         """Whether the sidecar holds the lease. It renews it, unless ``is_expiring`` is set."""
-        return self.phase in (Phase.LEADING, Phase.STOPPING)
+        return self.phase in (TermPhase.LEADING, TermPhase.STOPPING)
 
 
 class StepContext(Struct, frozen=True, kw_only=True):

@@ -19,7 +19,7 @@ from leaderlease.pod.client import Trouble, trouble_of
 from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.driver import TOLD_TO_STOP, UNCHECKED, first_state
 from leaderlease.sidecar.lease import events, machine
-from leaderlease.sidecar.lease.state import Phase, StepContext
+from leaderlease.sidecar.lease.state import StepContext, TermPhase
 from leaderlease.sidecar.releases import Released
 from leaderlease.sidecar.shards.shard import Shard
 from leaderlease.sidecar.view import View
@@ -97,7 +97,7 @@ class ShardOwner:
         """Release a term whose work has ended. Return None if this sidecar does not hold it."""
         if (shard := self.shards.get(number)) is None:
             return None
-        if shard.phase is Phase.LEADING and shard.term == term:
+        if shard.phase is TermPhase.LEADING and shard.term == term:
             self._rest_until_ms = self._clock().boot_ms + REST_MS
             self.balancer.wake()
         return await shard.release(number=term)
@@ -170,11 +170,11 @@ class ShardOwner:
 
     def owned(self) -> list[int]:
         """Return the shards that are reported to the application, longest held first."""
-        return [number for number, shard in self.shards.items() if shard.phase is Phase.LEADING]
+        return [number for number, shard in self.shards.items() if shard.phase is TermPhase.LEADING]
 
     def draining(self) -> list[int]:
         """Return the shards that are still held, but no longer reported."""
-        return [number for number, shard in self.shards.items() if shard.phase is Phase.STOPPING]
+        return [number for number, shard in self.shards.items() if shard.phase is TermPhase.STOPPING]
 
     def take(self, shard: int, lease: Lease) -> None:
         """Begin a term of a shard."""
@@ -198,6 +198,6 @@ class ShardOwner:
         self._read_at = self._clock()
         listed = self.balancer.view.latest
         for number, shard in self.shards.items():
-            if shard.phase is Phase.ABANDONED and listed is not None and number in listed.owners:
+            if shard.phase is TermPhase.ABANDONED and listed is not None and number in listed.owners:
                 shard.view.observe("", listed.owners[number].term)
                 shard.handle(events.TimePassed())

@@ -23,7 +23,7 @@ from leaderlease.sidecar.config import SidecarConfig
 from leaderlease.sidecar.driver import PULSE_MAX_S, PULSE_MIN_S
 from leaderlease.sidecar.lease import events
 from leaderlease.sidecar.lease.effects import Notice
-from leaderlease.sidecar.lease.state import Phase
+from leaderlease.sidecar.lease.state import TermPhase
 from leaderlease.sidecar.shards.owner import ShardOwner
 from leaderlease.sidecar.shards.shard import Shard
 from leaderlease.sidecar.view import Outlet, View
@@ -91,7 +91,7 @@ class ShardSets:
         while True:
             now_ms = self._clock().boot_ms
             for shard in self.shards():
-                if shard.due_ms <= now_ms or shard.phase is Phase.STOPPING:
+                if shard.due_ms <= now_ms or shard.phase is TermPhase.STOPPING:
                     shard.handle(events.TimePassed())
             self._wake.clear()
             self.flush()

@@ -5,14 +5,14 @@ from msgspec.structs import replace
 from leaderlease.client.lease import Lease
 from leaderlease.sidecar.driver import LeaseDriver
 from leaderlease.sidecar.lease import effects, machine
-from leaderlease.sidecar.lease.state import Application, Phase
+from leaderlease.sidecar.lease.state import Application, TermPhase
 
 
 class Shard(LeaseDriver):
     """Runs the terms that the balancer obtains for one shard."""
 
     @property
-    def phase(self) -> Phase:
+    def phase(self) -> TermPhase:
         """The phase of the current term."""
         return self._state.phase
 

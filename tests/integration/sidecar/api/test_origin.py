@@ -8,7 +8,7 @@ import pytest
 
 from leaderlease.http.messages import HttpError, Request, Response
 from leaderlease.http.server import Server
-from leaderlease.sidecar.api.leases import Api, Parts
+from leaderlease.sidecar.api.leases import Api, Components
 
 LOCAL = "127.0.0.1:4040"
 ELSEWHERE = "evil.example:4040"
@@ -20,7 +20,7 @@ def _api(host: str) -> Api:
         return SimpleNamespace(view=SimpleNamespace(name=name, document=lambda: {"lease": name, **vars(document)}))
 
     parts = {"billing": candidate("shop/billing"), "shop": candidate("shop/shop")}
-    return Api(cast(Parts, SimpleNamespace(owners={}, locks=None, candidates=parts)), is_local=True, host=host)
+    return Api(cast(Components, SimpleNamespace(owners={}, locks=None, candidates=parts)), is_local=True, host=host)
 
 
 def _asked(api: Api, method: str, path: str, **headers: str) -> int:
@@ -132,7 +132,7 @@ async def test_trailing_newline_is_stripped_from_the_successor_name(
         owners={}, locks=None, candidates={"billing": SimpleNamespace(view=view, step_down=step_down)}
     )
     request = Request("POST", "/v1/leases/billing/transfer", query, {}, body)
-    await cast(Any, Api(cast(Parts, parts), is_local=True).handle(request))
+    await cast(Any, Api(cast(Components, parts), is_local=True).handle(request))
     assert asked == [successor]
 
 
@@ -144,7 +144,9 @@ async def test_invalid_successor_in_release_request_is_ignored(body: bytes) -> N
         named.append(successor)
 
     candidate = SimpleNamespace(view=SimpleNamespace(name="shop/billing", identity="pod-a", leader=""), release=release)
-    api = Api(cast(Parts, SimpleNamespace(owners={}, locks=None, candidates={"billing": candidate})), is_local=True)
+    api = Api(
+        cast(Components, SimpleNamespace(owners={}, locks=None, candidates={"billing": candidate})), is_local=True
+    )
     with pytest.raises(HttpError) as caught:
         await cast(Any, api.handle(Request("POST", "/v1/leases/billing/release", {}, {}, body)))
     assert (named, caught.value.status) == ([""], 409)
@@ -170,5 +172,5 @@ async def test_standby_adds_the_term_to_a_step_down_request_only_if_it_knows_the
         client=SimpleNamespace(step_down=step_down),
     )
     request = Request("POST", "/v1/leases/billing/step-down", {}, {}, b"")
-    await cast(Any, Api(cast(Parts, parts), is_local=True).handle(request))
+    await cast(Any, Api(cast(Components, parts), is_local=True).handle(request))
     assert terms == [term]

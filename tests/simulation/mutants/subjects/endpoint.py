@@ -39,7 +39,7 @@ MUTANTS = (
     Mutant("a write does not end the silence", "L6", "_renew",
            "heard_ms=context.now_ms", "heard_ms=claim.heard_ms",
            ("test_l6_refused_write_of_the_claimant_also_keeps_the_lease",)),
-    Mutant("a request to step down ends a claim", "L7", "Elector._on_change",
+    Mutant("a request to step down ends a claim", "L7", "ElectionDriver._on_change",
            "not lease.lost.is_set()", "False",
            ("test_l7_request_to_step_down_is_logged_and_ignored",)),
     Mutant("a holder with an endpoint is asked to step down", "L7", "_decide",

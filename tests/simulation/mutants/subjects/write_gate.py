@@ -8,7 +8,7 @@ UPGRADE = ("test_l26_any_other_upgrade_needs_the_lease",)
 
 MUTANTS = (
     Mutant("the gate stays open after a release", "L25", "open_term",
-           "state.phase is not Phase.CLAIMED", "state.phase is Phase.CLAIMING",
+           "state.phase is not ClaimPhase.CLAIMED", "state.phase is ClaimPhase.CLAIMING",
            ("test_l25_release_closes_the_gate_at_once",)),
     Mutant("the gate ignores the validity", "L25", "open_term",
            "min(context.remaining_ms,", "min(float('inf'),",

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from leaderlease.conventions.endpoint import ANSWER_MAX_MS, Code, least_duration_s
 from leaderlease.endpoint.election import effects, events, machine, records
 from leaderlease.endpoint.election.checks import CLAIMANT_CHARS_MAX
-from leaderlease.endpoint.election.state import Phase
+from leaderlease.endpoint.election.state import ClaimPhase
 from leaderlease.endpoint.messages import STATUS, Record, Refusal, Write
 from leaderlease.wire.spec import Spec
 from support.elections import CLOSED, GRACE_MS, OPEN, SERVED, TERM, Election, claimed
@@ -70,7 +70,7 @@ def test_l2_every_write_is_refused_while_claiming_or_closing(write: Write) -> No
 def test_l2_write_that_names_nobody_claims_nothing(write: Write) -> None:
     election = Election()
     assert election.code(election.write(write)) is Code.NO_HOLDER
-    assert election.state.phase is Phase.FREE
+    assert election.state.phase is ClaimPhase.FREE
 
 
 def test_l1_second_identity_cannot_use_the_term_of_the_claimant() -> None:
@@ -94,7 +94,7 @@ def test_l2_result_of_an_earlier_attempt_is_ignored() -> None:
     election.step(events.DeclarationRead(2, OPEN))
     election.grant()
     assert election.step(events.DeclarationRead(1, OPEN)) == ()
-    assert election.state.phase is Phase.CLAIMING
+    assert election.state.phase is ClaimPhase.CLAIMING
 
 
 # --- renewals ----------------------------------------------------------------------------------------------------
@@ -143,7 +143,7 @@ def test_l11_write_is_refused_with_the_reason_before_half_a_second_has_passed() 
     election.wait(1)
     assert election.code(request) is Code.NO_MAJORITY
     names(election.answers[request].message, election.trouble)
-    assert election.state.phase is Phase.CLAIMED
+    assert election.state.phase is ClaimPhase.CLAIMED
 
 
 def test_l11_renewal_that_is_seen_after_a_pause_accepts_nothing() -> None:
@@ -164,7 +164,7 @@ def test_l11_no_refusal_has_a_status_that_clients_retry() -> None:
 def test_l10_write_with_another_version_is_refused(write: Write) -> None:
     election = claimed()
     assert election.code(election.write(replace(write, version=str(TERM - 1)))) is Code.OUTDATED_VERSION
-    assert election.state.phase is Phase.CLAIMED
+    assert election.state.phase is ClaimPhase.CLAIMED
     assert election.renew(replace(write, version=str(TERM))) is None
 
 
@@ -181,19 +181,19 @@ def test_l5_release_is_accepted_at_once_and_carried_out_after_the_grace_period(w
     assert election.code(waiting) is Code.BUSY
     assert election.wait(GRACE_MS - 1) == []
     assert effects.Release in election.wait(1)
-    assert (election.state.phase, machine.due_ms(election.state)) == (Phase.FREE, math.inf)
+    assert (election.state.phase, machine.due_ms(election.state)) == (ClaimPhase.FREE, math.inf)
 
 
 def test_l5_patch_that_keeps_a_duration_of_one_second_is_a_renewal() -> None:
     election = claimed(asked_s=1)
     assert election.renew(Write(holder=None, duration_s=1)) is None
-    assert election.state.phase is Phase.CLAIMED
+    assert election.state.phase is ClaimPhase.CLAIMED
 
 
 def test_l5_claimant_that_lowers_its_duration_to_one_second_keeps_the_lease() -> None:
     election = claimed()
     assert election.renew(Write(holder="a", duration_s=1)) is None
-    assert election.state.phase is Phase.CLAIMED
+    assert election.state.phase is ClaimPhase.CLAIMED
 
 
 def test_l6_lease_is_released_after_the_granted_duration_without_a_write() -> None:
@@ -234,7 +234,7 @@ def test_l4_lost_lease_is_not_released(is_closing: bool) -> None:
     election.write(RELEASE if is_closing else RENEWAL)
     assert effects.Release not in election.kinds(events.Lost(1))
     assert effects.Erase() in election.last
-    assert (election.state.phase, election.wait(60_000)) == (Phase.FREE, [])
+    assert (election.state.phase, election.wait(60_000)) == (ClaimPhase.FREE, [])
 
 
 # --- exit and restart --------------------------------------------------------------------------------------------
@@ -280,7 +280,7 @@ def test_l8_exit_keeps_a_resumed_claim_until_its_claimant_has_written() -> None:
     election.step(events.Inherited(claimant="a", asked_s=15, term=TERM))
     assert election.step(events.ProgramEnded()) == ()
     election.grant()
-    assert (election.step(events.ProgramEnded()), election.state.phase) == ((), Phase.CLAIMED)
+    assert (election.step(events.ProgramEnded()), election.state.phase) == ((), ClaimPhase.CLAIMED)
     election.renew(RENEWAL)
     election.step(events.ProgramEnded())
     assert effects.Release in election.wait(2_800)
@@ -300,7 +300,7 @@ def test_l8_resume_that_yields_another_term_is_left_to_expire() -> None:
     election = Election()
     election.step(events.Inherited(claimant="a", asked_s=15, term=TERM - 1))
     assert [type(one) for one in election.grant()] == [effects.Erase, effects.LetExpire]
-    assert election.state.phase is Phase.FREE
+    assert election.state.phase is ClaimPhase.FREE
 
 
 def test_l8_failed_resume_releases_nothing() -> None:
@@ -377,7 +377,7 @@ def test_l12_unsuitable_declaration_is_refused_before_and_after_the_grant(
     after.step(events.DeclarationRead(1, OPEN))
     assert [type(one) for one in after.grant(duration_ms)] == [effects.Release, effects.Answer]
     for election in (before, after):
-        assert (election.code(request), election.state.phase) == (code, Phase.FREE)
+        assert (election.code(request), election.state.phase) == (code, ClaimPhase.FREE)
         names(election.answers[request].message, "shop/billing", shown, "15", "at least 16s")
 
 
@@ -404,7 +404,7 @@ def test_l12_invalid_claim_is_refused_without_asking_the_quorum(
 ) -> None:
     election = Election()
     request = election.write(write)
-    assert (election.code(request), len(election.last), election.state.phase) == (code, 1, Phase.FREE)
+    assert (election.code(request), len(election.last), election.state.phase) == (code, 1, ClaimPhase.FREE)
     names(election.answers[request].message, *what)
 
 
@@ -428,7 +428,7 @@ def test_l21_claim_needs_an_open_declaration_before_and_after_the_grant(spec: Sp
     assert after.read(VACANT).holder == "leaderlease/unknown"
     assert after.kinds(events.DeclarationRead(1, spec)) == [effects.Release, effects.Answer]
     for election in (before, after):
-        assert (election.code(request), election.state.phase) == (code, Phase.FREE)
+        assert (election.code(request), election.state.phase) == (code, ClaimPhase.FREE)
         names(election.answers[request].message, "shop/billing", SERVED)
 
 

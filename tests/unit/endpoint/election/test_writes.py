@@ -3,7 +3,7 @@
 import pytest
 
 from leaderlease.endpoint.election import events
-from leaderlease.endpoint.election.state import Phase
+from leaderlease.endpoint.election.state import ClaimPhase
 from leaderlease.endpoint.election.writes import Verdict, decide, open_term
 from leaderlease.endpoint.messages import Write
 from support.elections import DURATION_MS, OPEN, TERM, Election, claimed
@@ -38,7 +38,7 @@ def test_l25_gate_is_closed_until_all_checks_of_the_claim_have_passed() -> None:
 def test_l25_release_closes_the_gate_at_once() -> None:
     election = claimed()
     election.write(Write(holder=""))
-    assert (election.state.phase, term_of(election)) == (Phase.CLOSING, 0)
+    assert (election.state.phase, term_of(election)) == (ClaimPhase.CLOSING, 0)
 
 
 def test_l25_gate_closes_an_eighth_before_the_validity_ends() -> None:

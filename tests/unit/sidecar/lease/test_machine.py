@@ -46,7 +46,7 @@ ROWS = {
 
 
 def _after(state: State, *happened: events.Event, **context: Any) -> tuple[State, list[Effect]]:
-    """Apply the events as ``Candidate.handle`` does, and return the last state and all effects."""
+    """Apply the events as ``LeaseDriver.handle`` does, and return the last state and all effects."""
     effects: list[Effect] = []
     for event in happened:
         state, todo = machine.handle(state, event, replace(CONTEXT, **context))
