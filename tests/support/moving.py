@@ -128,13 +128,13 @@ class Mover:
 
     def ask(self, message: Any) -> Request:
         """Send a request."""
-        return self.core.ask(message, self.now)
+        return self.core.exchange.ask(message, self.now)
 
     def answer(self, request: Request) -> Any:
         """Return the message or the error that a request has got, or None. It must not have got two."""
         (answer,) = [
             event.message if isinstance(event, Replied) else event.error
-            for event in self.core.events
+            for event in self.core.exchange.events
             if isinstance(event, Replied | Failure) and event.request is request
         ] or [None]
         return answer
@@ -143,9 +143,9 @@ class Mover:
         """Acquire leases, and run until just before a keepalive, which is the worst moment for a fault."""
         for number in range(count):
             holder = Holder("alice", "", f"{number + 1:032x}")
-            self.held.append(self.core.campaign(f"shop/l{number}", holder, duration_ms, True, self.now))
+            self.held.append(self.core.campaigns.start(f"shop/l{number}", holder, duration_ms, True, self.now))
         self.run(2_500)
-        self.run(round(self.core._keepalives.due_ms(self.core.pace, self.now)) - 1)
+        self.run(round(self.core.renewer._keepalives.due_ms(self.core.campaigns.pace, self.now)) - 1)
         assert not self.lost
         return self
 
@@ -177,7 +177,12 @@ class Mover:
                 call()
             if self.cluster.now_ms >= self._tick_ms:
                 self.failover.tick(self.now)
-            if due or self.cluster.now_ms >= self._tick_ms or self.core.outgoing or not self.core.is_open:
+            if (
+                due
+                or self.cluster.now_ms >= self._tick_ms
+                or self.core.exchange.outgoing
+                or not self.core.exchange.is_open
+            ):
                 self._pump()
 
     def _pump(self) -> None:

@@ -34,19 +34,19 @@ class Program:
         self.link = self._cluster[member].client()
         self.core.open(self.now)
         # The session is open already, so only the hello is left out.
-        del self.core.outgoing[0]
+        del self.core.exchange.outgoing[0]
         self.core.receive(wire.own_hello("node", cluster=CLUSTER), self.now)
         self.send()
 
     def want(self, who: Holder, name: str = NAME, duration_ms: int | None = DURATION_MS) -> Campaign:
         """Ask for a lease, and wait for it."""
-        self.campaigns.append(self.core.campaign(name, who, duration_ms, True, self.now))
+        self.campaigns.append(self.core.campaigns.start(name, who, duration_ms, True, self.now))
         self.send()
         return self.campaigns[-1]
 
     def send(self) -> None:
         """Hand the queued messages to the node, unless it has crashed."""
-        outgoing, self.core.outgoing = self.core.outgoing, []
+        outgoing, self.core.exchange.outgoing = self.core.exchange.outgoing, []
         for message in outgoing if not self.link.node.ports.is_over else ():
             self.link.tell(message)
 
@@ -56,7 +56,7 @@ class Program:
         inbox, self.link.inbox = self.link.inbox, []
         for message in inbox:
             self.core.receive(message, self.now)
-        events, self.core.events = self.core.events, []
+        events, self.core.exchange.events = self.core.exchange.events, []
         self.won += [(self._cluster.now_ms, event.campaign.term) for event in events if isinstance(event, Won)]
         self.send()
 

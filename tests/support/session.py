@@ -53,9 +53,9 @@ class World:
 
     def sent(self, kind: type[Any] = object) -> list[Any]:
         """Drain the outgoing messages, and return those of the given type."""
-        messages, self.core.outgoing = self.core.outgoing, []
-        self.events += self.core.events
-        self.core.events = []
+        messages, self.core.exchange.outgoing = self.core.exchange.outgoing, []
+        self.events += self.core.exchange.events
+        self.core.exchange.events = []
         return of(messages, kind)
 
     def hear(self, message: Any) -> list[Any]:
@@ -77,7 +77,7 @@ class World:
         self, duration_ms: int | None = 3_000, is_waiting: bool = True, holder: Holder = ALICE
     ) -> tuple[Campaign, Any]:
         """Start a campaign for the lease, and return the campaign and its request."""
-        campaign = self.core.campaign(NAME, holder, duration_ms, is_waiting, self.now)
+        campaign = self.core.campaigns.start(NAME, holder, duration_ms, is_waiting, self.now)
         return campaign, self.sent(wire.AcquireRequest)[0]
 
     def hold(self, duration_ms: int | None = 3_000, term: int = 1) -> Campaign:

@@ -44,7 +44,7 @@ class World(session.World):
 
     def want(self, letter: str) -> tuple[Campaign, wire.AcquireRequest]:
         """Request the lease named by ``letter``."""
-        campaign = self.core.campaign(f"shop/{letter}", Holder(letter, "", letter * 32), 3_000, False, self.now)
+        campaign = self.core.campaigns.start(f"shop/{letter}", Holder(letter, "", letter * 32), 3_000, False, self.now)
         (asked,) = self.sent()
         return campaign, asked
 

@@ -270,10 +270,10 @@ class Balancer:
         """Read the declaration. Unless it has the count that the candidate began with, drain everything and raise."""
         name = self._name
         core = self._client._core
-        asked = core.hello
+        asked = core.exchange.hello
         declaration = await self._client.declaration(name)
         # An older node omits the count, although it is still declared.
-        if too_old := lacks_sets(name, asked) or lacks_sets(name, core.hello):
+        if too_old := lacks_sets(name, asked) or lacks_sets(name, core.exchange.hello):
             raise LeaseRefused(too_old)
         self.declaration = declaration
         self._read_at_s = asyncio.get_running_loop().time()

@@ -74,7 +74,7 @@ async def test_reply_of_wrong_type_raises_protocol_error(quorum: FakeQuorum, mon
             await client.verify(NAME, 1)
         with pytest.raises(leaderlease.OutcomeUnknown):
             await client.status()
-        assert client._core._requests == {}
+        assert client._core.exchange._requests == {}
 
 
 async def forever() -> None:

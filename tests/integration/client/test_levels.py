@@ -56,11 +56,11 @@ def test_holder_neither_keeps_a_reserve_at_a_lower_node_nor_renews_there() -> No
     assert mover.connected() == ["1"]
     mover.kill("1")
     mover.run(3_000)
-    assert not mover.core.is_ready
+    assert not mover.core.exchange.is_ready
     assert {type(message) for node in "23" for message in mover.sent(object, node)} == {wire.Hello}
     mover.level = wire.LEVEL
     mover.run(3_000)
-    assert (mover.core.is_ready, mover.lost) == (True, 0)
+    assert (mover.core.exchange.is_ready, mover.lost) == (True, 0)
 
 
 @pytest.mark.parametrize("after", [None, 0])

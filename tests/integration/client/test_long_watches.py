@@ -48,36 +48,36 @@ async def test_slow_reader_gets_every_initial_state_from_a_real_node(
 
 def test_next_page_is_requested_once_when_the_application_reads() -> None:
     world = World()
-    watch = world.core.watch("jobs/", False, 0, world.now)
+    watch = world.core.exchange.watch("jobs/", False, 0, world.now)
     world.sent()
     _hear(world, watch, HELD[0])
     world.hear(wire.WatchPaused(watch.id, HELD[0]))
     assert not [message for message in world.sent() if isinstance(message, wire.WatchRequest)]
-    assert [one.name for one in world.core.read(watch)] == HELD[:1]
-    assert world.core.read(watch) == []
+    assert [one.name for one in world.core.exchange.read(watch)] == HELD[:1]
+    assert world.core.exchange.read(watch) == []
     assert [(message.after, message.pause_after) for message in world.sent()] == [(HELD[0], WATCH_PAGE)]
 
 
 def test_paused_watch_starts_again_at_another_node() -> None:
     """Leases on the earlier pages may have changed while there was no connection."""
     world = World()
-    watch = world.core.watch("jobs/", False, 0, world.now)
+    watch = world.core.exchange.watch("jobs/", False, 0, world.now)
     world.hear(wire.WatchPaused(watch.id, HELD[0]))
     world.core.close("cut", world.now)
-    world.core.read(watch)
+    world.core.exchange.read(watch)
     assert [message.after for message in world.connect() if isinstance(message, wire.WatchRequest)] == [""]
-    world.core.read(watch)
+    world.core.exchange.read(watch)
     assert world.sent() == []
 
 
 def test_full_buffer_keeps_the_latest_transition_of_each_lease() -> None:
     world = World()
-    watch = world.core.watch("jobs/", False, 0, world.now)
+    watch = world.core.exchange.watch("jobs/", False, 0, world.now)
     _hear(world, watch, "jobs/changed")
     _hear(world, watch, "jobs/changed", "acquired", 2)
     for name in HELD:
         _hear(world, watch, name)
-    changed, *others = world.core.read(watch)
+    changed, *others = world.core.exchange.read(watch)
     assert (changed.name, changed.kind, changed.term, changed.holder) == ("jobs/changed", "resync", 2, BOB)
     assert [(one.name, one.kind) for one in others] == [(name, "state") for name in HELD]
 
@@ -85,7 +85,7 @@ def test_full_buffer_keeps_the_latest_transition_of_each_lease() -> None:
 def test_one_resync_replaces_more_unread_leases_than_a_watch_remembers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaderlease.client.core.requests.WATCH_NAMES_MAX", WATCH_BUFFER_MAX)
     world = World()
-    watch = world.core.watch("jobs/", False, 0, world.now)
+    watch = world.core.exchange.watch("jobs/", False, 0, world.now)
     for name in HELD[: WATCH_BUFFER_MAX + 1]:
         _hear(world, watch, name)
-    assert [one.kind for one in world.core.read(watch)] == ["resync"]
+    assert [one.kind for one in world.core.exchange.read(watch)] == ["resync"]

@@ -27,7 +27,7 @@ async def test_renew_returns_false_at_its_timeout_and_the_lease_continues(node: 
         lease = await client.acquire(NAME, "alice", duration="62s")
         node.silent |= {wire.KeepAlive, wire.ResumeRequest}
         assert await lease.renew(timeout=0.05) is False
-        assert not client._core._confirmations.waiting
+        assert not client._core.campaigns.confirmations.waiting
         node.silent.clear()
         assert await lease.renew() is True
 

@@ -57,7 +57,7 @@ class Team:
     async def crash(self, who: str) -> None:
         client = self.clients[who]
         await client._session.close()
-        client._core.give_up("it has crashed", client._clock())
+        client._core.campaigns.give_up("it has crashed", client._clock())
         client._session.pump()
         self.calls[who].cancel()
 

@@ -78,7 +78,7 @@ async def test_node_and_client_learn_each_others_protocol_level() -> None:
         async with leaderlease.connect(f"127.0.0.1:{listening.sockets[0].getsockname()[1]}", name="sdk") as client:
             levels = {session.name: session.level for session in node.sessions.open_sessions}
             assert levels == {"earlier": 0, "sdk": LEVEL}
-            assert client._core.hello.level == LEVEL + 1
+            assert client._core.exchange.hello.level == LEVEL + 1
         earlier.connection.drop("the test has ended")
         await until_async(lambda: not node.sessions.open_sessions)
         server.close()

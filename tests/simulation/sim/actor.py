@@ -159,7 +159,7 @@ class Actor:
         nonce = f"{self.engine.random.getrandbits(128):032x}"
         holder = Holder(self.name.partition("/")[0], "", nonce)
         duration_ms = 0 if self.world.plan.is_declared else lease.duration_ms
-        campaign = self.core.campaign(lease.name, holder, duration_ms, is_waiting, self.clock())
+        campaign = self.core.campaigns.start(lease.name, holder, duration_ms, is_waiting, self.clock())
         campaign.owner = lease
         self.campaigns[lease.name] = campaign
         self.referee.asked(self, campaign)
@@ -173,7 +173,7 @@ class Actor:
             return
         del self.campaigns[name]
         self.referee.stopped(self, campaign, "released")
-        request = self.core.release(campaign, successor, self.clock())
+        request = self.core.campaigns.release(campaign, successor, self.clock())
         if request is not None:
             request.owner = self.referee.releasing(self, campaign, successor)
             self.answers.asked(self, request, is_own=True)
@@ -184,14 +184,14 @@ class Actor:
         campaign = self.campaigns.get(name)
         if campaign is not None and campaign.phase is Phase.WANTED:
             del self.campaigns[name]
-            self.core.abandon(campaign, self.clock())
+            self.core.campaigns.abandon(campaign, self.clock())
             self.referee.gave_up(self, campaign)
             self.pump()
 
     def ask(self, message: Any) -> None:
         """Send a request and pass the reply to the safety checker."""
         self.world.invariant.asked(message)
-        request = self.core.ask(message, self.clock())
+        request = self.core.exchange.ask(message, self.clock())
         self.answers.asked(self, request)
         judge, name = self.referee.reading(self, message), getattr(message, "name", "")
         self.is_asking[name] += 1
@@ -208,20 +208,20 @@ class Actor:
         """Start watching a lease."""
         self.watched_terms[name] = 0
         self.last_watched[name] = None
-        self.core.watch(name, True, 0, self.clock())
+        self.core.exchange.watch(name, True, 0, self.clock())
         self.pump()
 
     def move(self) -> None:
         """Close the connection and switch to the next node."""
-        if self.core.is_open:
+        if self.core.exchange.is_open:
             self.core.close("it goes elsewhere", self.clock())
             self.pump()
 
     def has_finished(self, nonce: str) -> bool:
         """Return whether this client neither wants, holds nor releases a lease with this nonce, or did when it died."""
-        cancelled = (nonce for _, _, nonce in self.core._connection.cancels)
-        return nonce not in {*self.core._campaigns, *self.core._releases, *cancelled} and (
-            nonce not in self.core._leftovers
+        cancelled = (nonce for _, _, nonce in self.core.campaigns.at_node.cancels)
+        return nonce not in {*self.core.campaigns.by_nonce, *self.core.exchange._releases, *cancelled} and (
+            nonce not in self.core.exchange.leftovers
         )
 
     def die(self, how: str) -> None:
@@ -249,7 +249,7 @@ class Actor:
         """Pass received messages to the client session."""
         now, contact = self.clock(), socket.contact
         for message in messages:
-            is_current = contact is self.failover.current and self.core.is_open
+            is_current = contact is self.failover.current and self.core.exchange.is_open
             if is_current:
                 self.referee.heard(self, message)
             if is_current or contact in self.failover.spares:
@@ -259,7 +259,7 @@ class Actor:
                 self._granted(message)
             if type(message) in (wire.KeptAlive, wire.LeaseConfirmed, wire.Granted, wire.Resumed):
                 self._look_at_beliefs(is_spare=not is_current)
-            if self.core.events:
+            if self.core.exchange.events:
                 self._take_events()
         self.pump()
 
@@ -273,7 +273,7 @@ class Actor:
         failover = self.failover
         self._take_events()
         failover.settle(self.clock())
-        while failover.actions or self.core.events:
+        while failover.actions or self.core.exchange.events:
             actions, failover.actions = failover.actions, []
             for action in actions:
                 if isinstance(action, Dial):
@@ -283,7 +283,7 @@ class Actor:
                     action.contact.owner.hang_up()
             self._take_events()
             failover.settle(self.clock())
-        has_writes = self.core.outgoing or any(
+        has_writes = self.core.exchange.outgoing or any(
             contact.outgoing for contact in (failover.current, *failover.spares) if contact
         )
         if has_writes and not self._flush_planned:
@@ -314,7 +314,7 @@ class Actor:
             contact.owner.end.write(CLIENT.encode_many(messages))
 
     def _granted(self, message: wire.Granted) -> None:
-        campaign = self.core._campaigns.get(message.nonce)
+        campaign = self.core.campaigns.by_nonce.get(message.nonce)
         if campaign is None:
             self.counts["granted to a nonce that nobody wants any more"] += 1
         elif campaign.phase is Phase.WANTED:
@@ -337,8 +337,8 @@ class Actor:
                     self.answers.renewed(self, campaign)
 
     def _take_events(self) -> None:
-        while self.core.events:
-            events, self.core.events = self.core.events, []
+        while self.core.exchange.events:
+            events, self.core.exchange.events = self.core.exchange.events, []
             for event in events:
                 self._on_event(event)
 
@@ -386,5 +386,5 @@ class Actor:
                 self.node = hello.name
 
     def _work_ended(self, campaign: Campaign) -> None:
-        self.core.release(campaign, "", self.clock())
+        self.core.campaigns.release(campaign, "", self.clock())
         self.pump()

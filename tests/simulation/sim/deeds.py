@@ -62,7 +62,7 @@ class Deeds:
             self._plan(kind, chance)
 
     def _actors(self) -> list[Actor]:
-        return [a for a in self.world.actors.values() if not a.process.is_dead and a.core.is_ready]
+        return [a for a in self.world.actors.values() if not a.process.is_dead and a.core.exchange.is_ready]
 
     def _running(self) -> list[Actor]:
         return [actor for actor in self._actors() if not actor.process.is_stopped]

@@ -84,7 +84,7 @@ class Referee(MemberJudge):
 
     def _is_not_robbed(self, actor: "Actor", message: wire.Failed) -> None:
         """Check that no node rejects an acquire request from the holder, whatever the lease declaration (S4)."""
-        campaign = actor.core._connection.asks.get(message.request)
+        campaign = actor.core.campaigns.at_node.asks.get(message.request)
         if campaign is None or message.code != "refused" or not self.believes(actor, campaign):
             return
         value, nonce = self._key(LEASE + campaign.name).top_value, campaign.holder.nonce

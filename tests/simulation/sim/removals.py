@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from leaderlease.client.core.campaign import Campaign
+from leaderlease.client.core.campaigns import Campaigns
 from leaderlease.client.core.leftovers import Leftovers
-from leaderlease.client.core.session import SessionCore
 from leaderlease.node.engine.grants.releases import Releases
 from leaderlease.node.engine.lease import releases
 from leaderlease.node.engine.requests.queries import Queries
@@ -39,7 +39,7 @@ REMOVALS = {
         ),
     ],
     "a try without a majority releases nothing": [
-        Edit(SessionCore, "_on_refused", "campaign.left_undecided()", "pass"),
+        Edit(Campaigns, "on_refused", "campaign.left_undecided()", "pass"),
     ],
     "a waiter that times out only cancels": [
         Edit(Campaign, "cancelled", "self.left_undecided()", "pass"),

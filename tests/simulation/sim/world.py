@@ -399,8 +399,8 @@ class World:
         """Declare a lease or withdraw its declaration. Retry on failure until a newer declaration replaces this one."""
         core = self.operator.core
         if (before := self._declaring.get(lease.name)) is not None:
-            core.drop(before)
-        request = self._declaring[lease.name] = core.ask(
+            core.exchange.drop(before)
+        request = self._declaring[lease.name] = core.exchange.ask(
             wire.DeclareRequest(0, lease.name, spec), self.operator.clock()
         )
         self.answers.asked(self.operator, request)

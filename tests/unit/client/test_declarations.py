@@ -42,13 +42,13 @@ class Person:
 
     def declare(self, spec: wire.Spec | None, after: int | None = None) -> None:
         """Request that the lease be declared with ``spec``, or withdrawn if ``spec`` is None."""
-        self.core.ask(wire.DeclareRequest(0, NAME, spec, after), self._now())
+        self.core.exchange.ask(wire.DeclareRequest(0, NAME, spec, after), self._now())
 
     def run(self, elapsed_ms: int = 200) -> list[Any]:
         """Exchange messages and return the replies, each a generation or an error."""
         for _ in range(elapsed_ms):
             self.core.tick(self._now())
-            outgoing, self.core.outgoing = self.core.outgoing, []
+            outgoing, self.core.exchange.outgoing = self.core.exchange.outgoing, []
             for message in outgoing:
                 if not isinstance(message, wire.Hello):
                     self.went_out.append(message)
@@ -57,7 +57,7 @@ class Person:
             inbox, self.at.inbox = self.at.inbox, []
             for message in inbox:
                 self.core.receive(message, self._now())
-        events, self.core.events = self.core.events, []
+        events, self.core.exchange.events = self.core.exchange.events, []
         answers = [event.message.term for event in events if isinstance(event, Replied)]
         return answers + [event.error for event in events if isinstance(event, Failure)]
 
@@ -154,6 +154,6 @@ def test_declaration_sent_to_older_node_omits_the_generation() -> None:
     now = Instant(0.0, 0.0)
     core.open(now)
     core.receive(HELLO, now)
-    request = core.ask(wire.DeclareRequest(0, NAME, OLDER), now)
+    request = core.exchange.ask(wire.DeclareRequest(0, NAME, OLDER), now)
     core.receive(wire.DeclaredSpecs(request.id, ((NAME, NEWER),)), now)
-    assert core.outgoing[-1] == wire.DeclareRequest(request.id, NAME, OLDER)
+    assert core.exchange.outgoing[-1] == wire.DeclareRequest(request.id, NAME, OLDER)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from leaderlease.client.core.session import MOVING_MAX
+from leaderlease.client.core.campaigns import MOVING_MAX
 from leaderlease.node.engine.core.reads import Reading
 from leaderlease.paxos.ballot import Ballot, first_counter
 from leaderlease.paxos.evidence import lifts_guard

@@ -146,7 +146,7 @@ def _held() -> tuple[session.World, Campaign]:
 
 def _keepalive(client: session.World) -> int:
     """Create the next keepalive message and return its sequence number."""
-    return client.core._keepalives.message(client.now).seq
+    return client.core.renewer._keepalives.message(client.now).seq
 
 
 def test_h16_validity_of_new_lease_starts_when_request_is_sent() -> None:

@@ -68,7 +68,7 @@ class Scene:
         return campaign
 
     def _release(self, campaign: Campaign) -> None:
-        self.alice.core.release(campaign, "", self.alice.now)
+        self.alice.core.campaigns.release(campaign, "", self.alice.now)
         self.alice.send()
 
     def _wake(self) -> None:
@@ -170,7 +170,7 @@ class Scene:
 
     def _reconnect(self) -> None:
         for program in self.programs:
-            if program.link.node.ports.is_over or not program.core.is_open:
+            if program.link.node.ports.is_over or not program.core.exchange.is_open:
                 program.connect(program.link.node.driver.member)
 
 

@@ -240,8 +240,8 @@ def test_resumed_watch_is_not_told_of_an_expiry_after_which_the_holder_continued
 
 def test_write_has_an_unknown_outcome_if_the_node_refuses_a_later_frame() -> None:
     world = session.World()
-    world.core.ask(wire.DeclareRequest(0, NAME, None, after=1), world.now)
-    world.core.ask(wire.GetRequest(0, NAME), world.now)
+    world.core.exchange.ask(wire.DeclareRequest(0, NAME, None, after=1), world.now)
+    world.core.exchange.ask(wire.GetRequest(0, NAME), world.now)
     world.hear(wire.Refused(RemoteProtocolError.code, "checksum mismatch"))
     errors = [type(one.error) for one in world.events if isinstance(one, Failure)]
     assert errors == [OutcomeUnknown, RemoteProtocolError]
@@ -255,7 +255,7 @@ def releases_after_giving_up(*, has_moved: bool, is_supplied: bool = False) -> i
     if has_moved:
         world.cut()
         world.connect()
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     count, sent = 0, world.sent()
     for _ in range(4 * PAUSE_LAST_MS // PAUSE_FIRST_MS):
         for release in session.of(world.answer_keepalives(sent), wire.ReleaseRequest):
@@ -276,9 +276,9 @@ def test_s5_releases_of_many_failed_attempts_are_repeated_a_few_at_a_time() -> N
     count = 3 * UNSEEN_RELEASES_MAX
     for number in range(count):
         holder = Holder("me", "", f"{number:032x}")
-        campaign = world.core.campaign(f"shop/{number}", holder, 1_000, True, world.now)
+        campaign = world.core.campaigns.start(f"shop/{number}", holder, 1_000, True, world.now)
         campaign.left_undecided()
-        world.core.abandon(campaign, world.now)
+        world.core.campaigns.abandon(campaign, world.now)
     assert len(session.of(world.sent(), wire.ReleaseRequest)) == count
     world.cut()
     under_way, released = session.of(world.connect(), wire.ReleaseRequest), set()

@@ -1,9 +1,10 @@
-"""The part of ``SessionCore`` that sends requests, starts watches, and matches responses to requests.
+"""The part of a session that sends requests, starts watches, and matches responses to requests.
 
-- After a move, each request that has no answer is repeated, if ``repeats`` allows it.
-- A holder's release is repeated until a majority has it (S9). A node answers before that, so the caller gets the
-  answer, and the request stays until a majority has answered a later message of that node.
-- A later call for the same lease waits until a repeated release is answered, so that it finds the lease free.
+A request belongs to the session, not to a connection. After a move, each request that has no answer is repeated, if
+``repeats`` allows it. A holder's release is kept longest: it is repeated until a majority has it, even if its caller
+has stopped waiting.
+
+The other parts of the session put their messages into ``outgoing``, and their events into ``events``.
 """
 
 from typing import Any, Final
@@ -16,7 +17,7 @@ from leaderlease.client.core.campaign import Campaign, pause_ms
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Event, Failure, Observed, Replied
 from leaderlease.client.core.greeting import lacks_sets, unsendable
-from leaderlease.client.core.keepalive import KeepAlives
+from leaderlease.client.core.leftovers import Leftovers
 from leaderlease.client.core.repeats import Repeat, could_act_twice, is_write, lacks_majority, repeat_of
 from leaderlease.client.core.requests import Request, Watch, error_of
 from leaderlease.errors import ConfigError, ConnectionFailed, LeaderLeaseError, LeaseRefused, OutcomeUnknown
@@ -37,19 +38,27 @@ PASSING: Final = frozenset({"quorum", "unknown"})
 
 
 class Exchange:
-    """A session's outgoing messages, unreported events and pending requests."""
+    """A session's outgoing messages, unreported events and pending requests.
 
-    def __init__(self) -> None:
+    Attributes:
+        is_open: Whether the session has a connection.
+        is_ready: Whether the node on that connection has sent a usable hello message.
+        hello: That message, including the node's protocol level. Valid only while ``is_ready``.
+        reason: Why the last connection was closed.
+        to_send: The calls that have waited, and may be sent now.
+        alarms: The timers of the requests and the campaigns.
+    """
+
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
         self.outgoing: list[Any] = []
         self.events: list[Event] = []
         self.is_open = False
         self.is_ready = False
         self.hello: wire.Hello | None = None
-        """The connected node's hello message, including its protocol level. Valid only while ``is_ready``."""
         self.reason = ""
-        """Why the last connection was closed."""
-        self._keepalives = KeepAlives()
-        self.calls = Calls(self._keepalives)
+        self.to_send: list[Call] = []
+        self.alarms: Alarms[Campaign | Request] = Alarms()
         self._request = 0
         self._requests: dict[int, Request] = {}
         self._releases: dict[str, Request] = {}
@@ -59,10 +68,8 @@ class Exchange:
         self._unseen_sent: set[Request] = set()
         self._unseen_waiting: dict[Request, None] = {}
         """The releases that ``UNSEEN_RELEASES_MAX`` holds back, oldest first."""
-        self._to_send: list[Call] = []
-        """The calls that have waited, and may be sent now."""
+        self.leftovers = Leftovers()
         self._watches: dict[int, Watch] = {}
-        self._alarms: Alarms[Campaign | Request] = Alarms()
 
     @property
     def has_releases(self) -> bool:
@@ -81,7 +88,7 @@ class Exchange:
         """
         if len(self._requests) >= REQUESTS_MAX:
             raise ConnectionFailed(f"too many pending requests (limit {REQUESTS_MAX}); send fewer concurrent requests")
-        request = Request(msgspec.structs.replace(message, request=self._next_request()), repeat or repeat_of(message))
+        request = Request(msgspec.structs.replace(message, request=self.next_request()), repeat or repeat_of(message))
         self._requests[request.id] = request
         if isinstance(message, wire.ReleaseRequest) and message.is_holder:
             if (earlier := self._releases.get(message.nonce)) is not None and not earlier.is_awaited:
@@ -89,7 +96,7 @@ class Exchange:
             request.is_kept = True
             request.is_for_unseen_nonce = is_leftover
             self._releases[message.nonce] = request
-        self._send(request, now)
+        self.send(request, now)
         return request
 
     def drop(self, request: Request) -> None:
@@ -100,7 +107,7 @@ class Exchange:
 
     def watch(self, prefix: str, is_exact: bool, since: int, now: Instant, *, is_recent: bool = False) -> Watch:
         """Subscribe to lease state changes. The subscription is restored after each reconnect."""
-        watch = Watch(self._next_request(), prefix, is_exact, since, is_recent=is_recent)
+        watch = Watch(self.next_request(), prefix, is_exact, since, is_recent=is_recent)
         self._watches[watch.id] = watch
         if self.is_ready:
             self._start_watch(watch, now)
@@ -114,17 +121,52 @@ class Exchange:
 
     def unwatch(self, watch: Watch) -> None:
         """Cancel a watch."""
-        self.calls.end(watch)
+        self._calls.end(watch)
         if self._watches.pop(watch.id, None) is not None and self.is_ready:
             self.outgoing.append(wire.UnwatchRequest(watch.id))
+
+    # --- the connection --------------------------------------------------------------------------------------
+
+    def send_releases(self, now: Instant) -> None:
+        """Send the pending releases on a new connection.
+
+        They do not wait for the node's hello, so that a slow node can still read them after this process has exited.
+        """
+        for request in self._releases.values():
+            self.send(request, now)
+
+    def send_all(self, now: Instant) -> None:
+        """Send the pending requests and the watches to a node that has sent its hello."""
+        for request in list(self._requests.values()):
+            self.send(request, now)
+        for watch in self._watches.values():
+            self._start_watch(watch, now)
+            watch.is_resumed = True
+
+    def interrupt(self, now: Instant) -> None:
+        """Prepare the requests for the next connection. Those that are unsafe to repeat fail."""
+        for nonce, release in self._releases.items():
+            if release.is_sent and release.is_for_unseen_nonce:
+                self.leftovers.add(release.message.name, nonce, now)
+        for request in list(self._requests.values()):
+            if request.is_sent and request.repeat is Repeat.NEVER:
+                self._fail(request, self._outcome_unknown())
+            elif request.is_sent:
+                request.repeats()
+            request.is_sent = request.is_answered = False
+        self._behind_release = {request.message.name: [] for request in self._releases.values()}
+        self.to_send.clear()
+        self._unseen_sent.clear()
+        self._unseen_waiting.clear()
 
     # --- watches ---------------------------------------------------------------------------------------------
 
     def _start_watch(self, watch: Watch, now: Instant) -> None:
         self.outgoing.append(watch.message())
-        self.calls.wait(watch, now)
+        self._calls.wait(watch, now)
 
-    def _observed(self, message: wire.Transition | wire.WatchPaused) -> None:
+    def observed(self, message: wire.Transition | wire.WatchPaused) -> None:
+        """Pass a message to its watch."""
         watch = self._watches.get(message.request)
         if watch is None:
             return
@@ -136,7 +178,7 @@ class Exchange:
 
     # --- requests --------------------------------------------------------------------------------------------
 
-    def _send(self, request: Request, now: Instant) -> None:
+    def send(self, request: Request, now: Instant) -> None:
         """Send a request, unless it is sent already or has to wait. A release does not wait for the node's hello."""
         message = request.message
         if request.is_sent or request.id not in self._requests:
@@ -150,7 +192,7 @@ class Exchange:
             if request.may_have_acted and could_act_twice(message, self.hello):
                 self._fail(request, self._outcome_unknown())
                 return
-        if not request.is_kept and self._waits_for_release(request, getattr(message, "name", "")):
+        if not request.is_kept and self.waits_for_release(request, getattr(message, "name", "")):
             return
         if request.is_for_unseen_nonce:
             if len(self._unseen_sent) >= UNSEEN_RELEASES_MAX:
@@ -161,25 +203,26 @@ class Exchange:
         request.is_sent = True
         self.outgoing.append(message)
         if request.repeat is Repeat.ANYWHERE:
-            self.calls.wait(request, now)
+            self._calls.wait(request, now)
 
-    def _replied(self, answer: Any, now: Instant) -> None:
+    def replied(self, answer: Any, now: Instant) -> None:
+        """Handle the answer to a request, or the refusal of a watch."""
         request = self._requests.get(answer.request)
         if request is None:
             if isinstance(answer, wire.Failed) and (watch := self._watches.pop(answer.request, None)) is not None:
-                self.calls.end(watch)
-                self.events.append(Observed(watch, self._error_of(answer, watch.prefix)))
+                self._calls.end(watch)
+                self.events.append(Observed(watch, self.error_of(answer, watch.prefix)))
             return
         self._make_room(request)
         if lacks_majority(answer) and request.repeat is Repeat.ANYWHERE:
-            self.calls.lacks_majority()
+            self._calls.lacks_majority()
             if request.is_kept:
                 # The node keeps the release until it has a majority again.
                 request.repeats()
-            if request.is_awaited and self.calls.hold(request, answer, now):
+            if request.is_awaited and self._calls.hold(request, answer, now):
                 request.is_sent = False
                 return
-        self._take_answer(request, answer, now)
+        self.take_answer(request, answer, now)
 
     def _make_room(self, request: Request) -> None:
         """Let the next held-back release follow a request that needs no answer any more."""
@@ -188,68 +231,59 @@ class Exchange:
         self._unseen_sent.discard(request)
         self._unseen_waiting.pop(request, None)
         if self._unseen_waiting and len(self._unseen_sent) < UNSEEN_RELEASES_MAX:
-            self._to_send.append(next(iter(self._unseen_waiting)))
+            self.to_send.append(next(iter(self._unseen_waiting)))
 
-    def _take_answer(self, request: Request, answer: Any, now: Instant) -> None:
+    def take_answer(self, request: Request, answer: Any, now: Instant) -> None:
+        """Give the caller its answer. Keep a holder's release until a majority has it (S9)."""
         if request.has_next(answer):
-            self._send(request, now)
+            self.send(request, now)
             return
-        error = (
-            self._error_of(answer, getattr(request.message, "name", "")) if isinstance(answer, wire.Failed) else None
-        )
+        error = self.error_of(answer, getattr(request.message, "name", "")) if isinstance(answer, wire.Failed) else None
         if request.is_awaited:
             request.is_awaited = False
             self.events.append(Replied(request, answer) if error is None else Failure(request, request.truthful(error)))
         if request.is_kept and error is not None and error.code in PASSING:
             request.is_sent = False
             request.failures += 1
-            self.calls.wait(request, now)
-            self._alarms.set(request, now, pause_ms(request.failures, RELEASE_PAUSE_MAX_MS))
-        elif request.is_kept and error is None and self.calls.may_move:
+            self._calls.wait(request, now)
+            self.alarms.set(request, now, pause_ms(request.failures, RELEASE_PAUSE_MAX_MS))
+        elif request.is_kept and error is None and self._calls.may_move:
+            # The node answers before a majority has the release. A majority's answer to a later message proves that.
             request.is_answered = True
-            self.calls.wait(request, now)
+            self._calls.wait(request, now)
         else:
             self._forget(request)
         if request.is_kept and self._behind_release:
-            self._to_send += self._behind_release.pop(request.message.name, ())
+            self.to_send += self._behind_release.pop(request.message.name, ())
 
-    def _refuse_requests(self, refused: wire.Refused, now: Instant) -> None:
+    def refuse_requests(self, refused: wire.Refused, now: Instant) -> None:
         """Fail the sent requests of a connection that the node has refused.
 
         One of them may be the cause, and every other node would refuse it too. The others may have acted.
         """
         for request in [one for one in self._requests.values() if one.is_sent and not one.is_kept]:
             code = OutcomeUnknown.code if is_write(request.message) else refused.code
-            self._take_answer(request, wire.Failed.of(request.id, code, refused.text), now)
+            self.take_answer(request, wire.Failed.of(request.id, code, refused.text), now)
 
-    def _on_majority(self, seq: int) -> None:
+    def on_majority(self, seq: int) -> None:
         """Go on with the calls from before message ``seq``, after which a majority has answered the node."""
-        for call in self.calls.take_checked(seq):
-            if call in self.calls.held:
-                self._to_send.append(call)
+        for call in self._calls.take_checked(seq):
+            if call in self._calls.held:
+                self.to_send.append(call)
             elif type(call) is Request and call.is_answered:
                 self._forget(call)
 
-    def _interrupt_requests(self) -> None:
-        """Prepare the requests for the next connection."""
-        for request in list(self._requests.values()):
-            if request.is_sent and request.repeat is Repeat.NEVER:
-                self._fail(request, self._outcome_unknown())
-            elif request.is_sent:
-                request.repeats()
-            request.is_sent = request.is_answered = False
-        self._behind_release = {request.message.name: [] for request in self._releases.values()}
-        self._to_send.clear()
-        self._unseen_sent.clear()
-        self._unseen_waiting.clear()
+    def waits_for_release(self, call: Call, name: str) -> bool:
+        """Return whether a call must wait until a repeated release is answered, so that it finds the lease free.
 
-    def _waits_for_release(self, call: Call, name: str) -> bool:
+        If so, the call appears in ``to_send`` after that answer.
+        """
         waiting = self._behind_release.get(name)
         if waiting is not None:
             waiting.append(call)
         return waiting is not None
 
-    def _error_of(self, answer: wire.Failed, name: str) -> LeaderLeaseError:
+    def error_of(self, answer: wire.Failed, name: str) -> LeaderLeaseError:
         """Return the error for a call about a lease. An older node takes the name of a part for a mistake (P3).
 
         The session stays at that node: avoiding older nodes would cost it all its other leases in a rollback.
@@ -267,12 +301,19 @@ class Exchange:
 
     def _forget(self, request: Request) -> None:
         self._requests.pop(request.id, None)
-        self.calls.end(request)
+        self._calls.end(request)
         self._make_room(request)
         if request.is_kept and self._releases.get(request.message.nonce) is request:
             del self._releases[request.message.nonce]
 
-    def _release_at_node(self, name: str, nonce: str, now: Instant, *, is_leftover: bool = False) -> None:
+    def next_request(self) -> int:
+        """Return a new request ID."""
+        self._request += 1
+        return self._request
+
+    # --- releases that no caller waits for -------------------------------------------------------------------
+
+    def release_at_node(self, name: str, nonce: str, now: Instant, *, is_leftover: bool = False) -> None:
         """Release a lease in the background, in case a node granted a request that the client has abandoned.
 
         The release request is retried until a majority of nodes responds.
@@ -280,10 +321,24 @@ class Exchange:
         if nonce not in self._releases and len(self._requests) < REQUESTS_MAX:
             self.ask(wire.ReleaseRequest(0, name, nonce), now, is_leftover=is_leftover).is_awaited = False
 
-    def _release_once(self, name: str, nonce: str) -> None:
-        if self.is_ready:
-            self.outgoing.append(wire.ReleaseRequest(self._next_request(), name, nonce))
+    def release_unseen(self, name: str, nonce: str, now: Instant, *, is_astray: bool) -> None:
+        """Like ``release_at_node``, for a nonce that no caller has chosen or seen.
 
-    def _next_request(self) -> int:
-        self._request += 1
-        return self._request
+        If the nonce ``is_astray``, a node may still propose it, so it is released several times (see ``leftovers``).
+        """
+        self.release_at_node(name, nonce, now)
+        if (release := self._releases.get(nonce)) is not None:
+            release.is_for_unseen_nonce = True
+        if is_astray:
+            self.leftovers.add(name, nonce, now)
+
+    def release_once(self, name: str, nonce: str) -> None:
+        """Send a release to the connected node, if there is one, and never repeat it."""
+        if self.is_ready:
+            self.outgoing.append(wire.ReleaseRequest(self.next_request(), name, nonce))
+
+    def finish_release(self, nonce: str) -> bool:
+        """Stop repeating the release of a nonce if a node has answered it. Return False if one still has no answer."""
+        if (release := self._releases.get(nonce)) is not None and release.is_answered:
+            self._forget(release)
+        return nonce not in self._releases

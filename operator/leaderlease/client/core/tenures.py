@@ -18,9 +18,14 @@ HASH_BYTES: Final = 8
 
 
 class Tenures:
-    """The client's record of which leases the node is renewing on one connection."""
+    """The client's record of which leases the node is renewing on one connection.
+
+    Attributes:
+        is_vouching: Whether the node's keepalive responses include a checksum of the leases that it renews.
+    """
 
     def __init__(self) -> None:
+        self.is_vouching = False
         self._ordinals: dict[str, int] = {}
         self._checksum = 0
         self._changes: deque[tuple[int, int]] = deque()

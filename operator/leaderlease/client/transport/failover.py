@@ -147,7 +147,7 @@ class Failover:
         if contact.stage is Stage.DIALED:
             contact.stage = Stage.REACHED
             contact.since = now
-            if not self.core.is_holder:
+            if not self.core.campaigns.is_holder:
                 # No lease is at stake, so spare a busy quorum a second handshake for a while.
                 self._dialing.delay(self.core.idle_hello_timeout_ms / 2, now)
 
@@ -196,11 +196,11 @@ class Failover:
 
     def settle(self, now: Instant) -> None:
         """Open, close or switch connections according to the session's current state."""
-        if self.current is not None and not self.core.is_open:
-            self._leave(self.current, self.core.reason, now)
+        if self.current is not None and not self.core.exchange.is_open:
+            self._leave(self.current, self.core.exchange.reason, now)
         if self.spares and (better := self._choose_replacement(now)) is not None:
             self._move_to(better, now)
-        if self.core.doubt_ms(now) > 0:
+        if self.core.doubts.doubt_ms(now) > 0:
             self._close_idle_spares(now)
         else:
             self._ask_others(now)
@@ -208,8 +208,8 @@ class Failover:
     def writes(self) -> list[tuple[Contact, list[Any]]]:
         """Remove and return the queued outgoing messages, grouped by connection."""
         if self.current is not None:
-            self.current.outgoing += self.core.outgoing
-            self.core.outgoing = []
+            self.current.outgoing += self.core.exchange.outgoing
+            self.core.exchange.outgoing = []
         found = [
             (contact, contact.outgoing)
             for contact in (self.current, *self.spares)
@@ -224,7 +224,7 @@ class Failover:
         due = self.core.due_ms(now)
         if self.is_searching and self._wants_more():
             due = min(due, self._dialing.due_ms(now))
-        due = min(due, self._next_choice_ms(now) if self.is_searching else self.core.doubt_ms(now))
+        due = min(due, self._next_choice_ms(now) if self.is_searching else self.core.doubts.doubt_ms(now))
         if self._reserve is not None:
             due = min(due, self._reserve.due_ms(now))
         for contact in self.spares:
@@ -252,7 +252,7 @@ class Failover:
             case wire.GoAway():
                 return f"{SENT_AWAY}: {message.reason}"
             case wire.Resumed() if message.request in contact.resumes:
-                self.core.count(contact.resumes, message, now)
+                self.core.renewer.count(contact.resumes, message, now)
                 return "" if message.has_majority else NO_MAJORITY
             case wire.Failed() if message.request in contact.resumes:
                 return message.text or message.code
@@ -270,14 +270,14 @@ class Failover:
         """Ask over every spare connection, and connect to more nodes until one can serve the session."""
         if self._reserve is not None:
             self._reserve.cancel()
-        if self.core.is_holder or self.core.is_ready:
+        if self.core.campaigns.is_holder or self.core.exchange.is_ready:
             self._doubted = now
         for contact in self.spares:
             if contact.can_resume and (
-                not contact.resumes.is_repeating or self.core.resume_due_ms(contact.resumes, now) <= 0
+                not contact.resumes.is_repeating or self.core.doubts.resume_due_ms(contact.resumes, now) <= 0
             ):
-                contact.outgoing += self.core.resume_all(contact.resumes, now)
-        self._search(self.core.search_ms(now) if self.core.is_holder else self._connect_ms(), now)
+                contact.outgoing += self.core.renewer.resume_all(contact.resumes, now)
+        self._search(self.core.doubts.search_ms(now) if self.core.campaigns.is_holder else self._connect_ms(), now)
 
     def _close_idle_spares(self, now: Instant) -> None:
         """Close the spare connections once the current node has been healthy for ``SPARE_KEPT_MS``.
@@ -285,7 +285,7 @@ class Failover:
         One idle backup connection stays open, if the session is configured to keep one.
         """
         kept = None
-        if self.core.is_holder:
+        if self.core.campaigns.is_holder:
             self._dialing.found()
             kept = self._keep_reserve(self._reserve, now) if self._reserve is not None else None
         elif self._reserve is not None:
@@ -304,8 +304,8 @@ class Failover:
         Return the connection, which may still be connecting, or None if there is no usable backup connection.
         """
         assert self.current is not None
-        assert self.core.hello is not None
-        member = self.core.hello.member
+        assert self.core.exchange.hello is not None
+        member = self.core.exchange.hello.member
         fit = (one for one in self.spares if one.hello is None or (one.can_resume and one.hello.member != member))
         contact = max(fit, key=lambda one: one.stage, default=None)
         if contact is None:
@@ -335,14 +335,14 @@ class Failover:
                 self._dialing.give_head_start(within_ms, now)
         if not self._wants_more() or self._dialing.due_ms(now) > 0:
             return
-        attempts = (*self.spares, None if self.core.is_ready else current)
+        attempts = (*self.spares, None if self.core.exchange.is_ready else current)
         route = self._dialing.next(
             [contact.route for contact in attempts if contact is not None],
             None if current is None else current.route,
             within_ms,
             now,
-            is_holder=self.core.is_holder,
-            skips_current=self.core.is_ready and not is_stable,
+            is_holder=self.core.campaigns.is_holder,
+            skips_current=self.core.exchange.is_ready and not is_stable,
         )
         if route is not None:
             self._dial(route, now)
@@ -362,7 +362,7 @@ class Failover:
         return not any(contact.resumes.has_renewed_all or contact.can_serve for contact in self.spares)
 
     def _connect_ms(self) -> float:
-        return min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.pace.answer_ms))
+        return min(CONNECT_TIMEOUT_MS, max(CONNECT_MIN_MS, self.core.campaigns.pace.answer_ms))
 
     def _is_stable(self, current: Contact, now: Instant) -> bool:
         return elapsed_ms(current.since, now) > STABLE_MS and self.core.is_greeted
@@ -374,24 +374,24 @@ class Failover:
         core = self.core
         greeted = [contact for contact in self.spares if contact.stage is Stage.GREETED]
         best = max(greeted, key=lambda contact: (contact.resumes.renewed or 0, contact.resumes.failed), default=None)
-        if best is None or not core.is_ready:
+        if best is None or not core.exchange.is_ready:
             return best
-        if core.calls_doubt_ms(now) <= 0:
+        if core.doubts.calls_doubt_ms(now) <= 0:
             for contact in greeted:
-                if contact.can_serve if contact.can_resume else not core.is_holder:
+                if contact.can_serve if contact.can_resume else not core.campaigns.is_holder:
                     return contact
-        if not core.is_holder:
+        if not core.campaigns.is_holder:
             return None
-        if best.resumes.failed and core.is_late(now):
+        if best.resumes.failed and core.doubts.is_late(now):
             # These leases need new ballots, which only the current node starts. Waiting for an unresponsive node would
             # lose them.
             return best
         if best.resumes.renewed:
-            return best if core.reason_to_leave(now) or not core.trust.is_confirmed else None
-        if not core.reason_to_leave(now):
+            return best if core.doubts.reason_to_leave(now) or not core.trust.is_confirmed else None
+        if not core.doubts.reason_to_leave(now):
             return None
         # No spare has renewed any lease. New ballots may be needed, and only the current node starts them.
-        grace_ms = 0 if core.trust.sent_away else core.pace.answer_ms / GRACE_SHARE
+        grace_ms = 0 if core.trust.sent_away else core.campaigns.pace.answer_ms / GRACE_SHARE
         for contact in greeted:
             if contact.resumes.renewed == 0 if contact.can_resume else elapsed_ms(contact.since, now) >= grace_ms:
                 return contact
@@ -399,11 +399,11 @@ class Failover:
 
     def _next_choice_ms(self, now: Instant) -> float:
         """Return the milliseconds until the next renewal on a spare connection, or the next failover timeout."""
-        pace = self.core.pace
-        times = list(self.core.patience_ms(now))
+        pace = self.core.campaigns.pace
+        times = list(self.core.doubts.patience_ms(now))
         for contact in self.spares:
             if contact.can_resume:
-                times.append(self.core.resume_due_ms(contact.resumes, now))
+                times.append(self.core.doubts.resume_due_ms(contact.resumes, now))
             elif contact.stage is Stage.GREETED:
                 times.append(pace.answer_ms / GRACE_SHARE - elapsed_ms(contact.since, now))
         return min((time_ms for time_ms in times if time_ms > 0), default=math.inf)
@@ -416,9 +416,12 @@ class Failover:
             return
         if self.current is not None:
             self.core.close(
-                self.core.reason_to_leave(now) or self.core.obstacle(now) or "another node has answered first", now
+                self.core.doubts.reason_to_leave(now)
+                or self.core.doubts.obstacle(now)
+                or "another node has answered first",
+                now,
             )
-            self._leave(self.current, self.core.reason, now)
+            self._leave(self.current, self.core.exchange.reason, now)
         self._make_current(contact)
         contact.since = now
         self.core.adopt(contact.hello, contact.resumes, now)

@@ -150,7 +150,7 @@ class Session:
     def endpoint(self) -> Endpoint | None:
         """The connected node's address, or None if the session is disconnected."""
         current = self._failover.current
-        return current.route.endpoint if current is not None and self.core.is_ready else None
+        return current.route.endpoint if current is not None and self.core.exchange.is_ready else None
 
     async def start(self, wait_s: float = 0.0) -> None:
         """Connect to the first endpoint that accepts this client, and reconnect whenever the connection is lost.
@@ -178,7 +178,7 @@ class Session:
 
     async def finish_releases(self) -> None:
         """Wait until a majority has every release, no node has a majority, or ``RELEASES_TIMEOUT_S`` has passed."""
-        if self.core.has_releases:
+        if self.core.exchange.has_releases:
             self._released = asyncio.get_running_loop().create_future()
             self.core.calls.hurry()
             self.pump()
@@ -234,9 +234,9 @@ class Session:
 
     def why_waiting(self) -> ConnectionFailed | None:
         """Return why calls get no answer at present, or None if the connected node serves them."""
-        if not self.core.is_ready:
+        if not self.core.exchange.is_ready:
             return self.unreachable()
-        if not (obstacle := self.core.obstacle(self.clock())):
+        if not (obstacle := self.core.doubts.obstacle(self.clock())):
             return None
         reasons = {str(route): why for route, why in self._reasons.items()} | {str(self.endpoint): obstacle}
         why = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in sorted(reasons.items()))
@@ -299,9 +299,9 @@ class Session:
         self._is_reporting = True
         failover = self._failover
         try:
-            while failover.actions or self.core.events:
+            while failover.actions or self.core.exchange.events:
                 actions, failover.actions = failover.actions, []
-                events, self.core.events = self.core.events, []
+                events, self.core.exchange.events = self.core.exchange.events, []
                 for action in actions:
                     self._carry_out(action)
                 for event in events:
@@ -316,7 +316,7 @@ class Session:
             while True:
                 now = self._now()
                 failover.settle(now)
-                if not failover.actions and not self.core.events:
+                if not failover.actions and not self.core.exchange.events:
                     break
                 self._report()
         finally:
@@ -324,7 +324,7 @@ class Session:
         self._write()
         if failover.is_searching or self._search_began is not None:
             self._log_long_search(now)
-        if self._released is not None and not self.core.has_releases:
+        if self._released is not None and not self.core.exchange.has_releases:
             self._stop_waiting_for_releases()
         self._due = (now, failover.due_ms(now))
         self._arm(now)
@@ -391,7 +391,7 @@ class Session:
                     self._causes[contact.route] = self._cause_at(contact.owner)
             case Unreachable():
                 self._report_first_attempt(False)
-                if not self.core.is_ready or self.core.calls.obstacle == NO_MAJORITY:
+                if not self.core.exchange.is_ready or self.core.calls.obstacle == NO_MAJORITY:
                     self._stop_waiting_for_releases()
 
     def _handle(self, event: Event) -> None:
@@ -504,6 +504,6 @@ class Session:
                 self._logged_causes.clear()
         elif elapsed_ms(self._search_began, now) < UNREACHABLE_S * 1000 or self._cause() in self._logged_causes:
             return
-        elif (self.core.is_ready or self._reasons) and (why := self.why_waiting()):
+        elif (self.core.exchange.is_ready or self._reasons) and (why := self.why_waiting()):
             self._logged_causes.add(self._cause())
             logger.warning("%s (the client keeps trying)", why)

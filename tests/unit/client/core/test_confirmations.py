@@ -23,7 +23,7 @@ def outcomes(world: World) -> list[tuple[Confirmation, bool]]:
 
 
 def confirm(world: World, campaign: Campaign) -> tuple[Confirmation, wire.KeepAlive]:
-    call = world.core.confirm(campaign)
+    call = world.core.campaigns.confirm(campaign)
     assert world.core.due_ms(world.now) == 0
     (keepalive,) = world.after(0)
     return call, keepalive
@@ -70,21 +70,21 @@ def test_l3_call_fails_as_soon_as_the_lease_ends(end: str) -> None:
     if end == "lost":
         world.hear(wire.Lost(NAME, campaign.holder.nonce, "it was revoked"))
     elif end == "released":
-        world.core.release(campaign, "", world.now)
+        world.core.campaigns.release(campaign, "", world.now)
     else:
         world.pause(3_000)
         world.hear(wire.KeptAlive(keepalive.seq, 1))
-    later = world.core.confirm(campaign)
+    later = world.core.campaigns.confirm(campaign)
     assert outcomes(world) == [(call, False), (later, False)]
 
 
 def test_session_returns_to_its_usual_pace_when_the_caller_stops_waiting() -> None:
     world = World()
     call, keepalive = confirm(world, world.hold(62_000))
-    world.core.stop_waiting(call)
-    assert world.core.doubt_ms(world.now) > HURRY_MS
+    world.core.campaigns.stop_waiting(call)
+    assert world.core.doubts.doubt_ms(world.now) > HURRY_MS
     world.hear(wire.KeptAlive(keepalive.seq, 1, (NAME,)))
-    assert (outcomes(world), world.core.due_ms(world.now)) == ([], world.core.pace.period_ms)
+    assert (outcomes(world), world.core.due_ms(world.now)) == ([], world.core.campaigns.pace.period_ms)
 
 
 def test_l3_lease_that_is_still_moving_to_its_new_node_is_confirmed_by_a_new_resume_request() -> None:
@@ -92,7 +92,7 @@ def test_l3_lease_that_is_still_moving_to_its_new_node_is_confirmed_by_a_new_res
     campaign = world.hold(62_000)
     world.cut()
     (earlier,) = of(world.connect(), wire.ResumeRequest)
-    call = world.core.confirm(campaign)
+    call = world.core.campaigns.confirm(campaign)
     (resume,) = of(world.after(0), wire.ResumeRequest)
     world.hear(wire.Resumed(earlier.request, True, ()))
     assert outcomes(world) == []
@@ -106,7 +106,7 @@ def test_calls_leave_a_bounded_number_of_resume_requests_unanswered() -> None:
     world.cut()
     sent = world.connect()
     for _ in range(100):
-        world.core.confirm(campaign)
+        world.core.campaigns.confirm(campaign)
         sent += world.after(1)
     assert len(of(sent, wire.ResumeRequest)) == HURRIED_MAX
     assert world.core.due_ms(world.now) > 0
@@ -117,7 +117,7 @@ def test_node_that_knows_no_resume_request_gets_none() -> None:
     campaign = world.hold(62_000)
     world.cut()
     world.connect(wire.Hello("peer", 1, 1, level=wire.RESUME_LEVEL - 1))
-    world.core.confirm(campaign)
+    world.core.campaigns.confirm(campaign)
     assert [type(message) for message in world.after(0)] == [wire.KeepAlive]
 
 
@@ -126,14 +126,14 @@ def test_node_that_knows_no_resume_request_gets_none() -> None:
 
 def renew(mover: Mover) -> int | None:
     """Return after how many milliseconds the lease was confirmed, or None if it was not confirmed in time."""
-    mover.core.events.clear()
-    call = mover.core.confirm(mover.held[0])
+    mover.core.exchange.events.clear()
+    call = mover.core.campaigns.confirm(mover.held[0])
     mover._pump()
     for elapsed_ms in range(1, TIMEOUT_MS + 1):
         mover.run(1)
-        if Decided(call, True) in mover.core.events:
+        if Decided(call, True) in mover.core.exchange.events:
             return elapsed_ms
-    mover.core.stop_waiting(call)
+    mover.core.campaigns.stop_waiting(call)
     return None
 
 

@@ -36,7 +36,7 @@ def test_client_that_wakes_late_offers_only_the_time_that_is_left(after_ms: floa
 
 def test_no_keepalive_may_be_kept_while_a_call_waits_for_a_renewal() -> None:
     world, campaign = _asked()
-    world.core.confirm(campaign)
+    world.core.campaigns.confirm(campaign)
     assert [one.early_ms for one in of(world.after(0) + world.after(980), KeepAlive)] == [0, 0]
 
 

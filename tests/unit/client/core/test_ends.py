@@ -33,14 +33,14 @@ def test_r6_h23_lost_lease_is_left_to_expire_instead_of_released(world: World) -
     campaign = world.win("a")
     assert world.keepalive(2_500).dropped == (A,)
     assert campaign.phase is Phase.ENDING
-    assert world.core.release(campaign, "", world.now) is None
+    assert world.core.campaigns.release(campaign, "", world.now) is None
     assert campaign.phase is Phase.ENDED
-    assert world.core.outgoing == []
+    assert world.core.exchange.outgoing == []
     other = world.win("b")
     assert world.keepalive(2_500).dropped == ("b" * 32,)
     world.after(600)
     assert other.phase is Phase.ENDED
-    assert world.core.outgoing == []
+    assert world.core.exchange.outgoing == []
 
 
 def test_r6_keepalive_does_not_mention_a_lease_that_the_node_reported_as_lost(world: World) -> None:
@@ -62,7 +62,7 @@ def test_r6_h23_lease_lost_during_failover_is_left_to_expire(world: World) -> No
     world.now = type(world.now)(2_500.0, 2_500.0)
     world.core.tick(world.now)
     assert campaign.phase is Phase.ENDING
-    messages, world.core.outgoing = world.core.outgoing, []
+    messages, world.core.exchange.outgoing = world.core.exchange.outgoing, []
     assert [(m.request, m.is_final) for m in of(messages, wire.CancelRequest)] == [(asked.request, False)]
     assert [m.dropped for m in of(messages, wire.KeepAlive)] == [(A,)]
     assert world.hear(granted(world.node, asked)) == []
@@ -72,11 +72,11 @@ def test_r6_h23_lease_lost_during_failover_is_left_to_expire(world: World) -> No
 def test_r6_h18_nonce_of_a_cancelled_request_cannot_be_reused(world: World) -> None:
     """The cancellation is marked as final, and a grant that arrives afterwards is released."""
     campaign, asked = world.want("a")
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     (cancel,) = world.sent(wire.CancelRequest)
     assert (cancel.request, cancel.is_final) == (asked.request, True)
     with pytest.raises(ConfigError, match=f"{A}.*was cancelled"):
-        world.core.campaign("shop/a", Holder("a", "", A), 3_000, False, world.now)
+        world.core.campaigns.start("shop/a", Holder("a", "", A), 3_000, False, world.now)
     assert released(world.hear(granted(world.node, asked))) == [A]
 
 
@@ -85,8 +85,8 @@ def test_r6_h35_client_sends_a_release_if_an_acquire_is_cancelled_after_a_reconn
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
     world.connect()
-    world.core.abandon(campaign, world.now)
-    messages, world.core.outgoing = world.core.outgoing, []
+    world.core.campaigns.abandon(campaign, world.now)
+    messages, world.core.exchange.outgoing = world.core.exchange.outgoing, []
     assert [type(message) for message in messages] == [wire.CancelRequest, wire.ReleaseRequest]
     world.core.close("cut", world.now)
     assert released(world.connect()) == [A], "the release is retried until a node replies"
@@ -96,9 +96,9 @@ def test_r6_h35_client_sends_a_release_on_reconnect_if_an_acquire_was_cancelled_
     """No release request is needed if the acquire request was never sent to a node."""
     campaign, _ = world.want("a")
     world.core.close("cut", world.now)
-    unseen = world.core.campaign("shop/b", Holder("b", "", "b" * 32), 3_000, False, world.now)
+    unseen = world.core.campaigns.start("shop/b", Holder("b", "", "b" * 32), 3_000, False, world.now)
     for one in (campaign, unseen):
-        world.core.abandon(one, world.now)
+        world.core.campaigns.abandon(one, world.now)
     assert released(world.connect()) == [A]
 
 
@@ -113,21 +113,21 @@ def test_r6_h35_client_sends_a_release_if_an_acquire_is_denied_after_a_reconnect
     (release,) = world.hear(wire.Denied(asked.request, campaign.name, None, 1, None))
     assert (campaign.phase, release.nonce, release.is_holder) == (Phase.ENDED, A, True)
     with pytest.raises(ConfigError, match="in use"):
-        world.core.campaign("shop/a", campaign.holder, 3_000, False, world.now)
+        world.core.campaigns.start("shop/a", campaign.holder, 3_000, False, world.now)
     world.hear(wire.Failed(release.request, "not_holder", "the lease is not held with this nonce"))
-    world.core.campaign("shop/a", campaign.holder, 3_000, False, world.now)
+    world.core.campaigns.start("shop/a", campaign.holder, 3_000, False, world.now)
 
 
 def test_r6_h35_client_sends_a_release_on_reconnect_if_its_cancellation_may_have_been_lost(world: World) -> None:
     """A reply to a later message confirms that the node has read the cancellation. The caller chose these nonces."""
     first, _ = world.want("a")
     first.is_supplied = True
-    world.core.abandon(first, world.now)
-    world.core.outgoing.clear()
+    world.core.campaigns.abandon(first, world.now)
+    world.core.exchange.outgoing.clear()
     world.hear(world.node.kept(world.keepalive(10_000)))
     second, _ = world.want("b")
     second.is_supplied = True
-    world.core.abandon(second, world.now)
+    world.core.campaigns.abandon(second, world.now)
     world.core.close("cut", world.now)
     assert released(world.connect()) == ["b" * 32]
 
@@ -136,10 +136,10 @@ def test_r6_h35_release_request_is_sent_without_waiting_for_handshake_reply(worl
     """Sending the request immediately lets a slow node read it even after the client process has exited."""
     campaign = world.win("a")
     world.core.close("cut", world.now)
-    world.core.release(campaign, "", world.now)
+    world.core.campaigns.release(campaign, "", world.now)
     for _ in range(2):
         world.core.open(world.now)
-        hello, release = world.core.outgoing
+        hello, release = world.core.exchange.outgoing
         assert (type(hello), release.nonce) == (wire.Hello, A)
         world.core.close("no hello", world.now)
     assert released(world.connect()) == [A]
@@ -148,20 +148,20 @@ def test_r6_h35_release_request_is_sent_without_waiting_for_handshake_reply(worl
 def test_session_owns_the_nonce_of_a_lost_lease_until_the_lease_expires(world: World) -> None:
     """Ownership matters because only a release by the holder stops the nodes' expiry timers."""
     campaign = world.win("a")
-    assert world.core.owns_nonce(A, world.now)
-    assert not world.core.owns_nonce("b" * 32, world.now)
+    assert world.core.campaigns.owns_nonce(A, world.now)
+    assert not world.core.campaigns.owns_nonce("b" * 32, world.now)
     world.keepalive(2_500)
     assert campaign.phase is Phase.ENDING
-    assert world.core.owns_nonce(A, world.now)
+    assert world.core.campaigns.owns_nonce(A, world.now)
     world.after(600)
-    assert not world.core.owns_nonce(A, world.now)
+    assert not world.core.campaigns.owns_nonce(A, world.now)
 
 
 def test_r6_h35_client_sends_a_release_if_a_cancelled_acquire_may_have_succeeded(world: World) -> None:
     """The node did not reach a majority in time, but the lease may still be granted."""
     campaign, asked = world.want("a")
     world.hear(wire.Failed(asked.request, "unknown", "no majority answered in time"))
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     (release,) = world.sent(wire.ReleaseRequest)
     assert (release.name, release.nonce) == (campaign.name, A)
     world.hear(wire.Done(release.request, 1))
@@ -188,7 +188,7 @@ def test_r6_h23_late_grant_of_lost_lease_is_left_to_expire(world: World) -> None
 
 def test_client_gives_up_its_leases_but_not_its_permanent_locks_when_it_is_closed(world: World) -> None:
     timed, lock = world.win("b"), world.hold(None)
-    world.core.give_up("the client was closed", world.now)
+    world.core.campaigns.give_up("the client was closed", world.now)
     world.sent()
     assert [(lapsed.campaign, lapsed.reason) for lapsed in world.told(Lapsed)] == [(timed, "the client was closed")]
     assert lock.phase is Phase.HELD
@@ -196,25 +196,27 @@ def test_client_gives_up_its_leases_but_not_its_permanent_locks_when_it_is_close
 
 def test_duplicate_release_requests_are_merged_into_one_on_reconnect(world: World) -> None:
     for _ in range(5):
-        request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A), world.now)
-        world.core.drop(request)
+        request = world.core.exchange.ask(wire.ReleaseRequest(0, "shop/a", A), world.now)
+        world.core.exchange.drop(request)
     world.cut()
     assert released(world.connect()) == [A]
 
 
 def test_abandoned_request_to_release_the_lease_of_another_client_is_not_resent(world: World) -> None:
     """The caller has stopped waiting, and the holder is still using the lease."""
-    request = world.core.ask(wire.ReleaseRequest(0, "shop/a", A, is_holder=False), world.now)
-    world.core.drop(request)
+    request = world.core.exchange.ask(wire.ReleaseRequest(0, "shop/a", A, is_holder=False), world.now)
+    world.core.exchange.drop(request)
     world.cut()
     assert released(world.connect()) == []
 
 
 def test_acquire_requests_state_whether_the_candidate_is_ready(world: World) -> None:
     for nonce, is_ready in ((A, False), ("b" * 32, True)):
-        world.core.campaign("shop/billing", Holder("alice", "", nonce), 3_000, True, world.now, is_ready=is_ready)
+        world.core.campaigns.start(
+            "shop/billing", Holder("alice", "", nonce), 3_000, True, world.now, is_ready=is_ready
+        )
     first = world.sent(wire.AcquireRequest)
-    hello = world.core.hello
+    hello = world.core.exchange.hello
     world.core.close("cut", world.now)
     world.core.open(world.now)
     world.core.receive(hello, world.now)

@@ -3,9 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from leaderlease.client.core.campaigns import REDECLARE_WAIT_MS
 from leaderlease.client.core.clock import Instant
 from leaderlease.client.core.events import Blocked, Lapsed, Rejected
-from leaderlease.client.core.session import REDECLARE_WAIT_MS, SessionCore
+from leaderlease.client.core.session import SessionCore
 from leaderlease.conventions.eras import cluster_of
 from leaderlease.wire.session import AcquireRequest, Failed, Hello
 from support.fakenode import HELLO
@@ -56,7 +57,7 @@ def test_client_rejects_nodes_that_missed_a_recovery_or_belong_to_another_cluste
     for hello in (*accepted, refused):
         core.open(now)
         core.receive(hello, now)
-        outcomes.append(core.is_ready)
+        outcomes.append(core.exchange.is_ready)
         core.close("the node has stopped", now)
     assert outcomes == [True] * len(accepted) + [False]
 

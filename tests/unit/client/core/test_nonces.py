@@ -5,7 +5,7 @@ import time
 import msgspec
 import pytest
 
-from leaderlease.client.core import session as client_core
+from leaderlease.client.core import campaigns as client_core
 from leaderlease.client.core.campaign import RETRY_MAX_MS, Campaign, Phase
 from leaderlease.client.core.clock import Instant, system_clock
 from leaderlease.client.core.events import Lapsed, Replied, StepDown, Won
@@ -29,7 +29,7 @@ def test_h18_campaign_is_rejected_if_its_nonce_is_already_in_use(world: World) -
     campaign, asked = world.ask(is_waiting=False)
     for _ in ("asking", "held", "lost"):
         with pytest.raises(ConfigError, match=ALICE.nonce):
-            world.core.campaign("shop/other", ALICE, 3_000, True, world.now)
+            world.core.campaigns.start("shop/other", ALICE, 3_000, True, world.now)
         if campaign.phase is Phase.WANTED:
             world.hear(granted(asked))
         elif campaign.phase is Phase.HELD:
@@ -45,7 +45,7 @@ def test_h23_late_grant_does_not_make_the_client_release_a_lost_lease_before_wor
     world.after(campaign.remaining_ms(world.now) - campaign.give_up_ms + 1)
     assert campaign.phase is Phase.ENDING
     assert of(world.hear(granted(asked)), wire.ReleaseRequest) == []
-    world.core.release(campaign, "", world.now)
+    world.core.campaigns.release(campaign, "", world.now)
     assert [message.nonce for message in of(world.sent(), wire.ReleaseRequest)] == [ALICE.nonce]
 
 
@@ -90,10 +90,10 @@ def test_h18_lease_is_lost_if_regranted_with_different_term_or_duration(world: W
 def test_client_ignores_a_release_before_the_grant_and_a_cancellation_after_it(world: World) -> None:
     """A cancellation that arrives just after the grant must not invalidate a lease that is in use (R6)."""
     campaign, asked = world.ask(is_waiting=False)
-    assert world.core.release(campaign, "", world.now) is None
+    assert world.core.campaigns.release(campaign, "", world.now) is None
     assert (campaign.phase, world.sent()) == (Phase.WANTED, [])
     world.hear(granted(asked))
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     assert (campaign.phase, world.sent()) == (Phase.HELD, [])
 
 
@@ -145,10 +145,10 @@ def test_each_campaign_sends_one_request_after_reconnect(world: World) -> None:
     _, asked = world.ask(is_waiting=True)
     world.hear(wire.Failed(asked.request, "unknown", "no answer"))
     world.cut()
-    assert world.core._connection.asks == {}
+    assert world.core.campaigns.at_node.asks == {}
     assert len(of(world.connect(), wire.AcquireRequest)) == 1
     assert of(world.after(2_000), wire.AcquireRequest) == []
-    assert len(world.core._connection.asks) == 1
+    assert len(world.core.campaigns.at_node.asks) == 1
 
 
 # --- refusals ----------------------------------------------------------------------------------------------------
@@ -202,17 +202,17 @@ def test_h35_campaign_abandoned_during_backoff_is_not_retried(world: World) -> N
         again = of(world.after(0), wire.AcquireRequest)
         asked = again[0] if again else asked
     world.hear(wire.Failed(asked.request, "unknown", "no answer"))
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     assert of(world.after(2_000), wire.AcquireRequest) == []
 
 
 def test_keepalive_period_is_derived_from_the_granted_lease_duration(world: World) -> None:
     """The client does not specify a duration and gets 300 ms, too short for the default keepalive period (R6)."""
     campaign, asked = world.ask(0, is_waiting=False)
-    assert world.core.pace.period_ms > 900
+    assert world.core.campaigns.pace.period_ms > 900
     world.hear(granted(asked, duration_ms=300))
     assert campaign.phase is Phase.HELD
-    assert world.core.pace.period_ms <= 100
+    assert world.core.campaigns.pace.period_ms <= 100
     assert campaign.remaining_ms(world.now) == validity_ms(300)
 
 
@@ -221,10 +221,10 @@ def test_session_rejects_leases_and_requests_beyond_its_limits(world: World, mon
     monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world.ask(is_waiting=False)
     with pytest.raises(ConfigError, match="at most 1 leases"):
-        world.core.campaign("shop/other", BOB, 3_000, True, world.now)
-    world.core.ask(wire.StatusRequest(0), world.now)
+        world.core.campaigns.start("shop/other", BOB, 3_000, True, world.now)
+    world.core.exchange.ask(wire.StatusRequest(0), world.now)
     with pytest.raises(ConnectionFailed, match=r"pending requests \(limit 1\)"):
-        world.core.ask(wire.StatusRequest(0), world.now)
+        world.core.exchange.ask(wire.StatusRequest(0), world.now)
 
 
 # --- time --------------------------------------------------------------------------------------------------------
@@ -271,7 +271,7 @@ def test_h18_holder_sends_its_current_term_to_new_node_after_failover(world: Wor
 
     A holder's request asks the node to grant only the holder's current term (R6).
     """
-    other = world.core.campaign("shop/other", BOB, 3_000, False, world.now)
+    other = world.core.campaigns.start("shop/other", BOB, 3_000, False, world.now)
     world.sent()
     campaign, asked = world.ask(is_waiting=False)
     world.hear(granted(asked, term=7))
@@ -291,12 +291,12 @@ def test_h28_session_rejects_node_of_another_cluster(world: World) -> None:
         world.cut()
         world.core.open(world.now)
         world.hear(msgspec.structs.replace(HELLO, cluster="another"))
-        assert not world.core.is_ready
-        assert "cluster another" in world.core.reason
+        assert not world.core.exchange.is_ready
+        assert "cluster another" in world.core.exchange.reason
     world.core.open(world.now)
     world.hear(msgspec.structs.replace(HELLO, cluster=""))
     world.hear(msgspec.structs.replace(HELLO, cluster="another"))
-    assert world.core.is_ready, "a second hello must be ignored"
+    assert world.core.exchange.is_ready, "a second hello must be ignored"
     assert world.core._known == mine
     assert campaign.phase is Phase.HELD
 
@@ -311,15 +311,15 @@ def test_h28_session_rejects_the_old_quorum_after_connecting_to_the_recovered_on
     for hello, is_taken in ((eras[0], True), (eras[2], True), (eras[1], False), (eras[2], True)):
         world.core.open(world.now)
         world.hear(hello)
-        assert world.core.is_ready is is_taken
+        assert world.core.exchange.is_ready is is_taken
         world.cut()
 
 
 def test_request_is_sent_once_per_connection_and_answered_once(world: World) -> None:
     """A duplicate reply is ignored (H35)."""
-    request = world.core.ask(wire.StatusRequest(0), world.now)
+    request = world.core.exchange.ask(wire.StatusRequest(0), world.now)
     assert len(of(world.sent(), wire.StatusRequest)) == 1
-    world.core._send(request, world.now)
+    world.core.exchange.send(request, world.now)
     assert world.sent() == []
     for _ in range(2):
         world.hear(wire.Done(request.id, 1))
@@ -334,14 +334,14 @@ def test_h23_lease_inherited_from_previous_process_is_not_released_before_expiry
 
     The client sends a release to nodes of older versions only after the lease's validity has expired.
     """
-    world.core.rho_ppm = rho_ppm = RHO_PPM_WITHOUT_RAW_CLOCK
+    world.core.campaigns._rho_ppm = rho_ppm = RHO_PPM_WITHOUT_RAW_CLOCK
     campaign, _ = world.ask()
     campaign.is_inherited = True
     world.cut()
     (asked,) = of(world.connect(), wire.AcquireRequest)
     if grant == "before":
         world.hear(granted(asked))
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     sent = world.sent() + (world.hear(granted(asked)) if grant == "after" else []) + world.after(0)
     assert of(sent, wire.CancelRequest) == ([] if grant == "before" else [wire.CancelRequest(asked.request, False)])
     assert [keepalive.dropped for keepalive in of(sent, wire.KeepAlive)] == [(ALICE.nonce,)]

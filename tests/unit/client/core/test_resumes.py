@@ -17,7 +17,7 @@ PERIOD_MS = 1_000
 @pytest.fixture
 def world(monkeypatch: pytest.MonkeyPatch) -> World:
     """Return a simulated client that moves its leases to a new connection one at a time."""
-    monkeypatch.setattr("leaderlease.client.core.session.MOVING_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.core.campaigns.MOVING_MAX", 1)
     return World()
 
 
@@ -45,9 +45,9 @@ def test_client_resends_an_unanswered_request_to_resume_its_leases(world: World)
     assert world.after(PERIOD_MS - 0.5) == []
     (keepalive,) = world.hear(wire.KeptAlive(0, 0, asks=True))
     world.hear(world.kept(keepalive))
-    assert (world.core.due_ms(world.now), world.core.reason_to_leave(world.now)) == (0.5, "")
+    assert (world.core.due_ms(world.now), world.core.doubts.reason_to_leave(world.now)) == (0.5, "")
     assert of(world.after(0.5), wire.ResumeRequest)
-    assert world.core.reason_to_leave(world.now)
+    assert world.core.doubts.reason_to_leave(world.now)
 
 
 @pytest.mark.parametrize("is_released", [False, True], ids=["denied", "released"])
@@ -56,7 +56,7 @@ def test_released_or_denied_lease_does_not_stop_the_client_from_reacquiring_the_
 ) -> None:
     (asked,) = of(world.connect(), wire.AcquireRequest)
     if is_released:
-        answer = wire.Done(world.core.release(held[0], "", world.now).id)
+        answer = wire.Done(world.core.campaigns.release(held[0], "", world.now).id)
     else:
         answer = wire.Denied(asked.request, asked.name, None, 2, None)
     assert [one.name for one in of(world.hear(answer), wire.AcquireRequest)] == [held[1].name]

@@ -99,7 +99,7 @@ def test_client_requests_its_leases_again_with_same_nonce_after_failover(world: 
 
 def test_reply_with_a_sequence_number_from_an_old_connection_does_not_extend_the_lease(world: World) -> None:
     held = world.hold()
-    last = world.core._keepalives.last
+    last = world.core.renewer._keepalives.last
     world.core.close("cut", world.now)
     world.pause(500)
     again = next(m for m in world.connect() if isinstance(m, wire.AcquireRequest))
@@ -114,9 +114,9 @@ def test_releasing_a_lost_lease_sends_exactly_one_request(world: World) -> None:
     held = world.hold()
     world.after(VALIDITY_MS - 600)
     assert held.phase is Phase.ENDING
-    assert world.core.release(held, "", world.now) is None
+    assert world.core.campaigns.release(held, "", world.now) is None
     assert [m.nonce for m in world.sent(wire.ReleaseRequest)] == [ALICE.nonce]
-    assert world.core.release(held, "", world.now) is None
+    assert world.core.campaigns.release(held, "", world.now) is None
     assert not world.sent(wire.ReleaseRequest)
 
 
@@ -124,7 +124,7 @@ def test_release_invalidates_lease_locally_before_request_is_sent(world: World) 
     """A keepalive reply that is still in flight must not make the lease valid again (H23)."""
     held = world.hold()
     keepalive = world.after(1_000)[0]
-    request = world.core.release(held, "bob", world.now)
+    request = world.core.campaigns.release(held, "bob", world.now)
     assert held.remaining_ms(world.now) == 0
     release = world.sent(wire.ReleaseRequest)[0]
     assert (release.nonce, release.successor) == (ALICE.nonce, "bob")
@@ -137,10 +137,10 @@ def test_release_invalidates_lease_locally_before_request_is_sent(world: World) 
 def test_release_request_is_retried_until_a_majority_acknowledges_it(world: World) -> None:
     """Retries continue across reconnects and transient errors, even after the caller has stopped waiting."""
     held = world.hold()
-    request = world.core.release(held, "", world.now)
+    request = world.core.campaigns.release(held, "", world.now)
     assert request is not None
     world.sent()
-    world.core.drop(request)
+    world.core.exchange.drop(request)
     for code in ("quorum", "unknown"):
         world.core.close("cut", world.now)
         (again,) = (m for m in world.connect() if isinstance(m, wire.ReleaseRequest))
@@ -159,7 +159,7 @@ def test_stale_grant_is_released_when_campaign_is_abandoned(world: World) -> Non
     world.pause(3_000)
     world.hear(granted(asked))
     assert campaign.phase is Phase.WANTED
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     assert [m.nonce for m in world.sent(wire.ReleaseRequest)] == [ALICE.nonce]
 
 
@@ -200,7 +200,7 @@ def test_keepalive_period_is_a_third_of_the_shortest_duration(world: World) -> N
     world.answer_keepalives(world.after(PATIENCE_MIN_MS))
     assert world.core.due_ms(world.now) == 200
     campaign.is_supplied = True  # so that no release follows
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     assert world.core.due_ms(world.now) == CHECK_PERIOD_MS
 
 
@@ -210,10 +210,10 @@ def test_candidate_leaves_an_older_node_if_keepalive_is_unanswered_for_one_perio
     world.ask(600)
     world.after(200)
     world.after(199)
-    assert world.core.is_open
+    assert world.core.exchange.is_open
     world.after(1)
-    assert not world.core.is_open
-    assert "200 ms" in world.core.reason
+    assert not world.core.exchange.is_open
+    assert "200 ms" in world.core.exchange.reason
 
 
 def test_client_behind_a_slow_tunnel_waits_longer_for_the_handshake() -> None:
@@ -221,9 +221,9 @@ def test_client_behind_a_slow_tunnel_waits_longer_for_the_handshake() -> None:
     world.core.idle_hello_timeout_ms = 3 * HELLO_TIMEOUT_MS
     world.core.open(world.now)
     world.after(3 * HELLO_TIMEOUT_MS - 1)
-    assert world.core.is_open
+    assert world.core.exchange.is_open
     world.after(1)
-    assert not world.core.is_open
+    assert not world.core.exchange.is_open
 
 
 def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> None:
@@ -231,7 +231,7 @@ def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> N
     world.core.open(world.now)
     assert world.core.due_ms(world.now) == HELLO_TIMEOUT_MS
     world.after(HELLO_TIMEOUT_MS)
-    assert "no hello" in world.core.reason
+    assert "no hello" in world.core.exchange.reason
     for message, reason in (
         (wire.KeptAlive(1, 1), said.NO_HELLO),
         (versions(2, 3), "protocol versions 2 to 3"),
@@ -239,22 +239,22 @@ def test_client_disconnects_if_handshake_reply_is_missing_or_incompatible() -> N
     ):
         world.core.open(world.now)
         world.hear(message)
-        assert reason in world.core.reason
+        assert reason in world.core.exchange.reason
     world.connect()
     assert world.told(Ready)[-1].hello is HELLO
     world.core.close("cut", world.now)
     world.core.open(world.now)
     world.hear(wire.Hello("peer", 1, 1, cluster="c2"))
-    assert "cluster c2" in world.core.reason
+    assert "cluster c2" in world.core.exchange.reason
 
 
 def test_s17_step_down_without_a_term_is_not_repeated_after_losing_the_connection(world: World) -> None:
     """The node may already have executed it, so a repeat could reach the next holder."""
-    read = world.core.ask(wire.GetRequest(0, NAME), world.now)
-    command = world.core.ask(wire.StepDownRequest(0, NAME), world.now)
+    read = world.core.exchange.ask(wire.GetRequest(0, NAME), world.now)
+    command = world.core.exchange.ask(wire.StepDownRequest(0, NAME), world.now)
     world.sent()
     world.core.close("cut", world.now)
-    unsent = world.core.ask(wire.StepDownRequest(0, NAME), world.now)
+    unsent = world.core.exchange.ask(wire.StepDownRequest(0, NAME), world.now)
     again = world.connect()
     assert world.told(Failure)[-1].request is command
     assert isinstance(world.told(Failure)[-1].error, OutcomeUnknown)
@@ -279,7 +279,7 @@ def test_client_never_overestimates_when_a_message_was_sent() -> None:
 
 
 def test_watch_reports_a_resync_when_its_buffer_overflows(world: World) -> None:
-    watch = world.core.watch("shop/", False, 0, world.now)
+    watch = world.core.exchange.watch("shop/", False, 0, world.now)
     for term in range(1, WATCH_BUFFER_MAX + 2):
         world.hear(wire.Transition(watch.id, NAME, "acquired", term, ALICE, 0))
     assert [t.kind for t in watch.buffer] == ["resync"]
@@ -288,7 +288,7 @@ def test_watch_reports_a_resync_when_its_buffer_overflows(world: World) -> None:
 @pytest.mark.parametrize("prefix", [NAME, "shop/"])
 @pytest.mark.parametrize("holder", [ALICE, None], ids=["held", "vacant"])
 def test_watch_does_not_repeat_a_resync_as_the_state_of_the_next_node(world: World, prefix: str, holder) -> None:
-    watch = world.core.watch(prefix, prefix == NAME, 0, world.now)
+    watch = world.core.exchange.watch(prefix, prefix == NAME, 0, world.now)
     for kind in ("resync", "state", "state"):
         world.hear(wire.Transition(watch.id, NAME, kind, 3, holder, 0))
     assert [t.kind for t in watch.buffer] == ["resync"]
@@ -305,7 +305,7 @@ def test_watch_does_not_repeat_a_resync_as_the_state_of_the_next_node(world: Wor
     ids=["ended", "other holder", "next term", "changed back"],
 )
 def test_watch_reports_a_state_that_has_changed_since_a_resync(world: World, changes) -> None:
-    watch = world.core.watch(NAME, True, 0, world.now)
+    watch = world.core.exchange.watch(NAME, True, 0, world.now)
     for change in changes:
         world.hear(wire.Transition(watch.id, NAME, *change, 0))
     assert [(t.kind, t.term, t.holder) for t in watch.buffer] == changes

@@ -37,12 +37,17 @@ def test_session_emits_events_in_order_from_acquisition_to_release() -> None:
     assert (asked.is_waiting, campaign.term, campaign.reason, campaign.successor) == (True, 0, "", "")
     assert not asked.is_unready
     world.hear(granted(asked))
-    assert world.core.owns_nonce(ALICE.nonce, world.now)
+    assert world.core.campaigns.owns_nonce(ALICE.nonce, world.now)
     world.hear(wire.StepDownRequested(NAME, ALICE.nonce, "bob"))
-    request = world.core.release(campaign, campaign.successor, world.now)
+    request = world.core.campaigns.release(campaign, campaign.successor, world.now)
     assert world.sent() == [wire.ReleaseRequest(request.id, NAME, ALICE.nonce, "bob")]
     world.hear(done := wire.Done(request.id, 1))
-    assert world.events == [Ready(world.core.hello), Won(campaign), StepDown(campaign, "bob"), Replied(request, done)]
+    assert world.events == [
+        Ready(world.core.exchange.hello),
+        Won(campaign),
+        StepDown(campaign, "bob"),
+        Replied(request, done),
+    ]
     assert campaign.is_released
 
 
@@ -56,18 +61,18 @@ def test_candidate_gives_up_after_a_denial_only_in_nonblocking_mode() -> None:
     world.hear(_denied(asked))
     assert (campaign.phase, len(world.told(Rejected))) == (Phase.WANTED, 1)
     world.cut()
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     assert _releases(world.connect()) == [], "no request was open, so nothing can have been granted"
 
 
 def test_no_release_request_is_sent_if_acquire_request_never_reached_a_node() -> None:
     world = World()
     world.cut()
-    campaign = world.core.campaign(NAME, ALICE, DURATION_MS, True, world.now)
+    campaign = world.core.campaigns.start(NAME, ALICE, DURATION_MS, True, world.now)
     for _ in range(2):
         world.core.open(world.now)
         world.cut()
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     assert _releases(world.connect()) == []
 
 
@@ -115,9 +120,9 @@ def test_h23_lost_lease_is_released_exactly_when_validity_expires() -> None:
     world.after(campaign.remaining_ms(world.now) - 0.5)
     assert world.told(Lapsed) == [Lapsed(campaign, LATE)]
     assert (campaign.woken(world.now), campaign.due_ms(world.now)) == ((), 0.5)
-    assert world.core.owns_nonce(ALICE.nonce, world.now)
+    assert world.core.campaigns.owns_nonce(ALICE.nonce, world.now)
     world.pause(0.5)
-    assert not world.core.owns_nonce(ALICE.nonce, world.now)
+    assert not world.core.campaigns.owns_nonce(ALICE.nonce, world.now)
     assert _releases(world.after(0)) == [(NAME, ALICE.nonce)]
     assert campaign.due_ms(world.now) == math.inf
 
@@ -126,7 +131,7 @@ def test_h23_lost_lease_is_released_exactly_when_validity_expires() -> None:
 def test_client_releases_a_lease_that_is_granted_after_the_request_was_cancelled(is_denied_first: bool) -> None:
     world = World()
     campaign, asked = world.ask()
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     assert [cancel.request for cancel in world.sent(wire.CancelRequest)] == [asked.request]
     if is_denied_first:
         world.hear(_denied(asked))
@@ -147,7 +152,7 @@ def test_s5_reply_to_an_earlier_keepalive_does_not_acknowledge_a_cancellation() 
     world = World()
     campaign, _ = world.ask()
     (keepalive,) = world.after(PERIOD_MS)
-    world.core.abandon(campaign, world.now)
+    world.core.campaigns.abandon(campaign, world.now)
     world.hear(world.kept(keepalive))
     world.cut()
     assert _releases(world.connect()) == [(NAME, ALICE.nonce)]
@@ -161,19 +166,19 @@ def test_background_release_of_lease_is_skipped_when_too_many_requests_are_pendi
 ) -> None:
     monkeypatch.setattr("leaderlease.client.core.exchange.REQUESTS_MAX", 1)
     world = World()
-    world.core.ask(GET, world.now)
-    world.core.abandon(world.ask()[0], world.now)
+    world.core.exchange.ask(GET, world.now)
+    world.core.campaigns.abandon(world.ask()[0], world.now)
     world.cut()
     assert _releases(world.connect()) == []
 
 
 def test_client_remembers_only_the_nonces_of_recently_cancelled_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaderlease.client.core.session.CANCELLED_MAX", 1)
+    monkeypatch.setattr("leaderlease.client.core.campaigns.CANCELLED_MAX", 1)
     world = World()
     for holder in (ALICE, BOB):
         campaign, _ = world.ask(holder=holder)
         campaign.is_supplied = True
-        world.core.abandon(campaign, world.now)
+        world.core.campaigns.abandon(campaign, world.now)
     assert world.ask(holder=ALICE)[0].phase is Phase.WANTED
     with pytest.raises(ConfigError):
         world.ask(holder=BOB)
@@ -181,7 +186,7 @@ def test_client_remembers_only_the_nonces_of_recently_cancelled_requests(monkeyp
 
 def test_s9_release_request_is_retried_with_backoff_while_there_is_no_majority() -> None:
     world = World()
-    request = world.core.release(world.hold(), "", world.now)
+    request = world.core.campaigns.release(world.hold(), "", world.now)
     for pause_ms in (2 * RETRY_FIRST_MS, 4 * RETRY_FIRST_MS):
         world.hear(wire.Failed(request.id, "quorum", "too few"))
         world.core.stop_holding(request, world.now)
@@ -192,27 +197,27 @@ def test_s9_release_request_is_retried_with_backoff_while_there_is_no_majority()
 
 def test_concurrent_releases_of_same_nonce_both_get_a_reply() -> None:
     world = World()
-    requests = [world.core.ask(wire.ReleaseRequest(0, NAME, ALICE.nonce), world.now) for _ in range(2)]
+    requests = [world.core.exchange.ask(wire.ReleaseRequest(0, NAME, ALICE.nonce), world.now) for _ in range(2)]
     for request in requests:
         world.hear(wire.Done(request.id))
-        world.core.drop(request)
+        world.core.exchange.drop(request)
     assert [replied.request for replied in world.told(Replied)] == requests
 
 
 def test_s9_only_release_requests_are_retried_after_a_node_rejects_the_session() -> None:
     world = World()
-    world.core.release(world.hold(), "", world.now)
-    request = world.core.ask(GET, world.now)
+    world.core.campaigns.release(world.hold(), "", world.now)
+    request = world.core.exchange.ask(GET, world.now)
     world.hear(wire.Refused("invalid", "too large"))
     (failure,) = world.told(Failure)
     assert (failure.request, failure.error.code, str(failure.error)) == (request, "invalid", "too large")
-    world.core.drop(request)
+    world.core.exchange.drop(request)
     assert _releases(world.connect()) == [(NAME, ALICE.nonce)]
 
 
 def test_s8_client_reads_the_current_generation_before_it_updates_a_declaration() -> None:
     world = World()
-    request = world.core.ask(wire.DeclareRequest(0, NAME, None), world.now)
+    request = world.core.exchange.ask(wire.DeclareRequest(0, NAME, None), world.now)
     world.sent()
     assert world.hear(wire.DeclaredSpecs(request.id, (), "", (4,))) == [wire.DeclareRequest(request.id, NAME, None, 4)]
     world.hear(done := wire.Done(request.id))
@@ -221,7 +226,7 @@ def test_s8_client_reads_the_current_generation_before_it_updates_a_declaration(
 
 def test_watch_resumes_where_it_left_off_after_a_reconnect() -> None:
     world = World()
-    watch = world.core.watch(NAME, True, 0, world.now)
+    watch = world.core.exchange.watch(NAME, True, 0, world.now)
     world.hear(wire.Transition(watch.id, NAME, "acquired", 3, ALICE, 0))
     world.cut()
     assert of(world.connect(), wire.WatchRequest) == [wire.WatchRequest(watch.id, NAME, True, 3)]
@@ -249,17 +254,17 @@ def test_s11_holder_disconnects_from_a_draining_node_after_releasing_its_last_le
     campaign = world.hold()
     world.hear(wire.GoAway("shutting down"))
     assert world.core.due_ms(world.now) == PERIOD_MS
-    world.core.release(campaign, "", world.now)
+    world.core.campaigns.release(campaign, "", world.now)
     assert world.core.due_ms(world.now) == 0
     world.after(0)
-    assert not world.core.is_open
+    assert not world.core.exchange.is_open
 
 
 def test_idle_client_disconnects_immediately_when_the_node_sends_goaway() -> None:
     world = World()
     assert of(world.after(IDLE.period_ms), wire.KeepAlive)
     world.hear(wire.GoAway("shutting down"))
-    assert not world.core.is_open
+    assert not world.core.exchange.is_open
 
 
 def test_client_sends_its_token_in_the_handshake_when_it_reconnects() -> None:
@@ -281,14 +286,14 @@ def test_h18_lost_lease_is_not_requested_after_reconnect() -> None:
     world = World()
     world.hold()
     world.cut()
-    world.core.give_up("stopped", world.now)
+    world.core.campaigns.give_up("stopped", world.now)
     assert of(world.connect(), wire.AcquireRequest) == []
 
 
 def test_h23_lease_of_another_client_cannot_be_released_through_an_outdated_node() -> None:
     world = World()
     world.cut()
-    request = world.core.ask(wire.ReleaseRequest(0, NAME, BOB.nonce, is_holder=False), world.now)
+    request = world.core.exchange.ask(wire.ReleaseRequest(0, NAME, BOB.nonce, is_holder=False), world.now)
     assert _releases(world.connect(replace(HELLO, level=0))) == []
     (failure,) = world.told(Failure)
     assert (failure.request, failure.error.code) == (request, "refused")
@@ -299,7 +304,7 @@ def test_s1_pending_release_does_not_disrupt_renewal_of_other_leases() -> None:
     world = vouching.World()
     kept, released = world.win("a"), world.win("b")
     full = world.left(kept)
-    world.core.release(released, "", world.now)
+    world.core.campaigns.release(released, "", world.now)
     world.hear(world.kept(world.keepalive(PERIOD_MS)))
     world.hear(vouching.lost(world.node, released))
     assert world.hear(world.kept(world.keepalive(PERIOD_MS))) == []
@@ -310,7 +315,7 @@ def test_s1_client_does_not_try_to_reacquire_a_lease_that_it_released() -> None:
     world = vouching.World()
     released = world.win("a")
     keepalive = world.keepalive(PERIOD_MS)
-    world.core.release(released, "", world.now)
+    world.core.campaigns.release(released, "", world.now)
     world.node.remove(released.holder.nonce)
     (asks_for_list,) = of(world.hear(world.kept(keepalive)), wire.KeepAlive)
     assert world.hear(world.kept(asks_for_list)) == []
@@ -320,6 +325,6 @@ def test_released_leases_do_not_accumulate_when_the_node_runs_an_older_version()
     world = World()
     campaign = world.hold()
     (keepalive,) = world.after(PERIOD_MS)
-    world.core.release(campaign, "", world.now)
+    world.core.campaigns.release(campaign, "", world.now)
     world.hear(wire.KeptAlive(keepalive.seq, 1))
-    assert ALICE.nonce not in world.core._connection.tenures
+    assert ALICE.nonce not in world.core.campaigns.at_node.tenures

@@ -60,8 +60,8 @@ def test_r6_concurrent_grant_or_release_does_not_invalidate_a_keepalive_reply(wo
     old, ending = world.win("a"), world.win("b")
     answer = world.node.kept(world.keepalive(1_000))
     new = world.win("c")
-    world.core.release(ending, "", world.now)
-    world.core.outgoing.clear()
+    world.core.campaigns.release(ending, "", world.now)
+    world.core.exchange.outgoing.clear()
     world.hear(lost(world.node, ending))
     assert world.hear(answer) == []
     assert world.left(old, new) == [VALIDITY_MS, VALIDITY_MS]
@@ -73,8 +73,8 @@ def test_r6_keepalive_reply_extends_other_leases_while_a_release_is_pending(worl
     """The node still renews the lease for a keepalive that was sent before the release."""
     staying, ending = world.win("a"), world.win("b")
     keepalive = world.keepalive(1_000)
-    world.core.release(ending, "", world.now)
-    world.core.outgoing.clear()
+    world.core.campaigns.release(ending, "", world.now)
+    world.core.exchange.outgoing.clear()
     assert world.hear(world.node.kept(keepalive)) == []
     assert world.left(staying) == [VALIDITY_MS]
 
@@ -85,7 +85,7 @@ def test_r6_out_of_order_keepalive_reply_is_ignored(world: World) -> None:
     earlier = world.node.kept(world.keepalive(1_000))
     world.pause(100)
     campaign = world.win("b")
-    world.hear(world.node.kept(world.core._keepalives.message(world.now)))
+    world.hear(world.node.kept(world.core.renewer._keepalives.message(world.now)))
     before = world.left(first, campaign)
     assert world.hear(earlier) == []
     assert world.left(first, campaign) == before
@@ -109,7 +109,7 @@ def test_s11_client_suspects_a_node_only_if_the_keepalive_reply_shows_that_renew
 ) -> None:
     world.win("a")
     world.hear(wire.KeptAlive(world.keepalive(1_000).seq, ordinal, (), checksum))
-    assert (world.core.doubt_ms(world.now) == 0) is is_suspect
+    assert (world.core.doubts.doubt_ms(world.now) == 0) is is_suspect
 
 
 def test_r6_client_extends_its_leases_after_checking_them_against_the_list_from_the_node(world: World) -> None:
@@ -127,7 +127,7 @@ def test_r6_client_disconnects_if_the_node_renews_a_lease_that_the_client_does_n
     world.node.nonces.append("f" * 32)
     (again,) = world.hear(world.node.kept(world.keepalive(1_000)))
     world.hear(world.node.kept(again))
-    assert not world.core.is_open
+    assert not world.core.exchange.is_open
     assert campaign.phase is Phase.HELD
     assert [asked.term for asked in of(world.connect(), wire.AcquireRequest)] == [1]
 
@@ -135,7 +135,7 @@ def test_r6_client_disconnects_if_the_node_renews_a_lease_that_the_client_does_n
 def test_r6_client_does_not_request_the_lease_list_again_while_a_request_is_pending(world: World) -> None:
     """Replies to earlier keepalives show the same lease set mismatch, and must not trigger more list requests."""
     world.win("a")
-    keepalives = [world.keepalive(1_000), world.core._keepalives.message(world.now)]
+    keepalives = [world.keepalive(1_000), world.core.renewer._keepalives.message(world.now)]
     world.node.nonces.clear()
     assert len(world.hear(world.node.kept(keepalives[0]))) == 1
     assert world.hear(world.node.kept(keepalives[1])) == []
@@ -173,7 +173,7 @@ def test_keepalive_lists_only_a_limited_number_of_leases_to_stop_renewing() -> N
     keepalives, now = KeepAlives(), Instant(0.0, 0.0)
     for number in range(DROPPED_MAX + 1):
         keepalives.drop(f"{number:032x}")
-    pace = SessionCore(rho_ppm=500).pace
+    pace = SessionCore(rho_ppm=500).campaigns.pace
     assert len(keepalives.message(now).dropped) == DROPPED_MAX
     assert keepalives.due_ms(pace, now) == 0
     assert len(keepalives.message(now).dropped) == 1

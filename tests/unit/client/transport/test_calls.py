@@ -30,7 +30,7 @@ def _connected(cluster: Cluster | None = None, endpoints: str | list[str] = "123
 
 
 def _want(mover: Mover, name: str = NAME, *, is_waiting: bool = True) -> Campaign:
-    return mover.core.campaign(name, BOB, 60_000, is_waiting, mover.now)
+    return mover.core.campaigns.start(name, BOB, 60_000, is_waiting, mover.now)
 
 
 def test_s17_every_request_has_a_row_in_the_table() -> None:
@@ -42,9 +42,9 @@ def test_s17_every_request_has_a_row_in_the_table() -> None:
 def test_s17_quick_calls_need_no_check() -> None:
     mover = _connected()
     for number in range(20):
-        campaign = mover.core.campaign(NAME, Holder("bob", "", f"{number + 1:032x}"), 60_000, True, mover.now)
+        campaign = mover.core.campaigns.start(NAME, Holder("bob", "", f"{number + 1:032x}"), 60_000, True, mover.now)
         mover.run(20)
-        mover.core.release(campaign, "", mover.now)
+        mover.core.campaigns.release(campaign, "", mover.now)
         mover.run(20)
     assert (len(mover.sent(wire.KeepAlive, "1")), len(mover.cables)) == (1, 1)
 
@@ -87,7 +87,7 @@ def test_s5_acquire_that_a_hung_node_has_granted_is_continued_and_never_cancelle
 def test_s17_queued_candidate_leaves_a_hung_node_whatever_the_duration(duration_ms: int | None) -> None:
     mover = _connected()
     holding(mover.cluster, 3, duration_ms)
-    mover.core.campaign(NAME, BOB, duration_ms, True, mover.now)
+    mover.core.campaigns.start(NAME, BOB, duration_ms, True, mover.now)
     mover.run(3 * CHECK_PERIOD_MS + PATIENCE_MIN_MS + 10)
     assert len(mover.cables) == 1
     mover.hang("1")
@@ -120,12 +120,12 @@ def test_s9_release_that_only_a_partitioned_node_has_confirmed_is_repeated() -> 
     mover = Mover(Cluster()).hold(duration_ms=60_000)
     mover.run(10)
     mover.cluster.loses = between("12", "13")
-    request = mover.core.release(mover.held[0], "", mover.now)
+    request = mover.core.campaigns.release(mover.held[0], "", mover.now)
     mover.run(5)
     assert isinstance(mover.answer(request), wire.Done)
-    assert mover.core.has_releases
+    assert mover.core.exchange.has_releases
     mover.run(MOVE_MS + PATIENCE_MIN_MS)
-    assert not mover.core.has_releases
+    assert not mover.core.exchange.has_releases
     assert not any(mover.cluster[member].is_live(f"l/{HELD}") for member in "123")
     assert isinstance(mover.answer(request), wire.Done)
 
@@ -134,7 +134,7 @@ def test_s17_later_calls_do_not_overtake_a_repeated_release() -> None:
     mover = Mover(Cluster()).hold(duration_ms=60_000)
     mover.run(10)
     mover.cluster.loses = between("12", "13")
-    mover.core.release(mover.held[0], "", mover.now)
+    mover.core.campaigns.release(mover.held[0], "", mover.now)
     mover.run(5)
     read = mover.ask(wire.GetRequest(0, HELD))
     campaign = _want(mover, HELD, is_waiting=False)
@@ -145,9 +145,9 @@ def test_s17_later_calls_do_not_overtake_a_repeated_release() -> None:
 
 def test_s17_release_is_not_repeated_once_its_nonce_is_used_again() -> None:
     mover = Mover(Cluster()).hold(duration_ms=60_000)
-    mover.core.release(mover.held[0], "", mover.now)
+    mover.core.campaigns.release(mover.held[0], "", mover.now)
     mover.run(5)
-    mover.core.campaign("shop/other", mover.held[0].holder, 60_000, True, mover.now)
+    mover.core.campaigns.start("shop/other", mover.held[0].holder, 60_000, True, mover.now)
     mover.kill("1")
     mover.run(100)
     assert (mover.node, mover.sent(wire.ReleaseRequest, "2")) == ("2", [])
@@ -192,7 +192,7 @@ def test_s17_some_requests_stay_at_a_hung_node(call: str) -> None:
     mover = _connected(endpoints="1" if call == "pinned" else "123", is_pinned=call == "pinned")
     mover.hang("1")
     if call == "opening":
-        mover.core.ask(wire.DeclareRequest(0, NAME, wire.Spec(3_000), after=0), mover.now, Repeat.NEVER)
+        mover.core.exchange.ask(wire.DeclareRequest(0, NAME, wire.Spec(3_000), after=0), mover.now, Repeat.NEVER)
     else:
         mover.ask(GET if call == "pinned" else MembersRequest(0, compact=1))
     mover.run(4_000)

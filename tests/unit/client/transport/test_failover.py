@@ -4,8 +4,8 @@ from itertools import permutations
 
 import pytest
 
+from leaderlease.client.core import campaigns as core
 from leaderlease.client.core import resumes
-from leaderlease.client.core import session as core
 from leaderlease.client.transport.failover import SPARE_KEPT_MS, STABLE_MS
 from leaderlease.net.reasons import NO_MAJORITY
 from leaderlease.paxos.lease import Holder, validity_ms

@@ -51,7 +51,7 @@ def test_unusable_reserve_connection_is_closed_and_retried_with_backoff(why: str
 
 def test_reserve_connection_is_closed_after_last_lease_is_released() -> None:
     mover = Mover(Cluster(), turns=DialSchedule()).hold()
-    mover.core.release(mover.held[0], "", mover.now)
+    mover.core.campaigns.release(mover.held[0], "", mover.now)
     mover.run(10_000)
     assert (mover.connected(), _dialed(mover)) == (["1"], ["1", "2"])
 
