@@ -163,6 +163,11 @@ class Names:
         raise error if lookup.done() and not isinstance(error := lookup.result(), list) else _timeout_error()
 
     async def _reuse_recent_answer(self, place: Place, lookup: "asyncio.Future[Answer]") -> Addresses:
+        """Return the addresses that any cache in this process has found recently, if ``lookup`` is slow.
+
+        Return none if they are older than ``REFRESH_S``, or if ``lookup`` ends within ``PATIENCE_S``: the caller then
+        uses the result of ``lookup``, which is newer.
+        """
         found, at_s = Names._recent.get(place, ([], 0.0))
         if not found or time.monotonic() > at_s + REFRESH_S:
             return []

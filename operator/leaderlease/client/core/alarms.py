@@ -27,10 +27,12 @@ class Alarms(Generic[T]):
     """
 
     def __init__(self) -> None:
-        self._boot: list[tuple[float, Deadline]] = []
-        self._raw: list[tuple[float, Deadline]] = []
         self._deadlines: dict[T, Deadline] = {}
         self._waiting: dict[Deadline, dict[T, None]] = {}
+        """The objects that wait for each deadline. A deadline is removed with its last object."""
+        self._boot: list[tuple[float, Deadline]] = []
+        self._raw: list[tuple[float, Deadline]] = []
+        """A heap of the deadlines for each clock. An entry is stale if its deadline is not in ``_waiting``."""
 
     def set(self, who: T, now: Instant, after_ms: float) -> None:
         """Schedule an alarm for ``who`` in ``after_ms`` milliseconds, replacing any existing alarm.
@@ -38,6 +40,7 @@ class Alarms(Generic[T]):
         If ``after_ms`` is infinite, the alarm is cancelled.
         """
         if (earlier := self._deadlines.pop(who, None)) is not None:
+            # The heaps keep the earlier deadline as a stale entry, because finding it there would take a scan.
             del self._waiting[earlier][who]
             if not self._waiting[earlier]:
                 del self._waiting[earlier]
@@ -45,11 +48,12 @@ class Alarms(Generic[T]):
             return
         deadline = self._deadlines[who] = (now.boot_ms + after_ms, now.raw_ms + after_ms)
         if (others := self._waiting.get(deadline)) is not None:
-            others[who] = None
+            others[who] = None  # This deadline is in the heaps already.
             return
         self._waiting[deadline] = {who: None}
         heapq.heappush(self._boot, (deadline[0], deadline))
         heapq.heappush(self._raw, (deadline[1], deadline))
+        # Each deadline has two live entries. If the stale ones outnumber those, rebuild: a sorted list is a heap.
         if len(self._boot) + len(self._raw) > 4 * len(self._waiting) + STALE_MIN:
             self._boot = sorted((one[0], one) for one in self._waiting)
             self._raw = sorted((one[1], one) for one in self._waiting)

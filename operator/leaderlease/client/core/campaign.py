@@ -1,18 +1,14 @@
-"""The client-side state machine for acquiring and holding one lease.
+"""Decides how long a client may believe that it holds one lease.
 
-- The time left on the lease is computed from the clocks on every query. A reported loss is final (H18).
-- Once a lease is lost, the client never holds it again under the same nonce, regardless of later messages (H18, H19).
-- A lease is given up in one of three ways (H23). It is *released* when the holder has finished its work. It is
-  *dropped* when the client stops renewing it and lets it expire. It is *cancelled* if the client never held it, in
-  which case any late grant is released.
-- A lease inherited from another process is dropped instead of cancelled, because work started by that process may still
-  be running.
-- If a grant is already overdue for renewal when it arrives, the application does not start working. The client first
-  asks the node to confirm the same term, which needs no disk write. To support slow networks, the second grant is
-  accepted as long as any time is left (S14). A step-down request received in the meantime is reported after the
-  confirmation.
+A campaign is one attempt to acquire and hold a lease, under one nonce. The client and the nodes share no clock, so the
+client starts its timer first: it counts from a reading that it took before it sent the message that a majority then
+confirmed. The nodes start their timers only when that message has arrived. So the client's time, less an allowance for
+drift, ends before theirs, however late the answer is. And once the client has reported a loss, no later message brings
+the lease back.
 
-Each state transition is a ``Campaign`` method that returns the actions for the session to perform.
+A campaign has no I/O, and reads no clock. Each step is a method that returns actions (``Do``). The caller must perform
+them in order, and call ``woken`` after ``due_ms``. That timer can be late, so only ``remaining_ms`` tells whether the
+lease is valid now.
 """
 
 from enum import Enum
@@ -48,7 +44,7 @@ LATE: Final = "no renewal was acknowledged in time"
 
 
 class Phase(Enum):
-    """The state of an attempt to acquire and hold a lease."""
+    """The state of an attempt to acquire and hold a lease. A campaign never returns to an earlier phase (H18, H19)."""
 
     WANTED = "wanted"
     HELD = "held"
@@ -58,7 +54,12 @@ class Phase(Enum):
 
 
 class Do(Enum):
-    """The actions that a ``Campaign`` can ask its session to perform."""
+    """The actions that a ``Campaign`` can ask its session to perform.
+
+    A lease is given up in one of three ways (H23). It is *released* when the holder has finished its work. It is
+    *dropped* when the client stops renewing it and lets it expire. It is *cancelled* if the client never held it, in
+    which case any late grant is released.
+    """
 
     ASK = "ask for the lease, or to keep it"
     CANCEL = "leave the queue permanently: this nonce is never used again"
@@ -180,7 +181,10 @@ class Campaign:
     # --- queries ---------------------------------------------------------------------------------------------
 
     def message(self, seq: int, priority: int, since_ms: int) -> AcquireRequest:
-        """Build the request that acquires or resumes the lease, using ``self.request`` as the request ID."""
+        """Build the request that acquires or resumes the lease, using ``self.request`` as the request ID.
+
+        A held lease is requested with its term and with ``is_waiting`` set.
+        """
         is_held = self.phase is Phase.HELD
         return AcquireRequest(
             request=self.request,
@@ -212,7 +216,7 @@ class Campaign:
     def remaining_ms(self, now: Instant) -> float:
         """Return how many more milliseconds the lease is valid (0 if not held, infinity for a permanent lock).
 
-        Source: protocol, section 4 and R6.
+        The time is computed from the clocks on every query, and never stored. Source: protocol, section 4, R6 and H18.
         """
         belief = self.belief
         if belief is None or self.phase is not Phase.HELD:
@@ -232,8 +236,8 @@ class Campaign:
     def believe(self, seq: int, basis: Instant) -> None:
         """Restart the lease's validity period from the time ``basis``.
 
-        ``basis`` is a clock reading taken before the client sent message number ``seq``. Do nothing if the validity
-        period is already based on that message or a later message.
+        ``basis`` is a clock reading taken before the client sent message number ``seq`` (R6, H16, H17). Do nothing if
+        the validity period is already based on that message or a later message.
         """
         if self.belief is None or seq > self.belief.seq:
             self.belief = Belief(seq, basis, _validity_ms(self.duration_ms, self.rho_ppm))
@@ -247,11 +251,13 @@ class Campaign:
         available.
         """
         if self.phase is Phase.ENDING:
+            # The loss is final: the client never holds the lease again under this nonce (H18, H19).
             if self.belief is None:
                 # The lease is inherited. The other process counted from an earlier time, so its work ends sooner.
                 self.belief = Belief(grant.seq, now, _validity_ms(grant.duration_ms, self.rho_ppm))
             return (Do.DROP,)
         if self.phase is Phase.HELD:
+            # The client has asked again, as it does after a reconnect. Only the same term continues (H18, H35).
             if grant.term != self.term or grant.duration_ms != self.duration_ms:
                 release = () if grant.duration_ms is not None else (Do.RELEASE,)
                 return (*self._lose(f"the quorum has granted term {grant.term}"), *release)
@@ -269,7 +275,9 @@ class Campaign:
         if is_first:
             self.failures = 0
         if self._is_too_late(now) or (is_first and self._is_overdue(now)):
-            # The client never relied on this grant, so a new round may confirm it (H17, H18).
+            # The application does not start working on a grant that is already overdue for renewal. The client never
+            # relied on it, so it may ask the node to confirm the same term, which needs no disk write (H17, H18). To
+            # support slow networks, the second grant counts unless the client would give it up at once (S14).
             self.belief = None
             self.may_be_granted = True
             self.unused_term = grant.term
@@ -285,6 +293,7 @@ class Campaign:
     def asked_to_step_down(self, successor: str) -> tuple[Do, ...]:
         """Handle a request to step down. ``successor`` optionally names the next holder."""
         if self.phase is not Phase.HELD:
+            # A late grant may be waiting for its confirmation. ``granted`` then reports the request.
             self.early_step_down = (self.unused_term, successor)
             return ()
         self.successor = successor
@@ -325,6 +334,7 @@ class Campaign:
     def cancelled(self) -> tuple[Do, ...]:
         """Cancel a pending acquire request. A lease inherited from another process is left to expire instead."""
         if self.is_inherited and self.phase in (Phase.WANTED, Phase.HELD):
+            # Work that the other process has started may still be running.
             self.phase = Phase.ENDING
             self.retry = None
             return (Do.DROP,)
