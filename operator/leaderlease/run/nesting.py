@@ -8,11 +8,11 @@
 
 import contextlib
 import os
-import socket
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from leaderlease.client.identity import process_identity
 from leaderlease.paxos.lease import Holder
 from leaderlease.run import processes
 from leaderlease.wire.session import nonce_hash
@@ -23,11 +23,6 @@ HASHES_MAX: Final = 64
 """Maximum number of nonce hashes in ``LEASE_MARKS``. The hashes of the outermost wrappers are dropped first."""
 ANCESTORS_MAX: Final = 256
 """Maximum number of ancestor processes to inspect."""
-
-
-def default_identity(pid: int) -> str:
-    """Return the identity that ``leaderlease run`` uses outside a pod when ``--identity`` is not set."""
-    return f"{socket.gethostname()}-{pid}"
 
 
 def _hash(nonce: str) -> str:
@@ -67,7 +62,7 @@ def find_outer_runs() -> OuterRuns:
     identities = set()
     for pid, name, parent in _ancestors():
         if name == processes.WATCHDOG_NAME:
-            identities.add(default_identity(parent))
+            identities.add(process_identity(parent))
         with contextlib.suppress(OSError):
             for entry in (processes.PROC / f"{pid}/environ").read_text(errors="replace").split("\0"):
                 if entry.startswith(f"{VARIABLE}="):

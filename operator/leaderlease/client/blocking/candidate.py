@@ -21,7 +21,6 @@ from leaderlease.background.threads import call_on_loop
 from leaderlease.client.blocking.call import Call
 from leaderlease.client.blocking.client import Client
 from leaderlease.client.blocking.lease import Lease
-from leaderlease.client.blocking.loop_thread import LoopThread
 from leaderlease.client.election import Retries, campaign, is_temporary
 from leaderlease.client.lease import Lease as AsyncLease
 from leaderlease.client.queries import Duration
@@ -51,18 +50,14 @@ class _Job:
 class CandidateClient(Client):
     """A client that its candidate connects in the background."""
 
-    def _start_loop(self, on_released: Callable[[], None]) -> asyncio.AbstractEventLoop:
-        """Start the client's thread. ``on_released`` is called when the application has released a lease itself."""
-        self._on_released = on_released
-        self._thread = LoopThread()
-        self._loop = self._thread.open()
-        return self._loop
+    on_released: Callable[[], None]
+    """Set by the candidate. It is called when the application has released a lease itself."""
 
     def _end_lease(self, lease: Lease, work: Coroutine[Any, Any, T], *, is_kept: bool) -> T | None:
         try:
             return super()._end_lease(lease, work, is_kept=is_kept)
         finally:
-            self._on_released()
+            self.on_released()
 
 
 class Candidate:
@@ -86,7 +81,8 @@ class Candidate:
         self._caller: ContextVar[_Job | None] = ContextVar(name, default=None)
         self._changed, self._closed, self._answered = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._answer_waiters: set[Callable[[], None]] = set()
-        self._loop = client._start_loop(self._wake)
+        client.on_released = self._wake
+        self._loop = client._start_loop()
         self._first_answer = Call(self._loop, self._await_answer())
         self._running = Call(self._loop, self._run())
         atexit.register(self.close, is_exiting=True)
@@ -237,13 +233,7 @@ class Candidate:
 
     async def _lead(self, inner: AsyncLease) -> None:
         lease = Lease(inner, self._client)
-
-        def changed() -> None:
-            lease._copy_events()
-            self._changed.set()
-
-        inner.on_change = changed
-        changed()
+        lease._follow(self._changed.set)
         self.lease = lease
         self._is_leading = True
         self._answered.set()
@@ -253,6 +243,7 @@ class Candidate:
             self._changed.clear()
             await self._changed.wait()
         if inner._is_lost:
+            # Unlike ``Setbacks``, warn of every loss, and at once: the handover can wait long for a running job.
             logger.warning("%s (jobs are skipped until this process leads again)", inner._loss(), extra=fields)
         await self._hand_over()
 

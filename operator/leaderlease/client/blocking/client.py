@@ -76,8 +76,7 @@ class Client(mixing.OfBlockingClient):
         self._process = os.getpid()
         self._is_closing = False
         try:
-            self._thread = LoopThread()
-            self._loop = self._thread.open()
+            self._start_loop()
             self._call(self._inner.__aenter__())
         except BaseException:
             self._stop()
@@ -438,8 +437,7 @@ class Client(mixing.OfBlockingClient):
             if isinstance(answer, Denied):
                 return answer
             lease = Lease(answer, self, on_lost, ticket)
-            answer.on_change = lease._copy_events
-            lease._copy_events()
+            lease._follow()
             return lease
 
         return self._call(ask())
@@ -478,6 +476,11 @@ class Client(mixing.OfBlockingClient):
             raise ConnectionFailed(
                 "this call would deadlock, because it runs in the client's own thread; call it from another thread"
             )
+        return self._loop
+
+    def _start_loop(self) -> asyncio.AbstractEventLoop:
+        self._thread = LoopThread()
+        self._loop = self._thread.open()
         return self._loop
 
     def _stop(self) -> None:

@@ -3,7 +3,6 @@
 import asyncio
 import math
 import os
-import socket
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial, wraps
 from typing import Any, ParamSpec, TypeVar, Unpack, overload
@@ -12,6 +11,7 @@ from leaderlease.client import arguments, callbacks
 from leaderlease.client.blocking.candidate import Candidate, CandidateClient
 from leaderlease.client.blocking.client import ConnectOptions
 from leaderlease.client.blocking.lease import Lease
+from leaderlease.client.identity import default_identity
 from leaderlease.client.queries import Duration
 from leaderlease.errors import ConfigError, LeaseLost
 from leaderlease.parsing.values import refuse
@@ -51,6 +51,7 @@ class Elector:
         if duration is not None and arguments.duration(duration) is None:
             refuse("duration", duration, "a time such as 3s, because a permanent lock would stay held after a crash")
         self._duration = duration
+        # A client opens nothing before it connects, and its constructor is the one place that checks these options.
         # Leave the credentials to ``start``: the build of an image imports the application without their files.
         unsecured: ConnectOptions = {**options, "tls": None, "token": None}
         CandidateClient(endpoints, **unsecured)
@@ -73,7 +74,7 @@ class Elector:
                     f"{self._name}: the Elector is still closing; call start() after close() has returned"
                 )
             return
-        identity = self._identity or os.environ.get("POD_NAME") or f"{socket.gethostname()}-{os.getpid()}"
+        identity = self._identity or default_identity()
         candidate = Candidate(self._new_client(), self._name, arguments.identity(identity), self._duration)
         if self._candidate is earlier:
             self._candidate = candidate

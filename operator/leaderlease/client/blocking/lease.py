@@ -175,6 +175,16 @@ class Lease(OfBlockingClient):
         """
         return _SET if elsewhere(self._process) else event
 
+    def _follow(self, on_change: Callable[[], None] = lambda: None) -> None:
+        """Mirror the async lease's events now and at each change, and call ``on_change`` after each copy."""
+
+        def changed() -> None:
+            self._copy_events()
+            on_change()
+
+        self._inner.on_change = changed
+        changed()
+
     def _copy_events(self) -> None:
         """Mirror the async lease's events in the ``threading.Event`` objects. Runs in the client's thread."""
         if self._inner.step_down_requested.is_set():
