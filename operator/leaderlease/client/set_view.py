@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final, Protocol
 
 from leaderlease.client.core.balance import ShardView, is_at_rest, view_of, with_answers
-from leaderlease.client.transport.session import Session
+from leaderlease.client.transport.driver import SessionDriver
 from leaderlease.errors import LeaderLeaseError
 from leaderlease.log_fields import about
 from leaderlease.wire.session import LeaseInfo, Transition
@@ -25,7 +25,7 @@ logger = logging.getLogger("leaderlease.lease")
 class ViewClient(Protocol):
     """The part of ``Client`` that a ``SetView`` uses."""
 
-    _session: Session
+    _session: SessionDriver
 
     async def list(self, prefix: str = "", *, recent: bool = False) -> Sequence[LeaseInfo]:
         """Return one node's view of the leases with this prefix."""

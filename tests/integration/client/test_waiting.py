@@ -9,7 +9,7 @@ import pytest
 
 import leaderlease
 from leaderlease.client import waiting
-from leaderlease.client.transport import session
+from leaderlease.client.transport import driver
 from leaderlease.client.waiting import silence
 from leaderlease.paxos.lease import Holder
 from leaderlease.wire import session as wire
@@ -87,7 +87,7 @@ async def test_client_warns_once_when_all_nodes_become_unreachable(
     quorum: FakeQuorum, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Without the warning, a caller waiting for an election or a reply would get no feedback."""
-    monkeypatch.setattr(session, "UNREACHABLE_S", 0.0)
+    monkeypatch.setattr(driver, "UNREACHABLE_S", 0.0)
     node = await quorum.node()
     warnings = lambda: [one.getMessage() for one in caplog.records if one.levelno >= logging.WARNING]  # noqa: E731
     async with leaderlease.connect(node.endpoint) as client:

@@ -2,7 +2,7 @@
 
 Each rule advances the simulation by one step, and the referee in ``support`` checks the safety properties (named
 agreement, promise, durability, honesty, belief and tokens). The simulated clients behave like
-``client/core/session.py``. They measure validity from just before sending a request, renew while the lease is valid,
+``client/core/campaign.py``. They measure validity from just before sending a request, renew while the lease is valid,
 and never resume a term that they have lost.
 
 Clock rates vary by up to ρ = 10% to expose missing safety margins. Set ``HYPOTHESIS_PROFILE=long`` for a longer run.

@@ -29,7 +29,7 @@ THREAD_RETRY_S: Final = 0.1
 logger = logging.getLogger("leaderlease.lease")
 
 
-class LeaseClient(Protocol):
+class BlockingLeaseClient(Protocol):
     """The client interface that ``Lease`` delegates to."""
 
     def renew(self, lease: "Lease", *, timeout: Seconds | None = None) -> bool:
@@ -48,7 +48,7 @@ class Lease(OfBlockingClient):
     def __init__(
         self,
         inner: AsyncLease,
-        client: LeaseClient,
+        client: BlockingLeaseClient,
         on_lost: Callable[[], None] | None = None,
         ticket: Ticket | None = None,
     ) -> None:

@@ -9,7 +9,7 @@ from functools import partial
 from leaderlease.background.greenlets import start_thread
 from leaderlease.client import callbacks, sdk
 from leaderlease.client.blocking.call import SIGNAL_CHECK_S, Call
-from leaderlease.client.blocking.lease import Lease, LeaseClient
+from leaderlease.client.blocking.lease import BlockingLeaseClient, Lease
 from leaderlease.client.blocking.workers import find_worker
 from leaderlease.client.lease import Lease as AsyncLease
 
@@ -17,7 +17,7 @@ from leaderlease.client.lease import Lease as AsyncLease
 class ShardThreads:
     """One call of the blocking client's ``shards``."""
 
-    def __init__(self, client: LeaseClient, inner: sdk.Client, work: Callable[[int, Lease], object]) -> None:
+    def __init__(self, client: BlockingLeaseClient, inner: sdk.Client, work: Callable[[int, Lease], object]) -> None:
         self._client = client
         self._inner = inner
         self._work = work

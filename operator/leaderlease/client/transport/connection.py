@@ -20,7 +20,7 @@ WRITE_BUFFER_MAX: Final = 8 << 20
 Refresh = Callable[[float], Awaitable[None]]
 
 
-class Owner(Protocol):
+class ConnectionCallbacks(Protocol):
     """The callbacks through which a ``Connection`` reports its events."""
 
     def reached(self, connection: "Connection") -> None:
@@ -52,7 +52,7 @@ class Connection(asyncio.Protocol):
 
     def __init__(
         self,
-        owner: Owner,
+        owner: ConnectionCallbacks,
         contact: Contact,
         names: Names,
         limit_s: float,

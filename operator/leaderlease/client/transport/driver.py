@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     import ssl
 
 CLOSE_TIMEOUT_S: Final = 1.0
-"""How long ``Session.close`` waits for connections to close."""
+"""How long ``SessionDriver.close`` waits for connections to close."""
 CLOSED_HERE: Final = "the client was closed"
 TICK_MAX_MS: Final = 250.0
 """Maximum interval between timer ticks.
@@ -81,7 +81,7 @@ class Pause(NamedTuple):
         return f"{what} for {self.length_ms / 1000:.1f} s"
 
 
-class Session:
+class SessionDriver:
     """Performs the network I/O for a ``SessionCore``, and keeps it connected to one of the endpoints.
 
     Args:
