@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from leaderlease.local.quorum import LocalQuorum, die_with_parent
+from leaderlease.node.config import LISTEN_S
 from leaderlease.storage.directory import DATABASE
 from support import messages as said
 from support.commands import Cli, Ran
@@ -47,6 +48,20 @@ def taken() -> Iterator[str]:
     """An address that is already in use by a listening socket."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield f"127.0.0.1:{server.getsockname()[1]}"
+
+
+@pytest.mark.parametrize("guard", first_in_ci(["", "--no-bootstrap", "--await-permit", "--known-clusters=known"]))
+def test_restarted_member_warns_if_nothing_keeps_its_bootstrap_from_founding_the_quorum_again(
+    guard: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    with LocalQuorum(tmp_path / "data", 1, options=(f"--bootstrap-listen={LISTEN_S}",)) as quorum:
+        (node,) = quorum.nodes
+        assert "--bootstrap" not in node.log.read_text()
+        quorum.kill(node)
+        quorum.start_node(node, *guard.split())
+        quorum.wait_ready()
+        assert node.log.read_text().count("--bootstrap is still set") == (0 if guard else 1)
 
 
 # --- startup failures ---

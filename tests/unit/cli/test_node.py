@@ -48,6 +48,18 @@ def test_flags_override_environment_and_environment_overrides_file(
     assert config.listen_http == "127.0.0.1:7402"
 
 
+def test_node_warns_of_each_variable_that_overrides_another_value_in_its_file(
+    cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A shell that is set up for a client has the client's certificate in these variables."""
+    (file := tmp_path / "node.toml").write_text('tls-cert = "server.crt"\ntls-ca = "ca.crt"\njoin = true\n')
+    for name, value in {"TLS_CERT": "client.crt", "TLS_CA": "ca.crt", "JOIN": "true", "ERA": "0"}.items():
+        monkeypatch.setenv(f"LEADERLEASE_{name}", value)
+    (warning,) = cli(*_node(tmp_path, "--config", str(file))).err.splitlines()
+    names(warning, "warning", "LEADERLEASE_TLS_CERT", "tls-cert")
+    assert cli(*_node(tmp_path, "--config", str(file), "--tls-cert", "other.crt")).err == ""
+
+
 def test_disk_timeout_can_be_set_by_flag_environment_variable_or_config_file(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
