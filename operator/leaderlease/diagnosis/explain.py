@@ -184,7 +184,7 @@ def _part_cause(facts: Facts, lease: LeaseFacts, candidates: Named) -> Cause:
     if not provides(spec, facts.name):
         has = f"only the shards 0 to {spec.shards - 1}" if spec.shards else "no keys or shards: it is a single lease"
         advice = f"Correct the name where it is used, or look at {facts.parent}"
-        return Cause(causes.NOT_DECLARED, f"{facts.parent} has {has}", advice, about_set)
+        return Cause(causes.SET_MISMATCH, f"{facts.parent} has {has}", advice, about_set)
     if lease.is_copy:
         message = "only the nodes know the holder of a key or shard"
         return Cause(causes.UNKNOWN, message, "Ask as a viewer of the quorum, or look at the set", about_set)

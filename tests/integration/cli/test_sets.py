@@ -154,7 +154,8 @@ def test_why_names_what_is_wrong_with_the_name_of_a_part(ask: Cli, client: block
     cases = {"single/a": "single lease", "queues/4": "0 to 3", "queues/01": "0 to 3", "queue/1": "parts/queues"}
     for name, words in cases.items():
         answer = why(ask, f"parts/{name}", endpoints)
-        assert (answer["reason"], answer["code"], words in answer["message"]) == ("NotDeclared", 77, True)
+        reason = "NotDeclared" if name == "queue/1" else "SetMismatch"
+        assert (answer["reason"], answer["code"], words in answer["message"]) == (reason, 77, True)
     follow(ask, why(ask, "parts/accounts/a", endpoints))
     assert why(ask, "parts/accounts/a", endpoints)["reason"] == "Free"
     with pytest.raises(LeaseRefused):
