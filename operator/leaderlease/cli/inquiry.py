@@ -1,7 +1,8 @@
 """Asks the nodes for the facts about one lease.
 
-- Every endpoint is asked, because a node knows only its own candidates.
-- Once a majority has confirmed the lease, a silent node delays the answer by at most ``STRAGGLERS_S``.
+- Every endpoint and every announced member is asked, because a node knows only its own candidates.
+- Once a majority has confirmed the lease, a silent node delays each round of questions by at most
+  ``STRAGGLERS_S``.
 - A node before 0.8.0 reports no details. The answer then has a note, and lacks only what that node cannot tell.
 """
 
@@ -12,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from leaderlease.cli.announced import ask_announced, with_endpoints
 from leaderlease.cli.connection import Connection
 from leaderlease.cli.survey import ask_standings, stop_asking
 from leaderlease.client.queries import read_details
@@ -53,6 +55,9 @@ async def ask_nodes(connection: Connection, name: str) -> Facts:
         ConfigError: A setting of the connection is invalid.
     """
     answers = await _ask_all(connection, name)
+    if announced := await ask_announced(connection, {one.endpoint: one.status for one in answers if one.status}):
+        connection = with_endpoints(connection, announced)
+        answers = await _ask_all(connection, name)
     confirmed = [one for one in answers if one.details is not None]
     statuses = {one.status.member: one.status for one in confirmed if one.status is not None}
     if len({status.cluster for status in statuses.values()}) != 1:

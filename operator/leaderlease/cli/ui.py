@@ -66,10 +66,12 @@ def ui(listen: tuple[str, int], connection: Connection) -> None:
     leaderlease ui
     leaderlease ui --listen 127.0.0.1:0 --endpoints node-0:7400,node-1:7400,node-2:7400
     """
+    from leaderlease.cli.announced import ask_members, with_endpoints
     from leaderlease.cli.why import explain_lease
 
     # The page outlasts nodes that do not answer, but a TLS file that cannot be used is an error now.
     connection.client()
+    connection = with_endpoints(connection, asyncio.run(ask_members(connection)))
     asyncio.run(serve_page(connection, listen=listen, explain=partial(explain_lease, connection)))
 
 

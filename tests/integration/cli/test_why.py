@@ -83,8 +83,7 @@ def test_held_lease_shows_its_holder_and_the_candidates_of_every_node(cli: Cli, 
             assert (answer["code"], answer["reason"], answer["term"]) == (0, "Held", 1)
             assert answer["holder"] == {"name": "alice", "pod_uid": ""}
             assert cli("why", "why/held", "--endpoints", everybody, "-o", "name").out == "alice\n"
-            (note,) = why(cli, "why/held", first)["notes"]
-            assert "node-1, node-2" in note
+            until("one endpoint leads to all", lambda: lacks(why(cli, "why/held", first)) == expected)
 
 
 def test_screen_shows_the_recent_terms_and_the_time_without_a_leader(cli: Cli, strict: str) -> None:
@@ -191,13 +190,17 @@ def test_refused_identity_is_named_and_quoted_in_the_command_that_admits_it(cli:
         assert why(cli, "why/closed", strict)["reason"] == "NoCandidate"
 
 
-def test_refusal_at_a_node_that_was_not_asked_is_not_taken_for_no_candidate(cli: Cli, quorum: LocalQuorum) -> None:
+def test_refusal_at_an_announced_node_is_found_unless_a_token_would_go_there_without_tls(
+    cli: Cli, quorum: LocalQuorum, tmp_path: Path
+) -> None:
+    (tmp_path / "token").write_text("secret")
     with blocking.connect(quorum.endpoints[1]) as client:
         client.declare("why/elsewhere", identities=["alice"])
         with pytest.raises(LeaseRefused):
             client.acquire("why/elsewhere", "typo")
-    assert why(cli, "why/elsewhere", quorum.endpoints[0])["reason"] == "Unknown"
-    until_reason(cli, "why/elsewhere", ",".join(quorum.endpoints), "NotAdmitted")
+    until_reason(cli, "why/elsewhere", quorum.endpoints[0], "NotAdmitted")
+    answer = why(cli, "why/elsewhere", quorum.endpoints[0], "--token-file", str(tmp_path / "token"))
+    assert (answer["reason"], "node-1, node-2" in answer["notes"][0]) == ("Unknown", True)
 
 
 def test_endpoints_of_two_clusters_name_no_leader(cli: Cli, quorum: LocalQuorum, strict: str) -> None:
@@ -249,6 +252,7 @@ def test_failures_of_the_nodes_are_told_apart(cli: Cli, tmp_path: Path) -> None:
         # Waiting for the frozen node would outlast the limit of this test.
         answer = why(cli, "why/x", everybody, "--timeout", "1h")
         assert (answer["reason"], "node-0" in answer["notes"][0]) == ("NoCandidate", True)
+        assert "node-0" in why(cli, "why/x", quorum.endpoints[1], "--timeout", "1h")["notes"][0]
         for node in quorum.nodes[:2]:
             quorum.kill(node)
         answer = until_reason(cli, "why/x", everybody, "NoMajority")

@@ -60,6 +60,9 @@ async def test_link_that_is_broken_in_one_direction_is_named_everywhere(
             said = json.loads(await output("status -o json", endpoints))["quorum"]
             assert (said["can_lose"], said["members_healthy"], said["warnings"]) == (0, 2, [link_warning(link)])
         names(await output("quorum status", three.endpoints[2:]), link_warning(link), "next failure stops")
+        for command in ("quorum members", "quorum status"):
+            table = await output(command, three.endpoints[:1])
+            assert ("seen by node-2" in table, "unreachable" in table) == (True, False), table
         await until_async(lambda: watcher.settled_view.tolerance.broken_links == (link,))
         assert watcher.settled_view.can_lose == 0
         await until_async(lambda: caplog.messages.count(link_warning(link)) == len(three.nodes))

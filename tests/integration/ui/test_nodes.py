@@ -77,8 +77,19 @@ def test_holder_whose_time_has_run_out_is_not_shown_during_the_lock_delay(ui: Ui
 
 
 @pytest.mark.slow
-def test_members_that_are_not_among_the_endpoints_are_listed(quorum: LocalQuorum, tmp_path: Path) -> None:
+def test_members_that_are_not_among_the_endpoints_are_asked_too(quorum: LocalQuorum, tmp_path: Path) -> None:
     with Ui(tmp_path, quorum.endpoints[:1]) as ui:
+        tab = Tab(ui)
+        tab.until("live", lambda: tab.state["health"]["can_lose"] == 1)
+        assert [node["endpoint"] for node in tab.state["nodes"]] == quorum.endpoints
+        tab.until("live", lambda: all(node["figures"] for node in tab.state["nodes"]))
+
+
+@pytest.mark.slow
+def test_members_that_the_page_cannot_ask_are_listed(quorum: LocalQuorum, tmp_path: Path) -> None:
+    """Without TLS, a token is sent to no announced address."""
+    (tmp_path / "token").write_text("secret")
+    with Ui(tmp_path, quorum.endpoints[:1], "--token-file", tmp_path / "token") as ui:
         tab = Tab(ui)
         tab.until("live", lambda: tab.state["health"]["can_lose"] == 1)
         assert states(tab) == {"node-0": "voting", "node-1": "voting", "node-2": "voting"}

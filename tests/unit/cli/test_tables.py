@@ -36,7 +36,7 @@ def status_table() -> Table:
 
 
 def member_table() -> Table:
-    return quorum._table(Members(0, UUID, 1, (MemberInfo(NODE, UUID, f"{HOST}:7401", "Member", True),)))
+    return quorum._table(Members(0, UUID, 1, (MemberInfo(NODE, UUID, f"{HOST}:7401", "Member", True),)), {})
 
 
 def register_table() -> Table:
