@@ -50,7 +50,7 @@ containerSecurityContext:
 quorum:
   # -- Name of the LeaderQuorum. Each release needs its own.
   name: default
-  # -- Start a cluster if all nodes have blank disks: the first time, and as a new era after a reinstall or a give-up.
+  # -- Let the nodes create the quorum when their disks are blank. The first installation needs this, and so does a recovery after lost disks.
   bootstrap: true
   # -- UUID of the cluster, which the nodes store on their disks. Default: that of the existing LeaderQuorum, or one derived from the Kubernetes cluster, namespace and release name.
   clusterUID: ""
@@ -197,7 +197,7 @@ operator:
   podSelector: leaderlease.dev/inject
   # -- Seconds after which the operator checks all objects again.
   resyncSeconds: 300
-  # -- Compact the quorum when this many leases have no holder and all nodes are healthy, at most every 10 minutes. 0 disables it. The pause can cost holders leases of 1 s.
+  # -- Compact the quorum when this many leases have no holder and all nodes are healthy, at most every 10 minutes. 0 disables it. A compaction pauses renewals briefly, so leases as short as 1 s can be lost.
   compactThreshold: 0
   # -- Annotations of the Deployment.
   deploymentAnnotations: {}

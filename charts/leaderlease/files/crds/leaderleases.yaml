@@ -30,7 +30,7 @@ spec:
         - {name: Reason, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Ready")].reason', description: 'Why it is ready or not.'}
         - {name: Quorum, type: string, priority: 1, jsonPath: .status.quorum.summary, description: 'Healthy nodes and all nodes of the quorum, for example 3/3.'}
         - {name: Cause, type: string, jsonPath: .status.cause, description: 'Why nobody leads.'}
-        - {name: Shards, type: string, jsonPath: .status.held, description: 'Shards that have an owner and all shards, for example 15/16.'}
+        - {name: Shards, type: string, jsonPath: .status.held, description: 'How many of the shards have an owner, for example 15/16.'}
       schema:
         openAPIV3Schema:
           type: object
@@ -386,7 +386,7 @@ spec:
                 term: {type: integer, format: int64, minimum: 0, maximum: 9007199254740991, description: 'Term of the latest grant, which is the fencing token. It never falls.'}
                 acquireTime: {type: string, format: date-time, description: 'Time of the grant. Absent while there is no holder.'}
                 transitions: {type: integer, format: int64, minimum: 0, description: 'Number of grants since this object was created.'}
-                held: {type: string, description: 'Shards that have an owner and all shards, for example 15/16. Read every 10 seconds, like the condition FullyOwned. Absent while unknown.'}
+                held: {type: string, description: 'How many of the shards have an owner, for example 15/16. Read every 10 seconds, like the condition FullyOwned. Absent while unknown.'}
                 owners:
                   type: array
                   maxItems: 256
@@ -426,7 +426,7 @@ spec:
                 conditions:
                   type: array
                   maxItems: 16
-                  description: Conditions of this object.
+                  description: Conditions of this object. `leaderlease help conditions` explains each one.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
                   items:

@@ -90,7 +90,7 @@ spec:
                 observedGeneration: {type: integer, format: int64, description: 'Generation of the spec that this status is based on.'}
                 clusterUID: {type: string, description: 'UUID that the nodes store on their disks.'}
                 epoch: {type: integer, format: int64, description: 'Number of the current membership. Rises with every change.'}
-                healthy: {type: integer, format: int32, description: 'Number of members with a working disk that the weakest node with a majority reaches. The condition Impaired names stalled disks and broken links.'}
+                healthy: {type: integer, format: int32, description: 'Number of members that work together. A stalled disk lowers it, and so does a broken link. The condition Impaired names stalled disks and broken links.'}
                 total: {type: integer, format: int32, description: 'Number of members.'}
                 nodeFailuresTolerated: {type: integer, format: int32, description: 'Further node failures that the quorum tolerates.'}
                 canLose: {type: integer, format: int32, description: 'Earlier name of nodeFailuresTolerated.'}
@@ -131,7 +131,7 @@ spec:
                 conditions:
                   type: array
                   maxItems: 16
-                  description: Conditions of this object.
+                  description: Conditions of this object. `leaderlease help conditions` explains each one.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
                   items:
