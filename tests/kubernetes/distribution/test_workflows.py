@@ -29,11 +29,16 @@ def test_every_command_is_a_make_target_with_known_variables() -> None:
         assert {word.partition("=")[0] for word in words} <= known
 
 
-def test_only_the_jobs_that_publish_may_write_and_they_wait_for_the_tests() -> None:
+def test_only_the_jobs_that_publish_may_write_and_they_wait_for_their_checks() -> None:
     writers = {
         (name, scope, job["needs"])
         for name, job in JOBS.items()
         for scope, access in job["permissions"].items()
         if access != "read"
     }
-    assert writers == {("release/publish", "packages", "test"), ("release/attach", "contents", "publish")}
+    assert writers == {
+        ("release/publish", "packages", "test"),
+        ("release/attach", "contents", "publish"),
+        ("site/publish", "pages", "build"),
+        ("site/publish", "id-token", "build"),
+    }
