@@ -21,7 +21,8 @@ markdown_extensions:
 
 plugins:
   - search:
-      separator: '[\s\-,:!=\[\]()"`/]+|\.(?!\d)|&[lg]t;|(?!\b)(?=[A-Z][a-z])'
+      # Names stay whole, so that a search for a metric or an error finds it. Only an alert loses its prefix.
+      separator: '[\s\-,:;!?=\[\](){}"`/]+|\.(?!\d)|&[lg]t;|(?<=LeaderLease)(?=[A-Z])'
 
 theme:
   name: material
@@ -44,3 +45,4 @@ theme:
       toggle: {icon: material/weather-sunny, name: Switch to light mode}
 
 extra_css: [site.css]
+extra_javascript: [site.js]

@@ -16,14 +16,17 @@ from github_markdown import parse
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files, InclusionLevel
+from mkdocs.structure.pages import Page
 from pygments.lexers import find_lexer_class_for_filename
 
 HOME: Final = "README.md"
 INDEX_HEADING: Final = "Documentation"
 """The section of the README whose table has a row for each group of pages."""
 RUNBOOKS: Final = "docs/runbooks/README.md"
-DOWNLOADS: Final = (".gif", ".ipynb", ".png", ".svg")
-"""The suffixes of the files that are copied. A browser would download most others, so they get a page."""
+DOWNLOADS: Final = (".ipynb", ".svg")
+"""The text files that are copied, like binary files. A browser would download most others, so they get a page."""
+SEARCH_WEIGHTS: Final = {"docs/runbooks/": 0.3, "docs/protocol.md": 0.3, "CHANGELOG.md": 0.1, "tests/": 0.1}
+"""The pages that the search ranks lower. Without this, a search for "lost disk" finds the alert DiskStalled first."""
 
 
 class _Listing(File):
@@ -43,13 +46,13 @@ def _links(element: Element, page: str) -> Iterator[str]:
 
 def _parse(file: File) -> Element:
     try:
-        return parse(file.content_string.partition("\n---\n")[2] if isinstance(file, _Listing) else file.content_string)
+        return parse(file.content_string)
     except PluginError as error:
         raise PluginError(f"{file.src_uri}: {error}") from None
 
 
 def _listing_text(path: Path, name: str) -> str:
-    head = f"---\nsearch: {{exclude: true}}\n---\n# `{name}`\n\n"
+    head = f"# `{name}`\n\n"
     if path.is_dir():
         names = sorted(inner.name for inner in path.iterdir() if not inner.name.startswith((".", "__pycache__")))
         return head + "".join(f"- [`{inner}`]({path.name}/{inner})\n" for inner in names)
@@ -61,10 +64,11 @@ def _listing_text(path: Path, name: str) -> str:
 
 def _file(root: Path, name: str, config: MkDocsConfig) -> File:
     path = root / name
-    if path.suffix in (".md", *DOWNLOADS):
+    if path.is_file() and (path.suffix in (".md", *DOWNLOADS) or b"\0" in path.read_bytes()):
         file = File(name, str(root), config.site_dir, use_directory_urls=True)
     else:
-        file = _Listing(name, None, config.site_dir, use_directory_urls=True, dest_uri=f"{name}/index.html")
+        target = f"{name}/files.html" if path.is_dir() else f"{name}/index.html"  # a folder's index is its README
+        file = _Listing(name, None, config.site_dir, use_directory_urls=True, dest_uri=target)
         file.content_string = _listing_text(path, name)
     # GitHub Pages leaves out the folders whose names begin with a dot.
     file.dest_uri = file.dest_uri.removeprefix("docs/").removeprefix(".")
@@ -80,7 +84,7 @@ def _collect(root: Path, config: MkDocsConfig) -> dict[str, File]:
     waiting = [HOME, *(page.relative_to(root).as_posix() for page in root.glob("docs/**/*.md"))]
     while waiting:
         name = waiting.pop()
-        if name not in found and not name.startswith(("..", "/")) and (root / name).exists():
+        if name not in found and root in (root / name).resolve().parents and (root / name).exists():
             file = found[name] = _file(root, name, config)
             if file.is_documentation_page():
                 waiting.extend(_links(_parse(file), name))
@@ -108,6 +112,13 @@ def _navigation(files: dict[str, File]) -> Iterator[dict[str, Any]]:
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Replace what MkDocs has found in docs/, and keep the files of the theme."""
-    pages = _collect(Path(config.config_file_path).parent, config)
+    pages = _collect(Path(config.config_file_path).resolve().parent, config)
     config.nav = list(_navigation(pages))
     return Files([*(file for file in files if file.src_dir != config.docs_dir), *pages.values()])
+
+
+def on_page_markdown(markdown: str, page: Page, **_: object) -> None:
+    """Set what other sites write at the top of a page, where GitHub and ``leaderlease help`` would show it."""
+    name = page.file.src_uri
+    weight = next((weight for start, weight in SEARCH_WEIGHTS.items() if name.startswith(start)), 1)
+    page.meta["search"] = {"exclude": isinstance(page.file, _Listing), "boost": weight}
