@@ -233,7 +233,8 @@ class World:
         """Send all members a ``Renew`` message for the value that was chosen in ``attempt``."""
         self._next_round += 1
         node, ballot = self[member], attempt.ballot
-        item = RenewItem(attempt.key, ballot.counter, attempt.digest)
+        assert attempt.decision is not None
+        item = RenewItem(attempt.key, ballot.counter, digest(attempt.decision.value))
         renew = Renew(self.epoch, self._next_round, ballot.member, ballot.incarnation, (item,))
         node.rounds[renew.attempt] = Round(renew, self.now_ms)
         for target in sorted(self.quorum.members):

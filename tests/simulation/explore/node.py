@@ -185,9 +185,7 @@ class Turn:
         """Release a lease, whether or not this node serves it."""
         if is_known_here(self.lease, said.nonce):
             self.events.append(
-                events.ReleaseRequested(
-                    session=session, nonce=said.nonce, successor="", is_holder=said.is_holder, caller=session
-                )
+                events.ReleaseRequested(nonce=said.nonce, successor="", is_holder=said.is_holder, caller=session)
             )
         else:
             self.read("release", (session, said.nonce, said.is_holder))
@@ -248,9 +246,7 @@ class Turn:
         """Handle a third party's release of a lease by its nonce."""
         if is_known_here(self.lease, message.nonce):
             self.events.append(
-                events.ReleaseRequested(
-                    session=NOBODY, nonce=message.nonce, successor="", is_holder=False, caller=NOBODY
-                )
+                events.ReleaseRequested(nonce=message.nonce, successor="", is_holder=False, caller=NOBODY)
             )
 
     def expired(self) -> None:

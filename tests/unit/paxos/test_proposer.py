@@ -4,7 +4,7 @@ import pytest
 
 from leaderlease.errors import InvariantViolated
 from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, ZERO, Ballot
-from leaderlease.paxos.lease import Holder, Value, digest
+from leaderlease.paxos.lease import Holder, Value
 from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Accept, Accepted, Evidence, Guarded, Nack, Prepare, Promise
 from leaderlease.paxos.proposer import (
@@ -89,15 +89,15 @@ def test_r7_proposer_chooses_the_correct_value_for_each_kind_of_request(
 # --- phase 1 ----------------------------------------------------------------------------------------------------
 
 
-def test_digest_is_empty_until_value_is_proposed() -> None:
+def test_attempt_has_no_decision_until_value_is_proposed() -> None:
     attempt = _attempt()
-    assert (attempt.digest, attempt.decision, attempt.intent) == (b"", None, None)
+    assert (attempt.decision, attempt.intent) == (None, None)
     _promise(attempt, "1")
     _promise(attempt, "2")
     intent = Acquire(BOB, 1_000)
     attempt.propose(intent)
     assert attempt.intent == intent
-    assert attempt.digest == digest(Value(1, BOB, 1_000))
+    assert attempt.decision == Decision(Value(1, BOB, 1_000), is_wanted=True)
 
 
 def test_r1_promise_overrides_an_earlier_rejection_from_the_same_member() -> None:

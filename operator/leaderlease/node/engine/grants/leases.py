@@ -400,7 +400,7 @@ class Leases:
         """End the requests and renewals of a nonce that was not released through its own session, and notify that."""
         self.refuse_released(key, nonce)
         if is_known_here(self.states.get(key), nonce):
-            self.take(key, events.ReleaseRequested(session=0, nonce=nonce, successor="", is_holder=False, caller=0))
+            self.take(key, events.ReleaseRequested(nonce=nonce, successor="", is_holder=False, caller=0))
 
     def caller(self, on_end: OnEnd) -> int:
         """Register the completion callback for a release or revoke request, and return the callback's ID."""

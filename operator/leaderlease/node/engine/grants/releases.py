@@ -60,9 +60,7 @@ class Releases:
                 # A holder repeats its own release until a majority has it, but this caller may exit at the answer.
                 on_end = partial(self._end_renewals, message, on_end)
             caller = self.leases.caller(on_end)
-            event = ReleaseRequested(
-                session=session.number, nonce=nonce, successor=successor, is_holder=is_holder, caller=caller
-            )
+            event = ReleaseRequested(nonce=nonce, successor=successor, is_holder=is_holder, caller=caller)
             self.leases.take(key, event)
             return
         is_given_up = is_holder and len(nonce) == NONCE_HEX

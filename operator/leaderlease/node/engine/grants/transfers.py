@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
-from leaderlease.node.engine.grants.declarations import Declarations, OnEnd
+from leaderlease.node.engine.grants.declarations import OnEnd
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.presence import Presence
 from leaderlease.paxos.messages import CandidateInfo, StepDown
@@ -53,7 +53,6 @@ class Transfers:
     reads: Reads
     leases: Leases
     presence: Presence
-    declarations: Declarations
 
     def ask(
         self,

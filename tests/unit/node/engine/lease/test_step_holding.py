@@ -92,7 +92,7 @@ from support.steps import (
 
 TENURE = tenure()
 REACQUIRING = tenure(reacquire_ms=NOW, reacquire_until_ms=NOW + DURATION_MS)
-RELEASE = ReleaseRequested(ALICE.session, ALICE.nonce, "", True, CALLER)
+RELEASE = ReleaseRequested(ALICE.nonce, "", True, CALLER)
 PENDING = PendingRelease(ALICE.nonce, ReleaseKind.RELEASED, CALLER)
 DONE = AnswerRelease(CALLER, TERM)
 BALLOTS = frozenset({BALLOT})
