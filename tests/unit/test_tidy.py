@@ -1,5 +1,6 @@
 """Tests for project conventions that the linters do not enforce."""
 
+import ast
 import re
 
 from support.manual import DOCS, ROOT
@@ -18,6 +19,16 @@ def test_source_cites_only_rules_that_the_protocol_has() -> None:
     cited = {(path.name, one) for path in SOURCE.rglob("*.py") for one in label.findall(path.read_text())}
     assert cited
     assert {(name, one) for name, one in cited if one not in known} == set()
+
+
+def test_ten_files_of_the_design_open_without_a_rule_number() -> None:
+    """A newcomer reads these files first, and does not know the rules yet."""
+    files = re.findall(r"(?m)^\| \d+ \| `(\S+\.py)` \|", (DOCS / "design.md").read_text())
+    assert len(files) == 10
+    for file in files:
+        opening = ast.get_docstring(ast.parse((SOURCE / file).read_text()))
+        assert opening, file
+        assert re.findall(r"\b[A-Z]\d\d?\b", opening) == [], file
 
 
 def test_files_that_the_manual_names_for_developers_exist() -> None:
