@@ -137,8 +137,9 @@ class Page:
         return f"[`{name}`](#{self._links[name]})" if name in self._links else f"`{name}`"
 
     def type_link(self, kind: str) -> str:
-        known = [name for name in re.findall(r"\w+", kind) if name in self._links]
-        return f"[`{kind}`](#{self._links[known[0]]})" if known else f"`{kind}`"
+        """Link a type, unless it has brackets: ``leaderlease help`` would not recognize such a link."""
+        name = kind.removesuffix(" | None")
+        return f"[`{kind}`](#{self._links[name]})" if name in self._links else f"`{kind}`"
 
     def prose(self, text: str, title: str) -> str:
         """Convert a part of the docstring of ``title``, and join the lines of each paragraph."""
