@@ -203,6 +203,19 @@ def test_refusal_at_an_announced_node_is_found_unless_a_token_would_go_there_wit
     assert (answer["reason"], "node-1, node-2" in answer["notes"][0]) == ("Unknown", True)
 
 
+def test_announced_ip_address_is_not_used_if_the_given_endpoints_have_their_names_checked(
+    cli: Cli, tmp_path: Path
+) -> None:
+    """At an IP address, a client trusts every server certificate of the CA."""
+    secured = Secured(tmp_path)
+    tls = ("--tls-cert", str(secured.cert), "--tls-key", str(secured.key), "--tls-ca", str(secured.ca))
+    with secured.quorum:
+        address = secured.quorum.endpoints[0]
+        until("all nodes are asked", lambda: not why(cli, "why/named", address, *tls)["notes"])
+        (note,) = why(cli, "why/named", address.replace("127.0.0.1", "localhost"), *tls)["notes"]
+    assert "node-1, node-2" in note
+
+
 def test_endpoints_of_two_clusters_name_no_leader(cli: Cli, quorum: LocalQuorum, strict: str) -> None:
     with blocking.connect(quorum.endpoints) as client:
         client.acquire("why/twice", "alice", duration="1m")
