@@ -90,4 +90,6 @@ FOUND = {
     499: "a client held back the request that could complete a lock, behind a release that this lock blocked "
     "(rules/test_wrong_no.py::test_s17_release_that_a_half_written_lock_blocks_is_answered_after_one_ballot)",
     969902607032: "false alarm: a disk was restored although a member whose damage never came could not detect that",
+    48: "a watch kept a term that was never chosen, and dropped the lower term of the holder "
+    "(requests/test_freshness.py::test_s18_watch_returns_to_the_holder_from_a_term_that_was_never_chosen)",
 }

@@ -226,6 +226,26 @@ def test_watch_ends_on_the_latest_state_of_a_term(events: list[wire.Transition],
     assert watch.read()[-1] == last
 
 
+@pytest.mark.parametrize(
+    ("states", "terms"),
+    [
+        ("5? 4", [5, 4]),
+        ("4 5? 6? 4", [4, 5, 6, 4]),
+        ("4 5? 3", [4, 5]),
+        ("5? 4?", [5]),
+        ("5? 5 4", [5]),
+        ("5 5? 4", [5]),
+        ("5? 4 3", [5, 4]),
+    ],
+)
+def test_watch_leaves_only_an_unconfirmed_term_for_a_lower_one(states: str, terms: list[int]) -> None:
+    """A question mark stands for a state that no majority has confirmed."""
+    watch = Watch(1, NAME, is_exact=True, since=0)
+    for state in states.split():
+        watch.take(wire.Transition(1, NAME, "state", int(state[0]), ALICE, 0, is_unconfirmed="?" in state))
+    assert [one.term for one in watch.read()] == terms
+
+
 def test_resumed_watch_is_not_told_of_an_expiry_after_which_the_holder_continued() -> None:
     cluster = Cluster()
     holding(cluster)

@@ -142,6 +142,8 @@ class Watch:
 
     - Duplicate transitions and transitions from older terms are discarded. If the term has increased by more than one
       after a reconnect, the transition is delivered as a ``resync`` event.
+    - A term that no majority has confirmed may never have begun. Only such a term gives way to a lower one, which is
+      delivered as a ``resync`` (S18).
     - A slow reader still gets the latest state of each lease, as a ``resync`` if earlier transitions are dropped. Only
       if more than ``WATCH_NAMES_MAX`` leases are unread does a single ``resync`` replace them all.
 
@@ -151,6 +153,7 @@ class Watch:
 
     __slots__ = (
         "_condensed",
+        "_confirmed",
         "_holders",
         "_kinds",
         "_terms",
@@ -180,6 +183,8 @@ class Watch:
         self._condensed = 0
         """The length of the buffer when it was last condensed."""
         self._terms: dict[str, int] = {}
+        self._confirmed: dict[str, int] = {}
+        """The highest confirmed term of each lease whose latest term is unconfirmed."""
         self._kinds: dict[str, set[str]] = {}
         self._holders: dict[str, Holder | None] = {}
         """The holder in the latest transition of each lease."""
@@ -204,7 +209,13 @@ class Watch:
         term = transition.term
         known = self._terms.get(name)
         if known is not None and term < known:
-            return False
+            if transition.is_unconfirmed or term < self._confirmed.get(name, known):
+                return False
+            transition = _as_resync(transition)
+        if not transition.is_unconfirmed:
+            self._confirmed.pop(name, None)
+        elif term != known:
+            self._confirmed.setdefault(name, known or 0)
         kinds = self._kinds.get(name, set()) if term == known else set()
         is_same_state = term == known and transition.holder == self._holders[name]
         kind = transition.kind
@@ -235,6 +246,7 @@ class Watch:
         if name not in self._terms and len(self._terms) >= WATCH_NAMES_MAX:
             oldest = next(iter(self._terms))
             del self._terms[oldest], self._kinds[oldest], self._holders[oldest]
+            self._confirmed.pop(oldest, None)
         self._terms[name] = transition.term
         self._kinds[name] = kinds
         self._holders[name] = transition.holder

@@ -135,6 +135,8 @@ class Transition(SessionMessage, frozen=True, tag="T"):
         leaderless_ms: At the start of a term, the time since the previous term was released, or was last renewed before
             it expired. None if the node does not know it. At the end of a term, it is set only if the node does not
             know when the term ended, as after an outage. It is then an estimate of the time without a leader so far.
+        is_unconfirmed: Whether the node knows this term only from its own disk, as after a restart without a majority.
+            The term may never have begun. A ``resync`` with a lower term then corrects it.
     """
 
     request: int
@@ -144,6 +146,7 @@ class Transition(SessionMessage, frozen=True, tag="T"):
     holder: Holder | None
     at_ms: int
     leaderless_ms: int | None = None
+    is_unconfirmed: bool = False
 
     @property
     def is_on_time(self) -> bool:

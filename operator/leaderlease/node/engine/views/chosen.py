@@ -54,6 +54,8 @@ class View(msgspec.Struct, eq=False, gc=False):
     """The value of ``ballot``, or None if the view was made from this member's register."""
     recorded_at_ms: int = 0
     signs: Signs | None = None
+    is_unconfirmed: bool = False
+    """Whether the holder is known only from this member's disk, so that its value may never have been chosen."""
 
     def is_unrenewed(self, register: Register, now_ms: int) -> bool:
         """Return whether no renewal of a held lease is known. A restart starts the timer of a holder that is gone."""
@@ -100,6 +102,7 @@ class ChosenValues:
         view.ended = "released" if value.holder is None or is_released else ""
         view.ended_at_ms = self._now_ms()
         view.signs = None if view.ended else Signs(copied_ms=self._now_ms())
+        view.is_unconfirmed = not view.ended
 
     def record(self, name: str, ballot: Ballot, value: Value, reason: str) -> None:
         """Record a chosen value and notify watchers, unless the same or a higher ballot is already known.
@@ -112,10 +115,12 @@ class ChosenValues:
         """
         view = self._view(name)
         if ballot <= view.ballot:
+            view.is_unconfirmed &= ballot < view.ballot
             return
         if value.term < view.term or (value.term == view.term and value.holder not in (None, view.holder)):
             # The view was made from a value that was never chosen.
             self.replace(name, ballot, value)
+        view.is_unconfirmed = False
         correction = self.corrections.pop(name, None)
         is_next = reason == "acquired" and value.term == view.term + 1
         if correction is not None and value.term > view.term and not correction.is_live(self._now_ms()):
@@ -202,8 +207,9 @@ class ChosenValues:
         view.ballot = ballot
         view.value = None
         if term < view.term and not view.ended:
-            # A client drops the events of an earlier term, and would keep showing this holder.
+            # A client below level 10 drops the events of an earlier term, and would keep showing this holder.
             self._emit(name, view, kind="resync", holder=None)
+        view.is_unconfirmed = False
         if (view.term, view.holder) != (term, holder):
             view.term = term
             view.holder = holder
@@ -307,7 +313,13 @@ class ChosenValues:
         kind = "resync" if since and view.term > since else "state"
         holder = None if view.ended else view.holder
         transition = Transition(
-            request=watch.request, name=name, kind=kind, term=view.term, holder=holder, at_ms=self._wall_ms()
+            request=watch.request,
+            name=name,
+            kind=kind,
+            term=view.term,
+            holder=holder,
+            at_ms=self._wall_ms(),
+            is_unconfirmed=view.is_unconfirmed,
         )
         watch.push(transition)
 
@@ -427,6 +439,7 @@ class ChosenValues:
             holder=holder,
             at_ms=self._wall_ms() - late_ms if late_ms else self._wall_ms(),
             leaderless_ms=leaderless_ms,
+            is_unconfirmed=view.is_unconfirmed,
         )
         # A tuple: there is one of these for every lease, and the garbage collector would visit each list.
         view.history = (*(view.history or ())[1 - HISTORY_MAX :], transition)

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from leaderlease.client.core.requests import Watch
 from leaderlease.node.engine.core.reads import READ_MAX_MS, READ_TIMEOUT_MS
 from leaderlease.node.engine.requests.freshness import CATCH_UP_MAX_MS
 from leaderlease.node.engine.requests.queries import LISTS_MAX
@@ -289,6 +290,56 @@ def test_s18_watch_without_a_majority_is_held_back_for_a_bounded_time(prefix: st
     assert not inbox
     cluster.run(1)
     assert events(inbox) == [("state", ALICE)]
+
+
+def follow(cluster: Cluster, watch: Watch, member: int) -> list[tuple[str, int, Any]]:
+    """Move a watch of the SDK to a node, and return what its application reads there."""
+    for transition in ask(cluster, watch.message(), CATCH_UP_MAX_MS, member):
+        watch.take(transition)
+    return [(one.kind, one.term, one.holder) for one in watch.read()]
+
+
+@pytest.mark.parametrize("prefix", [NAME, ""])
+@pytest.mark.parametrize("moves", [False, True], ids=["same node", "another node"])
+def test_s18_watch_returns_to_the_holder_from_a_term_that_was_never_chosen(prefix: str, moves: bool) -> None:
+    """Only node 3 has accepted term 2. It restarts without a majority, while the holder of term 1 continues."""
+    cluster = Cluster()
+    holding(cluster, duration_ms=10_000)
+    cluster.run(11_000)
+    cluster.loses = of_kind(Accept, SyncPage, source="3")
+    cluster[3].client().acquire(BOB, duration_ms=MINUTE_MS)
+    cluster.run(100)
+    cluster.restart(3)
+    cut(cluster)
+    watch = Watch(1, prefix, is_exact=bool(prefix), since=0)
+    inbox = ask(cluster, watch.message(), CATCH_UP_MAX_MS)
+    assert events(inbox) == [("state", BOB)]
+    holder = cluster[1].client()
+    holder.acquire(ALICE, duration_ms=10_000, held_term=1)
+    cluster.run(1_000)
+    assert [granted.term for granted in holder.got(wire.Granted)] == [1]
+    if moves:
+        inbox = inbox + ask(cluster, watch.message(), member=1)
+    else:
+        heal(cluster)
+        cluster.run(2_000)
+    for transition in inbox:
+        watch.take(transition)
+    last = watch.read()[-1]
+    assert (last.kind, last.term, last.holder) == ("resync", 1, ALICE)
+
+
+@pytest.mark.parametrize("prefix", [NAME, ""])
+def test_s18_watch_does_not_return_from_a_confirmed_term_at_an_outdated_node(prefix: str) -> None:
+    cluster = Cluster()
+    holder = holding(cluster)
+    cut(cluster)
+    holder.release(ALICE)
+    holding(cluster, who=BOB)
+    cluster.restart(2)
+    watch = Watch(1, prefix, is_exact=bool(prefix), since=0)
+    assert follow(cluster, watch, member=2) == [("state", 2, BOB)]
+    assert follow(cluster, watch, member=3) == []
 
 
 def paused_during(fault: str) -> Cluster:

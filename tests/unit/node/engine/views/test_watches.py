@@ -1,6 +1,7 @@
 """The events that ``ChosenValues`` sends to new, resumed and cancelled watches, and its record of former holders."""
 
 import pytest
+from msgspec.structs import replace
 
 from leaderlease.node.engine.core.stats import Stats
 from leaderlease.node.engine.views.chosen import HISTORY_MAX, ChosenValues, Watch, released_term
@@ -126,7 +127,7 @@ def test_restored_lease_is_held_unless_it_was_released(
     """For a released lease, leaderless time is measured from node startup."""
     known = Known()
     known.values.restore(NAME, Ballot(1, "0", 1), Value(4, ALICE, 1_000), is_released)
-    assert known.watch() == [_told("state", 4, holder)]
+    assert known.watch() == [replace(_told("state", 4, holder), is_unconfirmed=not is_released)]
     known.now_ms += 50
     known.choose(5, BOB)
     assert known.stats.leaderless_ms == leaderless_ms
