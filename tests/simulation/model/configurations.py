@@ -113,8 +113,8 @@ MUTANTS = {
     "timeopen": ("F10", "an open source passes its time on", Configuration("B12", 2, old="a1", new="a2 a3 a4"),
                  "Belief"),
     "wholetimer": ("F10", "no timer starts again", COMPACTED, "OnTime"),
-    "learnlowers": ("F8", "the promise stays", Configuration("B123", 3, steps="tick learn", clients="1 2 3"), "Belief"),
-    "learnrenews": ("F8", "a repaired value is not renewed", Configuration("B12", 2, 3, steps="tick renew learn"),
+    "learnlowers": ("R5", "the promise stays", Configuration("B123", 3, steps="tick learn", clients="1 2 3"), "Belief"),
+    "learnrenews": ("R5", "a repaired value is not renewed", Configuration("B12", 2, 3, steps="tick renew learn"),
                     "Belief"),
     "confirmold": ("K5, S14", "a late grant of an earlier epoch needs a new ballot",
                    RULES["a late grant, two changes"], "Belief"),
@@ -139,7 +139,7 @@ MUTANTS = {
 
 SPARE = {
     "seenabove": ("R1", "evidence lies below the asking ballot", FOUR),
-    "learnany": ("F8", "only a chosen value is stored below a promise",
+    "learnany": ("R5", "only a chosen value is stored below a promise",
                  Configuration("B123", 3, steps="learn", clients="1 2 3")),
     "keepprom": ("K5", "promises of earlier epochs are forgotten", SHRINKS),
     "droplive": ("K9", "no renewal has started its timer again", RULES["compaction, one member"]),

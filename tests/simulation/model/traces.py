@@ -34,7 +34,7 @@ RULES: Final = {
     "propose": "R3 (one value for a ballot), R6 (a majority of promises), R7 (the highest value decides the term), "
     "S15 (the next ballot, only after the release)",
     "accept": "R3 (the value of its ballot), R4 (not below the promise), section 4 (the whole duration)",
-    "learn": "F8 (only a chosen value, and the promise stays)",
+    "learn": "R5 (only a chosen value, and the promise stays)",
     "repeat": "R2 (only what is durable, under an unbroken promise)",
     "renewed": "R2 (only what is durable, under an unbroken promise)",
     "restart": "R5 (promises and timers survive)",

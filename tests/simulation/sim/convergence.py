@@ -1,4 +1,4 @@
-"""Writes registers of every kind during the faults, and checks that each member has them all afterwards (V3, F8).
+"""Writes registers of every kind during the faults, and checks that each member has them all afterwards (V3, R5).
 
 Nothing writes these registers after the faults, so only the comparisons between members can repair them.
 """

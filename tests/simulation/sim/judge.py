@@ -497,11 +497,11 @@ class MemberJudge:
                 return
 
     def repairs(self, node: "Node", missed: MissedValue) -> None:
-        """Check that a member stores a value below its promised ballot only if a majority accepted the value (F8)."""
+        """Check that a member stores a value below its promised ballot only if a majority accepted the value (R5)."""
         self.counts["a member stored a chosen value that it had refused"] += 1
         acks = self._key(missed.key).acks.get((missed.ballot, node.driver.epoch), set())
         if not node.driver.quorum.is_met(acks):
-            self.violated(f"agreement: {node.name} stores {missed.ballot} of {missed.key}, which is not chosen (F8)")
+            self.violated(f"agreement: {node.name} stores {missed.ballot} of {missed.key}, which is not chosen (R5)")
 
     def restarted(self, node: "Node") -> None:
         """Register the records on a restarted member's disk, whose commits may have gone unreported in a crash.

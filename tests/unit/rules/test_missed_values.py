@@ -1,4 +1,4 @@
-"""Tests that a restarted member stores every chosen value that it missed (F8).
+"""Tests that a restarted member stores every chosen value that it missed (R5).
 
 This includes values with ballots that the member rejects after a restart because they are in its reserved range.
 """

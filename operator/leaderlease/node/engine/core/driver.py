@@ -335,7 +335,7 @@ class Driver:
                 return
 
     def repair(self, missed: MissedValue) -> None:
-        """Store a chosen Paxos value that this member missed, unless a write to its register is in progress (F8)."""
+        """Store a chosen Paxos value that this member missed, unless a write to its register is in progress (R5)."""
         if self.acceptor.is_unloaded(missed.key):
             self.vacant.load([missed.key], partial(self.repair, missed))
             return

@@ -1,4 +1,4 @@
-"""Repairs this member's registers by reading and storing chosen values whose Accept it had to reject (F8).
+"""Repairs this member's registers by reading and storing chosen values whose Accept it had to reject (R5).
 
 - A restarted member rejects every ballot up to its stored ballot ceiling (R5), including resent Accepts for values
   written while it was down. Only a renewal would move such a value to a higher ballot. Declarations, keys, leases whose
