@@ -100,7 +100,11 @@ class Table:
             self._count_change(row.name)
 
     def remove(self, name: str) -> None:
-        """Remove a row that exists."""
+        """Remove a row that exists, and remember its name, so that each tab can be told to remove it too.
+
+        When too many names are remembered, the table forgets them all and takes a new identifier. No earlier cursor
+        is then valid, so every tab loads the whole list again.
+        """
         del self.rows[name]
         self._count_change(name)
         if len(self._changed) - len(self.rows) > REMOVED_MAX:
