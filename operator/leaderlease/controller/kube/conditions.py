@@ -38,6 +38,7 @@ OWN_TYPES: Final = frozenset(
         MIRROR_TAKEN,
         FULLY_OWNED,
         "Available",
+        "Impaired",
         "MembershipSettled",
         "UnknownMember",
         "AcceptorAmnesia",
