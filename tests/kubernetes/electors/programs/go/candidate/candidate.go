@@ -29,7 +29,7 @@ func FromFlags() *Candidate {
 	identity := flag.String("identity", host, "the holderIdentity")
 	duration := flag.Int("lease-duration", 15, "seconds")
 	deadline := flag.Int("renew-deadline", 10, "seconds")
-	period := flag.Int("retry-period", 2, "seconds")
+	period := flag.Float64("retry-period", 2, "seconds")
 	flag.Parse()
 
 	namespace, name, ok := strings.Cut(*lease, "/")
@@ -49,7 +49,7 @@ func FromFlags() *Candidate {
 		Identity:      *identity,
 		LeaseDuration: time.Duration(*duration) * time.Second,
 		RenewDeadline: time.Duration(*deadline) * time.Second,
-		RetryPeriod:   time.Duration(*period) * time.Second,
+		RetryPeriod:   time.Duration(*period * float64(time.Second)),
 		Config:        config,
 	}
 }
