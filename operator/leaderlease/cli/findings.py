@@ -78,11 +78,24 @@ def without_majority(nodes: Sequence[Seen]) -> str:
     if not voters:
         return ""
     voter, configuration = max(voters, key=lambda one: one[1].epoch)
+    if founders := in_recovery(nodes):
+        name, era = founders[0].name, founders[0].era
+        return (
+            f"A recovery has been started: {name} waits for era {era}, which begins only after every node has been "
+            f"restarted with --bootstrap --era {era}"
+        )
     command = recover_command(voter.origin or configuration.cluster)
     # A voter's report also covers nodes that are not among the endpoints.
     reports = (one.reason for one, _ in voters if cause_of_standing(one) == CauseCode.DISKS_LOST)
     lost = lost_majority(voter.origin, configuration, standings) or next(reports, "")
     return lost or f"If a majority of the disks is lost: `{command}`"
+
+
+def in_recovery(nodes: Sequence[Seen]) -> list[Standing]:
+    """Return the states of the nodes that wait to begin an era after a lost majority."""
+    latest = max((0, *map(_mark, nodes)))
+    standings = (node.standing for node in nodes if node.standing is not None)
+    return [one for one in standings if one.era > latest and cause_of_standing(one) == CauseCode.WAITING_FOR_ERA]
 
 
 def settings_warnings(standings: Iterable[Standing | None]) -> list[str]:
@@ -98,7 +111,7 @@ def locks_warnings(nodes: Sequence[Seen]) -> list[str]:
     eras = {node.status.era for node in nodes if node.status is not None and node.status.locks_wait}
     return [
         f"permanent locks cannot be granted in era {era} yet. When all holders from before the recovery have stopped, "
-        f"run `leaderlease quorum confirm-locks {era}`"
+        f"run `leaderlease quorum confirm-locks {era}`. If you use none, you can ignore this warning"
         for era in sorted(eras)
     ]
 

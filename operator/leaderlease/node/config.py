@@ -109,6 +109,15 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether connections are encrypted."""
         return self.tls_cert is not None
 
+    @property
+    def may_found_again(self) -> bool:
+        """Whether the node would found its quorum again after the loss of its disk.
+
+        The chart's nodes have a record outside the disk. Those of ``leaderlease dev`` do not listen for an earlier
+        quorum, and get a new cluster UUID with new disks.
+        """
+        return self.bootstrap and self.known_clusters is None and not self.await_permit and self.listen_s > 0
+
 
 def parse_peers(text: str) -> tuple[tuple[str, str], ...]:
     """Parse a list of ``name=host:port`` entries. In a comma-separated list, names may contain spaces and semicolons.

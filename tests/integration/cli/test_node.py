@@ -52,16 +52,24 @@ def taken() -> Iterator[str]:
 
 @pytest.mark.parametrize("guard", first_in_ci(["", "--no-bootstrap", "--await-permit", "--known-clusters=known"]))
 def test_restarted_member_warns_if_nothing_keeps_its_bootstrap_from_founding_the_quorum_again(
-    guard: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cli: Cli, guard: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     with LocalQuorum(tmp_path / "data", 1, options=(f"--bootstrap-listen={LISTEN_S}",)) as quorum:
         (node,) = quorum.nodes
         assert "--bootstrap" not in node.log.read_text()
+        ran = cli("status", "--endpoints", node.endpoint)
+        assert (ran.code, "warning: node-0: --bootstrap is still set" in ran.out) == (0, True)
         quorum.kill(node)
         quorum.start_node(node, *guard.split())
         quorum.wait_ready()
         assert node.log.read_text().count("--bootstrap is still set") == (0 if guard else 1)
+        assert ("--bootstrap" in cli("status", "--endpoints", node.endpoint).out) == (not guard)
+
+
+def test_status_does_not_warn_of_bootstrap_at_the_nodes_of_dev(cli: Cli, quorum: LocalQuorum) -> None:
+    ran = cli("status", "--endpoints", ",".join(quorum.endpoints))
+    assert (ran.code, "--bootstrap" in ran.out) == (0, False)
 
 
 # --- startup failures ---

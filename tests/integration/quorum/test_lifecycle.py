@@ -135,6 +135,7 @@ def test_documented_recovery_works_after_losing_two_of_three_disks(site: Quorum,
     (command,) = re.findall(r"`(.*?)`", status.out.splitlines()[-1])
     printed = succeed(command, nodes).out.splitlines()
     assert set(block("hosts.md", "console", "quorum recover").splitlines()[1:]) <= set(printed)
+    assert any(line.startswith("Nothing was changed.") for line in printed)
 
     power_off(nodes)
     serve(site, nodes, "--bootstrap", "--era", "1", "--longest-grant", DURATION)
@@ -145,6 +146,10 @@ def test_documented_recovery_works_after_losing_two_of_three_disks(site: Quorum,
     confirm = block("disks.md", "sh", "confirm-locks").strip()
     assert f"`{confirm}`" in succeed("leaderlease status", nodes).out
     succeed(confirm, nodes)
+    until("status no longer warns of locks", lambda: confirm not in succeed("leaderlease status", nodes).out)
+    wait_for("warning: node-0: --bootstrap is still set", nodes)
+    power_off(nodes)
+    serve(site, nodes)
     until("status no longer warns", lambda: read_status(nodes)["quorum"]["warnings"] == [])
 
 

@@ -9,7 +9,7 @@ from leaderlease.cli.findings import next_era, second_quorum
 from leaderlease.cli.status import summarize
 from leaderlease.cli.survey import Seen
 from leaderlease.conventions.eras import cluster_of
-from leaderlease.errors import ConfigError, ConnectionFailed
+from leaderlease.errors import CauseCode, ConfigError, ConnectionFailed
 from leaderlease.paxos.membership import Configuration, Member, first_configuration
 from leaderlease.wire.session import NodeStatus
 from leaderlease.wire.standing import STOPPED, VOTING, WAITING, Standing
@@ -126,6 +126,29 @@ def test_unreachable_member_is_not_reported_as_lost_disk() -> None:
     summary = summarize([voter("a", founded("abc"), works=False), waiter("B"), SILENT])["summary"]
     assert DISKS_LOST not in summary
     names(summary, "If a majority", RECOVER)
+
+
+@pytest.mark.parametrize(
+    "first", [voter("a", founded("abc"), works=False), waiter("A", reason=RECOVER)], ids=["votes", "is blank"]
+)
+def test_status_does_not_end_with_the_recovery_command_during_a_recovery(first: Seen) -> None:
+    waiting = [
+        waiter(disk, era=1, mark=0, reason="era 1 begins when", cause=CauseCode.WAITING_FOR_ERA) for disk in "BC"
+    ]
+    summary = summarize([first, *waiting])["summary"]
+    assert RECOVER not in summary
+    names(summary, "era 1")
+
+
+def test_era_left_over_from_the_last_recovery_does_not_hide_the_recovery_command() -> None:
+    nodes = [voter("a", founded("abc", 1), works=False), waiter("B", era=1, cause=CauseCode.WAITING_FOR_ERA)]
+    names(summarize(nodes)["summary"], RECOVER)
+
+
+def test_warning_about_permanent_locks_says_who_can_ignore_it() -> None:
+    node = voter("a", founded("a", 1))
+    (warning,) = summarize([replace(node, status=replace(node.status, locks_wait=True))])["warnings"]
+    names(warning, "confirm-locks 1", "If you use none", "ignore")
 
 
 def test_each_warning_is_shown_once() -> None:

@@ -27,6 +27,16 @@ def _node(data: Path, *more: str, name: str = "node-0", peers: str = "node-0=127
     return ["node", "--name", name, "--data", str(data), "--peers", peers, *free, *more]
 
 
+@pytest.mark.parametrize("line", ["bootstrap = true", "era = 1", 'longest_grant = "3s"'])
+def test_error_for_a_setting_below_the_peers_says_to_move_it(
+    cli: Cli, configs: list[NodeConfig], tmp_path: Path, line: str
+) -> None:
+    file = tmp_path / "node.toml"
+    file.write_text(f'name = "data"\ndata = "/d"\n[peers]\ndata = "127.0.0.1:1"\n{line}\n')
+    refused(cli("node", "--config", file), 2, f"move {line.split()[0]} above [peers]")
+    assert cli("node", "--config", file, "--peers", "data=127.0.0.1:1").code == 0
+
+
 def test_flags_override_environment_and_environment_overrides_file(
     cli: Cli, configs: list[NodeConfig], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -6,7 +6,7 @@ from leaderlease.conventions.eras import cluster_of
 from leaderlease.node.lifecycle.facts import Answer, Facts
 from leaderlease.wire.standing import NO_ERA, VOTING, Standing
 
-NOT_READY: Final = "it runs, but still waits; its own log and status say for how long"
+NOT_READY: Final = "it runs, but still waits"
 
 
 def asks_to_found(facts: Facts) -> bool:
@@ -28,6 +28,13 @@ def wait_s(facts: Facts) -> float:
     settings = facts.settings
     longest_s = max(settings.longest_grant_s, facts.disk.longest_grant_s) if settings.era else 0.0
     return max(settings.listen_s, longest_s)
+
+
+def wait_left_s(facts: Facts) -> float:
+    """Return how much of its wait for a new era this node has left, or 0 if that time is not what it waits for."""
+    if not facts.settings.era or not asks_to_found(facts) or facts.answers is None or facts.veto:
+        return 0.0
+    return max(0.0, wait_s(facts) - max(0.0, facts.waited_s - facts.quiet_from_s))
 
 
 def is_ready(facts: Facts) -> bool:

@@ -1,11 +1,12 @@
 """Messages for the log, ``/readyz`` and ``status`` that explain why a node is not voting and what to do (F1)."""
 
+import math
 from collections.abc import Mapping
 from typing import Final
 
 from leaderlease.node.lifecycle.facts import Facts
-from leaderlease.node.lifecycle.founding import still_votes, wait_s
-from leaderlease.parsing.times import format_duration
+from leaderlease.node.lifecycle.founding import still_votes, wait_left_s, wait_s
+from leaderlease.parsing.times import format_duration, format_rounded
 from leaderlease.paxos.membership import Configuration
 
 FIRST_TRY: Final = "tries each member once before it votes"
@@ -14,6 +15,10 @@ KEEPS_DAMAGED: Final = "--replace-damaged keeps it until a majority works withou
 OTHER_COPY: Final = "the data is a learner's copy, and may be of another cluster or era"
 OTHERS_SET_ASIDE: Final = "waits until the other founders have set their data aside"
 SAME_IDENTITY: Final = "--peers: two members have the same UUID: --peers names one address twice, or one disk is a copy"
+BOOTSTRAP_LEFT: Final = (
+    "--bootstrap is still set, although the quorum exists, so nodes that lose their disks can start it again and "
+    "repeat its terms. Remove the setting on every node, and restart one node at a time"
+)
 NO_PERMIT: Final = (
     "all founders are ready and blank, and wait for the permit of the operator: see `kubectl describe leaderquorum`"
 )
@@ -36,7 +41,7 @@ def founders_missing(facts: Facts, obstacles: Mapping[str, str]) -> str:
         return f"all initial members must be reachable and blank; missing: {missing}"
     text = (
         f"era {settings.era} begins when every node in --peers has run with --bootstrap --era {settings.era} for "
-        f"{_wait(facts)}; missing: {missing}"
+        f"{_wait(facts)}; not ready: {missing}"
     )
     if any(still_votes(facts.answer_of(name).standing) for name in obstacles):
         text += (
@@ -52,10 +57,19 @@ def own_wait(facts: Facts) -> str:
     settings = facts.settings
     if not settings.era:
         return f"listens for {_wait(facts)}, in case the cluster runs already"
-    text = f"era {settings.era} begins after {_wait(facts)}, when every lease of the previous era has ended"
+    text = f"era {settings.era} begins after {_wait(facts)} in all, when every lease of the previous era has ended"
     if facts.disk.longest_grant_s > settings.longest_grant_s:
         text += "; this disk shows a lease that is longer than --longest-grant"
     return text
+
+
+def time_left(facts: Facts) -> str:
+    """Return a suffix for the reason that says when this node's wait for a new era ends, or an empty string.
+
+    It is not part of the reason, because nodes and clients log the reason each time it changes.
+    """
+    left_s = math.ceil(wait_left_s(facts))
+    return f". This node's own wait ends in {format_rounded(left_s * 1_000)}" if left_s else ""
 
 
 def given_up(facts: Facts) -> str:
@@ -126,8 +140,15 @@ def nothing_to_join(facts: Facts) -> str:
         for name, one in others.items()
         if one.standing is None or one.standing.configuration is not None
     ]
+    to_join = f"a running member must be reachable; missing: {'; '.join(missing)}"
+    if settings.era and not settings.bootstrap:
+        to_begin = (
+            f"--era {settings.era} is set without --bootstrap. To begin that era, set --bootstrap on every node, and "
+            "restart the nodes that lacked it"
+        )
+        return f"{to_begin}. If the era has begun already, {to_join}" if missing else to_begin
     if missing:
-        return f"a running member must be reachable; missing: {'; '.join(missing)}"
+        return to_join
     blank = f"{settings.data} and all other members are blank" if others else f"{settings.data} is blank"
     return (
         f"{blank}, so there is no cluster to join. If this cluster has never run, set --bootstrap on every member. If "

@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
+from msgspec.structs import replace
+
 from leaderlease.errors import CauseCode
 from leaderlease.node.connection import Connection
 from leaderlease.wire.session import Hello, Refused, own_hello
@@ -43,14 +45,21 @@ class ClientReception(_OneAnswer):
     Args:
         is_open: Whether every client is an administrator. If false, administrators need a client certificate, because
             tokens cannot be verified yet.
+        time_left: Returns a suffix for the reason, which only an administrator gets.
     """
 
     def __init__(
-        self, standing: Callable[[], Standing], on_inquiry: Callable[[Inquiry], None], *, is_open: bool
+        self,
+        standing: Callable[[], Standing],
+        on_inquiry: Callable[[Inquiry], None],
+        *,
+        is_open: bool,
+        time_left: Callable[[], str] = str,
     ) -> None:
         self._standing = standing
         self._on_inquiry = on_inquiry
         self._is_open = is_open
+        self._time_left = time_left
 
     def on_hello(self, connection: Connection, hello: Hello | Refused) -> None:
         """Send the node's state in response to an administrator's inquiry, or reject the client. Then disconnect."""
@@ -61,5 +70,6 @@ class ClientReception(_OneAnswer):
             connection.refuse(code, standing.reason, cause=standing.cause)
             return
         self._on_inquiry(inquiry)
+        standing = replace(standing, reason=standing.reason + self._time_left())
         connection.push(own_hello("node", name=standing.name, standing=standing))
         connection.close("answered")

@@ -172,7 +172,8 @@ class Lifecycle:
             needs_person = isinstance(decision, Stop) or decision.needs_person
             self.cause = CauseCode.REQUEST_REFUSED if isinstance(decision, Stop) else decision.cause
             if decision.reason != self.reason:
-                logger.log(logging.ERROR if needs_person else logging.INFO, "waiting: %s", decision.reason)
+                level = logging.ERROR if needs_person else logging.INFO
+                logger.log(level, "waiting: %s%s", decision.reason, reasons.time_left(self.facts))
                 self.reason = decision.reason
                 changed_s = now_s()
             if isinstance(decision, Stop) or not decision.is_timed:

@@ -134,6 +134,23 @@ async def test_recovery_waits_for_longest_lease_recorded_on_surviving_disk(three
 
 
 @running
+async def test_founder_tells_an_administrator_how_much_of_its_wait_is_left(three: Three) -> None:
+    """Other clients log each new reason, so theirs stays the same. A restart with a shorter wait ends the long one."""
+    await three.stop(0, 1)
+    _wipe(three, 1, 2)
+    three.launch(0, 1, 2, era=1, longest_grant_s=3_600)
+    await three.waits(0, NOT_READY)
+    await until_async(lambda: three.nodes[0].lifecycle.facts.waited_s > 1)
+    assert "This node's own wait ends in 59m" in (await ask_standing(three.endpoints[0], timeout_s=WAIT_S)).reason
+    with pytest.raises(ConnectionFailed, match="era 1 begins") as refusal:
+        await asyncio.wait_for(leaderlease.connect(three.endpoints[0]).__aenter__(), WAIT_S)
+    assert "59m" not in str(refusal.value)
+    await three.stop(0, 1, 2)
+    await three.start(0, 1, 2, era=1)
+    assert three.nodes[0].standing().mark == 1
+
+
+@running
 async def test_recovery_copies_lease_declarations_to_every_node_in_multiple_chunks(
     three: Three, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -89,6 +89,17 @@ def test_bootstrap_waits_for_unreachable_or_unready_peer() -> None:
     waits(decision(facts, founder("b2", 1), founder("c2", 1), waited_s=GRANT_S - 1), "begins after 10s")
 
 
+def test_founder_that_runs_is_not_called_missing() -> None:
+    result = decision(node(OLD, bootstrap=True, era=1), founder("b2", 1), founder("c2", 1, is_ready=False))
+    assert "missing" not in waits(result, "not ready: c (c:7401)").reason
+
+
+@pytest.mark.parametrize("peers", [(), (founder("b2", 1), founder("c2", 1))], ids=["silent", "blank"])
+def test_blank_node_with_an_era_says_that_it_lacks_bootstrap(peers: tuple[Standing, ...]) -> None:
+    result = waits(decision(node(join=True, era=1), *peers), "--era 1 is set without --bootstrap")
+    assert "--bootstrap on every node" in result.reason
+
+
 def test_recovering_node_sets_old_data_aside_when_all_peers_are_ready() -> None:
     result = decision(node(OLD, bootstrap=True, era=1), founder("b2", 1), founder("c1", 1, has_data=True))
     assert result == SetAside("before-era-1", result.reason, carries=True)
@@ -157,7 +168,7 @@ def test_empty_node_exits_when_its_peers_belong_to_another_cluster() -> None:
 
 def test_bootstrap_timeout_applies_only_to_first_start_of_cluster() -> None:
     assert waits(decision(node(bootstrap=True)), "missing").is_timed
-    assert not waits(decision(node(bootstrap=True, era=1)), "missing").is_timed
+    assert not waits(decision(node(bootstrap=True, era=1)), "not ready").is_timed
     assert not waits(decision(node(bootstrap=True), founder("b2", listed=0)), "--known-clusters").is_timed
     assert not waits(decision(node(join=True, era=1), founder("b2", 1)), "missing").is_timed
 
