@@ -39,7 +39,7 @@ class Installation:
 
     def assert_demo_runs(self) -> None:
         output = self.run("leaderlease", "demo")
-        assert re.search(r"token \d+ is current, token \d+ is refused", output), output
+        assert re.search(r"term \d+ is current, term \d+ is refused", output), output
         assert "as a watch reported them" in output
 
 
