@@ -41,20 +41,25 @@ class Referee:
         logger.info("%7d ms %s: %s", elapsed_ms(), event, " ".join(map(str, details)))
 
     async def work(self, lease: Lease, stop_s: float) -> None:
-        """Work until cancelled, and for ``stop_s`` longer. After a loss, use all the time that the lease promised."""
-        kind = Kind.BELIEVE
+        """Work until cancelled, and for ``stop_s`` longer.
+
+        After a loss, every other holder uses all the time that the lease promised. The others return earlier, and the
+        SDK may then release their leases, so their belief ends with their work.
+        """
+        kind, until_ms = Kind.BELIEVE, 0.0
         try:
             while True:
                 if lease.remaining() > 0:
-                    self._record(kind, lease)
+                    until_ms = self._record(kind, lease).until_ms
                     kind = Kind.RENEWED
                 await asyncio.sleep(LOOK_S)
         finally:
             try:
                 await asyncio.sleep(stop_s)
+                if lease.lost.is_set() and int(lease.nonce, 16) % 2:
+                    await asyncio.sleep((until_ms - clock().boot_ms) / 1000)
             finally:
-                if not lease.lost.is_set():
-                    self._record(Kind.UNBELIEVE, lease)
+                self._record(Kind.UNBELIEVE, lease)
 
     async def work_on_shard(self, stop_s: float, shard: int, lease: Lease) -> None:
         """Like :meth:`work`, and note who owns the shard."""
@@ -94,7 +99,8 @@ class Referee:
         self.moved_ms = elapsed_ms()
         self.note(event, lease, lease.reason)
 
-    def _record(self, kind: Kind, lease: Lease) -> None:
+    def _record(self, kind: Kind, lease: Lease) -> Event:
         now_ms = clock().boot_ms
         until_ms = now_ms + 1000 * lease.remaining()
         self._history.append(Event(now_ms, kind, lease.name, nonce=lease.nonce, term=lease.term, until_ms=until_ms))
+        return self._history[-1]

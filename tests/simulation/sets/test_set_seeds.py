@@ -19,7 +19,10 @@ from leaderlease.node.engine.requests import declaring
 from simulation.sets.world import run_seed
 from support.checkers.history import Violation
 
-SEEDS = (3,)
+SEEDS = (
+    3,
+    936343182835,  # The work ends after a loss, and its release arrives before the validity ends.
+)
 FIRST = int(os.environ.get("SIM_FIRST") or secrets.randbelow(1 << 40))
 NEW_SEEDS = 50
 FEW = 12
