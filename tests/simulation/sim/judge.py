@@ -1,6 +1,7 @@
 """Checks each peer message against the sender's disk and against earlier messages. See also ``referee.py``."""
 
 from collections import Counter
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from leaderlease.client.core.campaign import Campaign
@@ -52,6 +53,11 @@ def may_replace(attempt: Attempt, copied: Ballot, value: Value) -> bool:
         return False
     basis = attempt.decision.value if attempt.decision is not None else attempt.seen()[1]
     return basis is None or not _continues(value, basis)
+
+
+def is_highest_copy(copied: Ballot, epoch: int, stored: Iterable[tuple[Ballot, int]]) -> bool:
+    """Return whether no higher ballot was copied into ``epoch``. ``stored`` has each ballot with its members' epoch."""
+    return not any(at == epoch and ballot.epoch < epoch and ballot > copied for ballot, at in stored)
 
 
 class _Key:
@@ -108,6 +114,10 @@ class MemberJudge:
         """By member and register: the ballot since which every promise and accept was for the current holder."""
         self._handed: dict[str, dict[str, Ballot]] = {}
         """By member and register: the last ballot that its latest incarnation accepted, durably or not."""
+        self._opened: dict[int, set[str]] = {}
+        """By epoch: the members that have opened it."""
+        self._contested: dict[tuple[str, int], Record] = {}
+        """By register and epoch: the value that a majority has copied, while a rival was left."""
 
     def violated(self, text: str) -> None:
         """Abort the run because an invariant was violated.
@@ -121,6 +131,8 @@ class MemberJudge:
     def begin_era(self) -> None:
         """Reset ballots and epochs for a new era, but keep the chosen values, which clients may still receive."""
         before, self._keys = self._keys, {}
+        self._opened.clear()
+        self._contested.clear()
         for name, key in before.items():
             self._key(name).chosen = key.chosen
 
@@ -516,6 +528,19 @@ class MemberJudge:
                 self.counts["a restart found a holder whose term another has won"] += owner != value.nonce
             is_vote = not node.driver.acceptor.is_closed or handed.get(record.key) == record.accepted
             self.installed(node, record, is_whole=not record.expired, is_vote=is_vote)
+        self.opened(node)
+
+    def opened(self, node: "Node") -> None:
+        """Once every member has made its copy, count the values as chosen whose rivals none of them has copied (K3)."""
+        epoch = node.driver.epoch
+        members = self._opened.setdefault(epoch, set())
+        members.add(node.member)
+        if members != node.driver.quorum.members:
+            return
+        for name, _ in [one for one in self._contested if one[1] == epoch]:
+            record, key = self._contested.pop((name, epoch)), self._key(name)
+            if record.accepted > key.top and is_highest_copy(record.accepted, epoch, key.acks):
+                self._decided(record, epoch)
 
     def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
         """Register a record that a member has stored durably, and check agreement if its value is now chosen.
@@ -543,7 +568,14 @@ class MemberJudge:
         key.chosen.add((value.term, value.nonce))
         if ballot.epoch < epoch and (ballot < key.top or self._has_rival(record.key, ballot)):
             # Reads may report it, but the next ballot need not continue it. Grants are judged as always.
+            self._contested[record.key, epoch] = record
             return
+        self._decided(record, epoch)
+
+    def _decided(self, record: Record, epoch: int) -> None:
+        """Check and record a value that every later ballot must continue."""
+        key, value, ballot = self._key(record.key), record.value, record.accepted
+        assert value is not None
         if value.holder is not None:
             owner = key.owners.setdefault(value.term, value.nonce)
             if owner != value.nonce:

@@ -388,6 +388,7 @@ class Node:
         for key, record in self.disk.records.items():
             if self.driver.acceptor.is_unloaded(key):
                 self.referee.installed(self, record, is_whole=False)
+        self.referee.opened(self)
 
     def hello(self) -> Hello:
         """Return the handshake message for peers, as ``node.Node.hello`` does."""

@@ -40,10 +40,13 @@ class Referee(MemberJudge):
 
     def installed(self, node: "Node", record: Record, *, is_whole: bool = True, is_vote: bool = True) -> None:
         """Pass a stored value to the judge of answers."""
-        before = self.chosen_value(record.key)
         super().installed(node, record, is_whole=is_whole, is_vote=is_vote)
         if record.value is not None:
             self.world.answers.truth.stored(record.key, record.value)
+
+    def _decided(self, record: Record, epoch: int) -> None:
+        before = self.chosen_value(record.key)
+        super()._decided(record, epoch)
         if (value := self.chosen_value(record.key)) is not None and value != before:
             self.world.answers.chosen(record.key, before, value)
 

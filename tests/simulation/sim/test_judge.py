@@ -1,4 +1,4 @@
-"""Tests which running ballots keep the checker from counting a value as chosen that a majority has only copied."""
+"""Tests which ballots keep the checker from counting a value as chosen that a majority has only copied."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from leaderlease.paxos.lease import Value
 from leaderlease.paxos.majority import quorum_of
 from leaderlease.paxos.messages import Promise
 from leaderlease.paxos.proposer import Attempt, Write
-from simulation.sim.judge import may_replace
+from simulation.sim.judge import is_highest_copy, may_replace
 
 COPIED = Ballot(5, "a", 1)
 VALUE = Value(1, None, None, body=b"4 shards")
@@ -32,3 +32,16 @@ def test_only_a_ballot_that_may_write_another_value_is_a_rival(
     for member, value in zip("bc", found, strict=False):
         attempt.on_promise(member, Promise(attempt.key, ballot, COPIED, value))
     assert may_replace(attempt, COPIED, VALUE) == is_rival
+
+
+@pytest.mark.parametrize(
+    ("counter", "epoch", "is_rival"),
+    [
+        pytest.param(6, 2, True, id="was copied"),
+        pytest.param(6, 1, False, id="was left behind"),
+        pytest.param(4, 2, False, id="is lower"),
+        pytest.param(first_counter(2) + 1, 2, False, id="is of the new epoch"),
+    ],
+)
+def test_only_a_copied_ballot_is_a_rival_once_all_members_have_opened(counter: int, epoch: int, is_rival: bool) -> None:
+    assert is_highest_copy(COPIED, 2, [(COPIED, 2), (Ballot(counter, "b", 1), epoch)]) != is_rival
