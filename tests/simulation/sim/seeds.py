@@ -92,4 +92,6 @@ FOUND = {
     969902607032: "false alarm: a disk was restored although a member whose damage never came could not detect that",
     48: "a watch kept a term that was never chosen, and dropped the lower term of the holder "
     "(requests/test_freshness.py::test_s18_watch_returns_to_the_holder_from_a_term_that_was_never_chosen)",
+    113976707384: "a read called a permanent lock vacant, although a majority had its end only under different ballots "
+    "(rules/test_ends_of_locks.py::test_s19_lock_does_not_continue_after_its_end_was_reported)",
 }

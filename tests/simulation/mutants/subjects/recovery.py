@@ -292,7 +292,7 @@ MUTANTS = (
            "self._end_some(keys)", 'self._finished("", "")',
            ("test_unblocking_locks_releases_every_lock_that_was_held_before_recovery",)),
     Mutant("a confirmation ends any lock", "F8", "Locks._end",
-           "reading.state is ReadState.CHOSEN and not is_carried_lock(reading.value)",
+           "reading.state is ReadState.CHOSEN and not (is_carried_lock(reading.value) or reading.is_end_in_doubt)",
            "(CARRIED_NONCE := reading.value.nonce) is None",
            ("test_unblocking_locks_a_second_time_does_not_release_a_newly_granted_lock",)),
     Mutant("a new era begins confirmed", "F8", "first_records",

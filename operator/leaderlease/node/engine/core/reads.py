@@ -51,7 +51,7 @@ class Reading(msgspec.Struct, frozen=True):
         behind: The members that have reported a lower ballot than ``ballot``, if the state is ``IN_TRANSITION``.
         terms: The terms of all reported values, if the state is ``IN_TRANSITION``.
         may_be_locked: Whether a majority may still hold a permanent lock. Evidence of its end lifts the guards (R1),
-            but the lock continues if that end is never chosen.
+            but the lock continues if that end is never chosen. Copies of the end do not make it chosen (K5).
         renewed_for_ms: The longest time left on a timer of ``value`` that was not started by a restart (R5), or 0.
     """
 
@@ -76,6 +76,11 @@ class Reading(msgspec.Struct, frozen=True):
     def is_over(self) -> bool:
         """Whether a client may be told that nobody holds the lease."""
         return self.is_vacant and not self.may_be_locked
+
+    @property
+    def is_end_in_doubt(self) -> bool:
+        """Whether ``value`` has no holder, although a later ballot may still continue a permanent lock."""
+        return self.may_be_locked and self.value is not None and self.value.holder is None
 
     @property
     def waiting(self) -> list[CandidateInfo]:
@@ -225,7 +230,7 @@ class Reads:
         if read.is_complete:
             return False
         reading = self._evaluate(read)
-        return reading.state is ReadState.CHOSEN and not reading.is_disputed
+        return reading.state is ReadState.CHOSEN and not (reading.is_disputed or reading.is_end_in_doubt)
 
     def _evaluate(self, read: Read) -> Reading:
         return evaluate(read.answers, self._driver.quorum, self._driver.epoch)
@@ -291,10 +296,15 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
     for ballot, members in groups.items():
         if quorum.is_met(members):
             value = answers[members[0]].value
+            # K5: the next ballot need not continue copies, unless no member at all has a higher ballot.
+            is_copied_end = ballot.epoch < epoch and _is_end_of_lock(answers[members[0]])
+            if is_copied_end and best.accepted > ballot:
+                break
             if all(answers[member].value == value for member in members):
                 soonest_ms = min((guard for guard in guards.values() if guard is not None), default=None)
                 is_sooner = soonest_ms is not None and soonest_ms + DISPUTED_MS < (free_in_ms or 0)
                 disputed = not is_vacant and (soonest_ms == 0 or is_sooner)
+                may_have_rival = is_copied_end and answered != quorum.members
                 return Reading(
                     state=ReadState.CHOSEN,
                     ballot=ballot,
@@ -303,7 +313,7 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
                     remaining_ms=free_in_ms,
                     answered=answered,
                     is_disputed=disputed,
-                    may_be_locked=value is not None and value.is_permanent,
+                    may_be_locked=may_have_rival or (value is not None and value.is_permanent),
                 )
     return Reading(
         state=ReadState.IN_TRANSITION,
@@ -318,6 +328,11 @@ def evaluate(answers: dict[str, Peeked], quorum: Quorum, epoch: int = 1) -> Read
     )
 
 
+def _is_end_of_lock(answer: Peeked) -> bool:
+    value = answer.value
+    return answer.key.startswith(LEASE) and value is not None and value.holder is None and value.duration_ms is None
+
+
 def _renewed_for_ms(answer: Peeked, value: Value | None) -> int:
     """Return the time left on a member's timer, or 0 if it still has the promise with which it restarted."""
     if not answer.remaining_ms or answer.value != value or is_ceiling(answer.promised):
@@ -329,7 +344,8 @@ def _may_be_locked(answers: dict[str, Peeked], quorum: Quorum, highest: Ballot) 
     """Return whether members that disagree leave it open that a permanent lock is still the chosen value.
 
     A member with the end of a lock may have been part of that lock's majority. So a member that has missed the whole
-    term proves nothing.
+    term proves nothing. Nor do members that have the end under different ballots: another one may have the lock under a
+    ballot between theirs.
     """
     ending = (
         answer.value.term
@@ -342,7 +358,7 @@ def _may_be_locked(answers: dict[str, Peeked], quorum: Quorum, highest: Ballot) 
     free = {
         member
         for member, answer in answers.items()
-        if answer.remaining_ms is not None and (answer.value.term if answer.value is not None else 0) >= term
+        if answer.remaining_ms is not None and (not term or (answer.value is not None and answer.value.term > term))
     }
     return not quorum.is_met(free)
 

@@ -10,7 +10,7 @@ from typing import Final
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import OnRead, Reading, Reads, ReadState
 from leaderlease.paxos.messages import Accept
-from leaderlease.paxos.proposer import Write
+from leaderlease.paxos.proposer import Vacate, Write
 
 CHOSEN_MAX_MS: Final = 3_000
 """How long a declaration is read again while the members disagree."""
@@ -22,6 +22,10 @@ LEASE_MAX_MS: Final = 500
 """How long a lease is read again while the members disagree."""
 LEASE_PAUSE_MS: Final = 20
 """The delay before a lease is read again."""
+END_AFTER_MS: Final = 200
+"""How long the end of a permanent lock is left to its proposer, before a read completes it with a ballot."""
+COMPLETE_END: Final = Vacate("nobody")
+"""No holder has this nonce, so the ballot only completes a permanent lock or its end. It restarts no timer."""
 
 
 def is_final(driver: Driver, reading: Reading) -> bool:
@@ -61,21 +65,37 @@ def read_chosen(driver: Driver, reads: Reads, key: str, on_read: OnRead) -> None
     reads.read(key, on_reading)
 
 
+def complete_end(driver: Driver, key: str, reading: Reading) -> None:
+    """Start a ballot that decides whether a permanent lock has ended, if the reading leaves its end in doubt.
+
+    The next read shows the result. A candidate or a release at this node may discard the ballot.
+    """
+    if reading.is_end_in_doubt and key not in driver.attempts:
+        driver.start(key, "", COMPLETE_END, lambda attempt: None)
+
+
 def read_lease(driver: Driver, reads: Reads, key: str, on_read: OnRead, is_enough: Callable[[Reading], bool]) -> None:
     """Read a lease until a majority agrees or ``is_enough`` is true, and pass the last reading to ``on_read``.
 
     A ballot would interrupt the holder. So if the members still disagree after a pause, those that lack the latest
-    value get its Accept once more, as they would from a comparison of their registers.
+    value get its Accept once more, as they would from a comparison of their registers. Only the end of a
+    permanent lock gets a ballot: if it is of an earlier epoch, or if that Accept has not helped.
     """
     ports = driver.ports
     until_ms = ports.now_ms() + LEASE_MAX_MS
+    ballot_ms = ports.now_ms() + END_AFTER_MS
     has_waited = False
     informed: set[str] = set()
 
     def on_reading(reading: Reading) -> None:
         nonlocal has_waited
-        is_last = reading.state is not ReadState.IN_TRANSITION or ports.now_ms() >= until_ms or driver.is_stopped
-        if is_last or is_enough(reading):
+        is_open = reading.state is ReadState.IN_TRANSITION or reading.is_end_in_doubt
+        if not is_open or driver.is_stopped or is_enough(reading):
+            on_read(reading)
+            return
+        if reading.ballot.epoch < driver.epoch or ports.now_ms() >= ballot_ms:
+            complete_end(driver, key, reading)
+        if ports.now_ms() >= until_ms:
             on_read(reading)
             return
         # K6: what was accepted in an earlier epoch is copied as a whole, or not at all.

@@ -303,7 +303,7 @@ class Locks:
         def on_read(reading: Reading) -> None:
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(self._driver.quorum.missing(reading.answered))
-            elif reading.state is ReadState.CHOSEN and not is_carried_lock(reading.value):
+            elif reading.state is ReadState.CHOSEN and not (is_carried_lock(reading.value) or reading.is_end_in_doubt):
                 on_end("")
             else:
                 self._leases.take(

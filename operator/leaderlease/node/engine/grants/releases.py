@@ -89,7 +89,7 @@ class Releases:
             elif value is not None and not value.is_permanent and is_chosen:
                 self.leases.stop_timers(key, StopTimers(frozenset({reading.ballot}), value, successor))
                 on_end(value.term, "", "")
-            elif value is not None or (may_be_proposed and not _is_taken(reading)):
+            elif value is not None or reading.is_end_in_doubt or (may_be_proposed and not _is_taken(reading)):
                 # If some node is still acquiring the lease for this nonce, a separate ballot releases that too.
                 # It also completes a tombstone that the first node of a repeated request has left half written.
                 release = PendingRelease(nonce, ReleaseKind.RELEASED, self.leases.caller(on_end), is_holder=is_holder)
@@ -124,6 +124,8 @@ class Releases:
             value = reading.value
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", self.driver.quorum.missing(reading.answered))
+            elif reading.is_end_in_doubt:
+                on_end(0, "quorum", f"{name}: the nodes that answer disagree about term {term}; try again")
             elif value is not None and value.holder is None and value.term == term:
                 on_end(0, "not_holder", f"{name}: the lease is not held in term {term}, which has already ended")
             elif value is None or value.term != term:

@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 from leaderlease.node.engine.core.driver import Driver
 from leaderlease.node.engine.core.reads import Reading, Reads, ReadState
 from leaderlease.node.engine.core.relayed import plain_name
+from leaderlease.node.engine.core.settling import complete_end
 from leaderlease.node.engine.grants.declarations import OnEnd
 from leaderlease.node.engine.grants.leases import Leases
 from leaderlease.node.engine.grants.presence import Presence
@@ -100,6 +101,7 @@ class Transfers:
             request.on_end(0, "refused", f"{request.name}: {text}")
 
         def on_read(reading: Reading) -> None:
+            complete_end(self.driver, key, reading)
             term = reading.value.term if reading.value is not None else 0
             is_current = term > 0 and request.term in (0, term)
             if queued(reading) and is_current:
@@ -144,6 +146,7 @@ class Transfers:
             value = reading.value
             if not is_wanted():
                 return
+            complete_end(driver, key, reading)
             if reading.state is ReadState.UNAVAILABLE:
                 on_end(0, "quorum", driver.quorum.missing(reading.answered))
             elif reading.is_over or value is None:

@@ -110,7 +110,7 @@ class Queries:
         if value is None:
             return None
         state = "vacant" if reading.is_over else "held"
-        if reading.state is ReadState.IN_TRANSITION and not reading.is_over:
+        if reading.is_end_in_doubt or (reading.state is ReadState.IN_TRANSITION and not reading.is_over):
             state = "in transition"
         remaining_ms = reading.remaining_ms if reading.is_over == reading.is_vacant else None
         return self._describe_lease(name, state, value, remaining_ms)
@@ -346,6 +346,8 @@ class Queries:
         parse_name(message.name)
 
         def is_decided(reading: Reading) -> bool:
+            if reading.is_end_in_doubt and reading.state is ReadState.CHOSEN:
+                return False
             # A held term is on a majority, so one of the members that have answered would report it.
             return reading.state is ReadState.CHOSEN or reading.is_over or message.term not in reading.terms
 

@@ -395,7 +395,9 @@ class Views:
         is_ahead = accepted > reading.ballot or reading.state is ReadState.IN_TRANSITION
         may_be_chosen = register is not None and is_ahead and register.is_live(driver.ports.now_ms())
         is_decided = reading.state is ReadState.CHOSEN or reading.is_vacant
-        if may_be_chosen or not is_decided or reading.is_vacant != reading.is_over:
+        # A copied end stays in doubt for as long as a member is down. Only a ballot changes it, and is noticed.
+        is_copied_end = reading.state is ReadState.CHOSEN and reading.is_end_in_doubt
+        if may_be_chosen or not is_decided or (reading.is_vacant != reading.is_over and not is_copied_end):
             self._look_again(key)
         if is_decided:
             self._correct_timer(key, max(accepted, reading.ballot), reading)
