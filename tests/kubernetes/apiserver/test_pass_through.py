@@ -14,7 +14,7 @@ from urllib3.exceptions import MaxRetryError
 from leaderlease.local.ports import free_ports
 from support.apiserver import ApiServer
 from support.endpoints import LeaseEndpoint, LeaseEndpoints
-from support.waiting import until
+from support.waiting import until, until_async
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 ANY_VERSION = "0"
@@ -74,10 +74,13 @@ async def test_l17_websocket_watch_passes(
             ssl=ssl.create_default_context(cafile=tmp_path / "shared/ca.crt"),
         ) as socket,
     ):
+        connected = socket.get_extra_info("socket")
         create(api, namespace, "first")
         event = json.loads((await socket.receive()).data)
         assert event["type"] == "ADDED", event
         assert event["object"]["metadata"]["name"] == "first"
+    # aiohttp does not wait for the end of TLS, so the socket could outlive the event loop.
+    await until_async(lambda: connected.fileno() < 0)
 
 
 def test_l18_requests_pass_with_their_token_and_get_no_answer_while_the_api_server_is_stopped(
