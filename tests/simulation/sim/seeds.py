@@ -94,4 +94,6 @@ FOUND = {
     "(requests/test_freshness.py::test_s18_watch_returns_to_the_holder_from_a_term_that_was_never_chosen)",
     113976707384: "a read called a permanent lock vacant, although a majority had its end only under different ballots "
     "(rules/test_ends_of_locks.py::test_s19_lock_does_not_continue_after_its_end_was_reported)",
+    113976707676: "a request that its client had left behind won a permanent lock after that nonce had released it "
+    "(rules/test_missed_terms.py)",
 }

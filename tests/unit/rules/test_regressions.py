@@ -247,6 +247,10 @@ def test_r1_permanent_lock_becomes_available_although_one_node_missed_its_releas
     bob.acquire(BOB, duration_ms=None)
     assert (cluster[1].holder(), cluster[2].holder()) == ("alice", "")
     cluster.run(100)
+    # S5: node 1 knows the holder of term 1 only from its own disk.
+    assert [failed.code for failed in bob.got(Failed)] == ["unknown"]
+    bob.acquire(BOB, duration_ms=None)
+    cluster.run(100)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 
@@ -286,6 +290,11 @@ def test_r1_node_waits_for_slow_member_that_knows_lock_was_released(asked: int) 
     assert cluster.held, "node 3 was never queried"
     cluster.let_through()
     cluster.run(100)
+    if asked == 5:
+        # S5: this node has missed term 1.
+        assert [failed.code for failed in bob.got(Failed)] == ["unknown"]
+        bob.acquire(BOB, duration_ms=None)
+        cluster.run(100)
     assert [granted.term for granted in bob.got(Granted)] == [2]
 
 

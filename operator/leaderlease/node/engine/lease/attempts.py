@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from leaderlease.backoff import doubled
-from leaderlease.node.engine.lease import advance, events, holding, releases
+from leaderlease.node.engine.lease import advance, events, holding, missed_terms, releases
 from leaderlease.node.engine.lease.candidates import Candidate, request_key
 from leaderlease.node.engine.lease.effects import (
     AnnounceChosen,
@@ -130,6 +130,7 @@ def _acquire_intent(step: Step, candidate: Candidate, held_term: int) -> Acquire
         lock_delay_ms=candidate.lock_delay_ms,
         acquired_at_ms=step.context.wall_ms,
         held_term=held_term,
+        followed_term=step.lease.followed_term if candidate.wants_new_lock else None,
     )
 
 
@@ -214,6 +215,8 @@ def finish_acquiring(step: Step, attempt: Acquiring | Probing, event: events.Bal
         _back_off(step)
     elif event.outcome is None:
         _handle_timeout(step, candidate, seen=event.seen, missing=event.missing)
+    elif event.outcome is Outcome.FAILED and candidate.wants_new_lock:
+        missed_terms.note_found(step, event.seen)
     elif event.outcome is Outcome.FAILED:
         # The candidate's term has ended (H18). Waiting cannot change that, so deny it now. The lease may be free.
         _answer_if_queued(step, DenyRequest(candidate, event.seen, retry_after_ms=None))
@@ -339,6 +342,7 @@ def _begin_tenure(step: Step, candidate: Candidate, *, ballot: Ballot, value: Va
         since_ms=step.context.now_ms,
     )
     step.effects.append(BeginTenure(lease.tenure, candidate, seq))
+    missed_terms.note_chosen(step, value)
     if lease.queue.has_non_waiting:
         step.effects += [DenyRequest(other, value, value.duration_ms) for other in _remove_non_waiting(step)]
 

@@ -69,6 +69,11 @@ class Candidate(Struct, frozen=True, gc=False):
         """The holder's nonce. Candidates and holders are compared only by nonce (H19)."""
         return self.holder.nonce
 
+    @property
+    def wants_new_lock(self) -> bool:
+        """Whether the request can win a new term of a permanent lock."""
+        return self.duration_ms is None and not self.held_term
+
 
 def request_key(candidate: Candidate) -> tuple[int, int]:
     """Return the key that identifies the candidate's request at this node."""

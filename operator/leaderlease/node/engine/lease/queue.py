@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from leaderlease.node.engine.lease import attempts, events, releases
+from leaderlease.node.engine.lease import attempts, events, missed_terms, releases
 from leaderlease.node.engine.lease.candidates import Candidate, request_key
 from leaderlease.node.engine.lease.effects import FailRequest, StartRead
 from leaderlease.node.engine.lease.preference import ranking
@@ -49,6 +49,7 @@ def on_acquire_requested(step: Step, event: events.AcquireRequested) -> None:
     if lease.tenure is not None and lease.tenure.supersedes(candidate):
         step.effects.append(FailRequest(candidate, "unknown", attempts.ANOTHER_WAS_GRANTED))
         return
+    missed_terms.note_request(step, event)
     if not candidate.is_waiting and attempts.is_looking(step):
         candidate = replace(candidate, is_late=True)
     is_accepted = context.value is not None and context.value.nonce == candidate.nonce

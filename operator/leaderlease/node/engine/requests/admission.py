@@ -183,11 +183,18 @@ class Admission:
         if who.is_barred and not (who.is_waiting or who.held_term):
             self._locks.look_up(lambda missing: self._admit_lock(session, message, missing))
             return
+        if who.wants_new_lock and self._driver.acceptor.is_unloaded(LEASE + message.name):
+            # S5: the term on disk would count as missed. The declaration may change during the read.
+            admit = partial(self._declarations.look_up, message.name, partial(self._admit, session, message))
+            self._driver.vacant.load([LEASE + message.name], admit)
+            return
         self._locks.explain(LEASE + message.name, who)
         chosen = self._views.chosen
         is_known = chosen.has_heard_of(message.name, message.holder)
         has_released = chosen.has_released(message.name, message.holder)
-        self._leases.take(LEASE + message.name, AcquireRequested(self._readiness.marked(who), is_known, has_released))
+        known_term = chosen.term_before(message.name, message.holder)
+        event = AcquireRequested(self._readiness.marked(who), is_known, has_released, known_term)
+        self._leases.take(LEASE + message.name, event)
         if LEASE + message.name in self._driver.acceptor.guarded:
             self._views.hurry(LEASE + message.name)
 

@@ -261,6 +261,14 @@ class ChosenValues:
         view = self.views.get(name)
         return view is not None and view.holder is not None and view.holder.nonce == holder.nonce
 
+    def term_before(self, name: str, holder: Holder) -> int:
+        """Return the latest term that a new request of ``holder`` follows. That excludes one that it may hold now."""
+        view = self.views.get(name)
+        if view is None:
+            return self.floor
+        may_hold = not view.ended and (view.is_unconfirmed or self.has_heard_of(name, holder))
+        return view.term - 1 if may_hold else max(view.term, self.floor)
+
     def term_of(self, name: str, nonce: str) -> int:
         """Return the recent term in which ``nonce`` held a lease, or 0 if this node knows none."""
         view = self.views.get(name)

@@ -441,6 +441,10 @@ def test_cluster_remembers_whether_locks_are_blocked_across_restarts_and_members
     bob = ask(cluster, 6)
     assert bool(bob.got(wire.Granted)) == is_confirmed
     assert confirm(cluster, 5) == DONE
+    if not is_confirmed:
+        # S5: this node knows the carried lock only from its copy.
+        assert [failed.code for failed in bob.got(wire.Failed)] == ["unknown"]
+        bob = ask(cluster, 6)
     assert bob.got(wire.Granted)
 
 

@@ -80,7 +80,7 @@ FIRST_PAUSE_MS = 1 + BACKOFF_FIRST_MS
 
 def test_winner_is_notified_before_nonblocking_candidates_are_denied() -> None:
     turn = {"pinned": ALICE.nonce, "pause": Pause.LEASE_HELD, "failures": 2, "consecutive_grants": 2}
-    next_turn = {"pinned": "", "pause": None, "failures": 0, "consecutive_grants": 3}
+    next_turn = {"pinned": "", "pause": None, "failures": 0, "consecutive_grants": 3, "followed_term": HELD.term}
     assert on(reading(ALICE, BOB, POLLER, attempt=Acquiring(ALICE), **turn), WON) == gives(
         ANNOUNCE, HOLD, DenyRequest(POLLER, HELD, DURATION_MS), attempt=None, tenure=tenure(), queue=(BOB,), **next_turn
     )
@@ -106,7 +106,8 @@ def test_duplicate_acquire_request_fails_when_the_original_is_granted() -> None:
 def test_node_renews_the_lease_before_notifying_the_winner_of_a_slow_election() -> None:
     before, slow_ms = lease(ALICE, attempt=Acquiring(ALICE), failures=2), DURATION_MS / SLOW_SHARE
     assert on(before, replace(WON, took_ms=slow_ms - 1))[0] == [ANNOUNCE, HOLD]
-    expected = gives(ANNOUNCE, StartConfirmation(ALICE.session, BALLOT, HELD), attempt=CONFIRMING, failures=0)
+    confirms = StartConfirmation(ALICE.session, BALLOT, HELD)
+    expected = gives(ANNOUNCE, confirms, attempt=CONFIRMING, failures=0, followed_term=HELD.term - 1)
     assert on(before, replace(WON, took_ms=slow_ms)) == expected
 
 
@@ -177,8 +178,9 @@ def test_request_to_resume_an_expired_term_is_denied_instead_of_queued() -> None
 
 def test_node_broadcasts_a_competing_grant_only_if_it_completed_that_grant_itself() -> None:
     before = lease(BOB, attempt=Acquiring(BOB), failures=2)
-    for outcome, effects in ((Outcome.COMPLETED, [ANNOUNCE]), (Outcome.LIVE, [])):
-        expected = waits(Pause.LEASE_HELD, 600 + YIELD_MS, *effects, attempt=None, failures=0)
+    follows = {"followed_term": HELD.term}
+    for outcome, effects, more in ((Outcome.COMPLETED, [ANNOUNCE], follows), (Outcome.LIVE, [], {})):
+        expected = waits(Pause.LEASE_HELD, 600 + YIELD_MS, *effects, attempt=None, failures=0, **more)
         assert on(before, BallotFinished(outcome, BALLOT, HELD, HELD, 600)) == expected
 
 
