@@ -96,4 +96,5 @@ FOUND = {
     "(rules/test_ends_of_locks.py::test_s19_lock_does_not_continue_after_its_end_was_reported)",
     113976707676: "a request that its client had left behind won a permanent lock after that nonce had released it "
     "(rules/test_missed_terms.py)",
+    7029: "false alarm: a read in transition named the successor of a permanent lock, whose transfer was half written",
 }

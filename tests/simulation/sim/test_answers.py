@@ -62,6 +62,18 @@ def test_read_must_say_what_was_true_at_some_moment(span: Span, state: str, name
     assert (not verdicts.of_read(span, info)) == is_true
 
 
+@pytest.mark.parametrize(
+    ("held", "state", "is_true"),
+    [(LOCK, "in transition", True), (LOCK, "held", False), (ALICE, "in transition", False)],
+)
+def test_read_may_name_the_successor_of_a_permanent_lock_only_in_transition(
+    held: Grant, state: str, is_true: bool
+) -> None:
+    span = Span(held=held, possible=frozenset({held}), guarded=frozenset({held, BOB._replace(term=3)}))
+    info = wire.LeaseInfo(NAME, state, holder(BOB), 3, duration_ms=None, remaining_ms=None, acquired_at_ms=0)
+    assert (not verdicts.of_read(span, info)) == is_true
+
+
 def test_read_must_not_miss_a_held_lease() -> None:
     assert verdicts.of_read(HELD, None)
     assert not verdicts.of_read(VACANT, None)

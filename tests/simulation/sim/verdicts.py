@@ -42,10 +42,16 @@ def of_verification(span: Span, term: int, *, is_current: bool) -> str:
 
 
 def of_read(span: Span, info: wire.LeaseInfo | None) -> str:
-    """Judge the answer to ``get``. A lease that is in transition may name a holder that is never chosen."""
+    """Judge the answer to ``get``. A lease that is in transition may name a holder that is never chosen.
+
+    That includes the successor of a permanent lock. If the transfer is half written, the members that answer cannot
+    tell whether a silent one has completed it.
+    """
     named = (info.term, info.holder.nonce) if info is not None and info.holder is not None else None
-    if span.held is not None and named != span.held[:2]:
-        return _throughout(span.held)
+    if (held := span.held) is not None and named != held[:2]:
+        successors = {grant[:2] for grant in span.guarded if held.is_permanent and grant.term > held.term}
+        if info is None or info.state != "in transition" or named not in successors:
+            return _throughout(held)
     if info is not None and info.state == "held" and named not in {grant[:2] for grant in span.possible}:
         return f"term {info.term} was never current with that holder"
     return ""
