@@ -149,6 +149,7 @@ class Shop:
             data=self.disk(name),
             peers=tuple((peer, f"{at}:7401") for peer, at in NODES.items()),
             cluster=CLUSTER,
+            known_clusters=self._folder / f"{name}-known-clusters",
             listen_client=f"{ip}:7400",
             listen_peer=f"{ip}:7401",
             listen_http=f"{ip}:7402",
