@@ -369,6 +369,7 @@ def test_h18_releasing_a_lease_cancels_queued_requests_with_the_same_nonce() -> 
     cluster[3].client("alice").release(ALICE)
     cluster.run(5_000)
     assert not left.got(Granted)
+    assert [failed.code for failed in left.got(Failed)] == ["refused"]
     assert not cluster[1].is_live()
 
 
