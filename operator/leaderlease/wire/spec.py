@@ -89,8 +89,8 @@ class Spec(msgspec.Struct, frozen=True, array_like=True):
         preference: The policy for ranking candidates: ``None``, ``Priority``, ``Ordinal`` or ``NewestReplicaSet``.
         no_failback_ms: How long a holder keeps the lease before a preferred candidate can replace it.
         replaces: ``NAMESPACE/NAME`` of the Kubernetes Lease that the operator has sealed for this lease, or empty. If
-            it is set, the declaration is *open*: Lease endpoints may elect here. Only the operator sets it, so
-            any other declaration closes the lease to them.
+            it is set, the declaration is *open*: Lease endpoints may elect here. Only the operator sets it.
+            ``Client.declare`` keeps it, unless no endpoint can use the new settings.
         keys: Whether this is a set of locks, with a lease ``namespace/name/KEY`` for any key.
         shards: The number of shards if this is a set of shards, or else 0.
     """
