@@ -67,6 +67,7 @@ EVENT_TRANSITIONS: Final[dict[Phase, dict[type[events.Event], set[Phase]]]] = {
         events.CandidatesChanged: {Phase.IDLE},
         events.SessionClosed: {Phase.IDLE},
         events.TimersStopped: {Phase.IDLE},
+        events.ValueChosen: {Phase.IDLE},
     },
     Phase.HOLDING: {
         events.ReleaseRequested: _NO_HOLDER | {Phase.TRANSFERRING},

@@ -26,7 +26,8 @@ from leaderlease.paxos.proposer import Outcome
 from support.phases import TABLE, Transition, phase_of, transitions
 from support.steps import ALICE, BALLOT, BOB, CALLER, DURATION_MS, HELD, NEWER, NOW, TERM, VACANT, lease, promises_for
 
-CANDIDATES = (replace(ALICE, held_term=TERM), replace(BOB, is_waiting=False))
+WANTS_LOCK = replace(BOB, session=BOB.session + 1, duration_ms=None)
+CANDIDATES = (replace(ALICE, held_term=TERM), replace(BOB, is_waiting=False), WANTS_LOCK)
 CONTEXTS = (
     StepContext(NOW),
     StepContext(NOW, accepted=BALLOT, value=HELD, remaining_ms=DURATION_MS),
@@ -49,6 +50,7 @@ def _possible_events(state: Lease) -> Iterator[events.Event]:
         yield events.ReleaseRequested(nonce, successor="bob", is_holder=True, caller=CALLER)
         yield events.TimersStopped(BALLOT, value, is_local=False)
     yield events.ValueChosen(NEWER, VACANT)
+    yield events.ValueChosen(NEWER, replace(VACANT, term=TERM + 2))
     yield events.ReleaseQueued(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED))
     yield events.EpochOpened(2)
     yield events.LeaseExpired(is_local=True)
