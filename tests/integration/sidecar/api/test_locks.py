@@ -153,6 +153,23 @@ def test_set_with_the_name_of_a_namespace_keeps_its_keys(nodes: LocalQuorum, sid
         assert is_held(nodes, meant)
 
 
+def test_set_with_the_name_of_its_namespace_gets_one_warning(nodes: LocalQuorum, sidecars: Sidecars, jobs: str) -> None:
+    declare(nodes, "test")
+    sidecar = start(sidecars, jobs, "--locks", "test")
+    for name, meant in (("test/test/2027.csv", "test/2027.csv"), ("test/test/test/2027.csv", "test/test/2027.csv")):
+        assert lock(sidecar, name, wait="30s").status == 200
+        assert is_held(nodes, meant)
+    terminate(sidecar)
+    assert re.findall(r" W .* (\S+)/KEY", sidecar.output) == ["test/test"]
+
+
+def test_only_a_set_of_keys_with_the_name_of_a_namespace_in_use_gets_a_warning(sidecars: Sidecars) -> None:
+    options = ("--locks", "shop", "--locks", "other", "--lease", "shop/web", "--shards", "test")
+    sidecar = sidecars.start("pod", "single", *options)
+    terminate(sidecar)
+    assert re.findall(r" W .* (\S+)/KEY", sidecar.output) == ["test/shop"]
+
+
 def test_bad_requests_for_locks_are_refused(sidecars: Sidecars, jobs: str) -> None:
     sidecar = start(sidecars, jobs, "--locks", "undeclared", "--listen-pod", f"127.0.0.1:{free_ports(1)[0]}")
     for key in (*BAD_KEYS, "a\n", "a "):
