@@ -22,6 +22,11 @@ SWITCHED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade:
 @dataclass
 class Term:
     open: int = 7
+    reads: int = 0
+
+    def read(self) -> int:
+        self.reads += 1
+        return self.open
 
 
 @pytest.fixture
@@ -31,7 +36,7 @@ def term() -> Term:
 
 @pytest.fixture
 def served(stack: contextlib.ExitStack, passing: PassThrough, term: Term) -> Served:
-    return Served(stack, passing, open_term=lambda: term.open)
+    return Served(stack, passing, open_term=term.read)
 
 
 @pytest.fixture
@@ -45,6 +50,16 @@ def in_flight(served: Served, api: ScriptedApiServer, data: bytes) -> tuple[Wire
     client = served.connect()
     client.send(data)
     server = api.accept()
+    server.head()
+    return client, server
+
+
+def on_a_reused_connection(served: Served, api: ScriptedApiServer, earlier: str, data: bytes) -> tuple[Wire, Wire]:
+    """Do as ``in_flight``, after a request with the method ``earlier`` has ended on the same connections."""
+    client, server = in_flight(served, api, request(earlier, f"{PODS}/earlier"))
+    server.send(OK)
+    assert client.message().status == 200
+    client.send(data)
     server.head()
     return client, server
 
@@ -96,6 +111,37 @@ def test_l27_request_in_flight_is_cut_without_a_status(
     assert "write gate" in message
 
 
+@pytest.mark.parametrize("earlier", ["GET", "DELETE"])
+def test_l27_request_on_a_reused_connection_is_cut(
+    served: Served, api: ScriptedApiServer, term: Term, earlier: str
+) -> None:
+    client, server = on_a_reused_connection(served, api, earlier, request("DELETE", f"{PODS}/a"))
+    term.open = 0
+    assert server.is_closed_by_peer()
+    assert client.is_closed_by_peer()
+
+
+def test_l27_request_is_cut_after_several_reviews_within_its_term(
+    served: Served, api: ScriptedApiServer, term: Term
+) -> None:
+    _, server = in_flight(served, api, request("DELETE", f"{PODS}/a"))
+    before = term.reads
+    until("the gate has reviewed the request", lambda: term.reads >= before + 3)
+    term.open = 0
+    assert server.is_closed_by_peer()
+
+
+@pytest.mark.usefixtures("no_timer")
+def test_l27_one_review_cuts_every_request_of_the_ended_term(
+    served: Served, api: ScriptedApiServer, term: Term
+) -> None:
+    servers = [in_flight(served, api, request("DELETE", f"{PODS}/{name}")) for name in "ab"]
+    term.open = 0
+    assert served.gate is not None
+    served.call(served.gate.review)
+    assert [server.is_closed_by_peer() for _, server in servers] == [True, True]
+
+
 def test_l27_request_does_not_outlive_its_term(served: Served, api: ScriptedApiServer, term: Term) -> None:
     _, server = in_flight(served, api, request("DELETE", f"{PODS}/a"))
     term.open += 1
@@ -118,6 +164,17 @@ def test_l27_tunnel_is_cut(served: Served, api: ScriptedApiServer, term: Term) -
 def test_l27_term_is_checked_before_every_send(served: Served, api: ScriptedApiServer, term: Term, later: int) -> None:
     client, server = in_flight(served, api, request("POST", PODS, "Content-Length: 2"))
     term.open = later
+    client.send(b"{}")
+    assert server.is_closed_by_peer()
+
+
+@pytest.mark.usefixtures("no_timer")
+@pytest.mark.parametrize("earlier", ["GET", "DELETE"])
+def test_l27_term_is_checked_before_a_send_on_a_reused_connection(
+    served: Served, api: ScriptedApiServer, term: Term, earlier: str
+) -> None:
+    client, server = on_a_reused_connection(served, api, earlier, request("POST", PODS, "Content-Length: 2"))
+    term.open = 0
     client.send(b"{}")
     assert server.is_closed_by_peer()
 
