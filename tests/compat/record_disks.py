@@ -27,6 +27,8 @@ from support.waiting import PATIENCE_S
 DECLARATIONS = 40
 DISK_TIMEOUT = ("--disk-timeout", "5s")
 """A node that opens the disk of a killed node waits twice this time, and so does each test."""
+TEXT_KEYS = ("ann@example.org", "/var/data/a b.csv", "東京", "k" * 129)
+"""Keys that are stored under another name. ``disk.json`` has the text, so a later version must find the same name."""
 SETTLE_S = 3.0
 """The time to wait for nodes to persist lease releases and for short leases to expire. Neither can be polled."""
 
@@ -122,6 +124,9 @@ class History:
             self.hold(f"sets/{held}", "erin", duration="1h")
         for vacant in (f"jobs/vacant-{moment}", f"queues/{10 + number}", f"queues/seat-{10 + number}"):
             self.use(f"sets/{vacant}", times=3)
+        for key in TEXT_KEYS:
+            self.hold(f"sets/jobs/{key}-held-{moment}", "erin", duration="1h")
+            self.use(f"sets/jobs/{key}-vacant-{moment}", times=2)
 
     def replace_and_compact(self, node: Node) -> None:
         """Delete a member's disk, replace the member, and then compact the quorum."""

@@ -2,10 +2,12 @@
 
 import contextlib
 import json
+import ssl
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import trustme
 
 from compat import metrics
 from compat.promises import PROMISES, changed
@@ -13,7 +15,9 @@ from leaderlease.conventions.endpoint import Code
 from leaderlease.endpoint.api.answers import status_response
 from leaderlease.endpoint.messages import Refusal
 from leaderlease.local.quorum import LocalQuorum
+from support.certificates import write
 from support.endpoints import LeaseEndpoint, LeaseEndpoints, code_of, lease_path
+from support.program import free_ports
 from support.releases import RELEASES, V0_10_0, Release, unpack
 from support.sidecars import ask
 
@@ -91,6 +95,36 @@ def test_metric_names_types_and_labels_are_backward_compatible(pair: dict[str, L
 
 def test_keys_of_the_kubeconfig_are_backward_compatible(pair: dict[str, LeaseEndpoint]) -> None:
     PROMISES.check_shape("files.kubeconfig", json.loads(pair["leader"].kubeconfig.read_text()))
+
+
+def test_write_gate_refuses_and_reports_a_write_as_in_earlier_releases(quorum: LocalQuorum, tmp_path: Path) -> None:
+    write(tmp_path / "ca.crt", trustme.CA().cert_pem.bytes())
+    pods, secrets = "/api/v1/namespaces/shop/pods", "/api/v1/namespaces/shop/secrets"
+    with contextlib.closing(LeaseEndpoints(tmp_path, quorum.endpoints)) as endpoints:
+        options = ("--pass-through", str(tmp_path / "shared"), "--gate-writes", f"except {secrets}")
+        endpoint = endpoints.make("pod-0", "endpoint/gated", *options)
+        endpoint.variables = {
+            "LEADERLEASE_SERVICE_ACCOUNT_DIR": str(tmp_path),
+            "KUBERNETES_SERVICE_HOST": "127.0.0.1",
+            "KUBERNETES_SERVICE_PORT": str(free_ports(1)[0]),
+        }
+        endpoint.start()
+        PROMISES.check_shape("http.endpoint with a gate", endpoint.report())
+        refused = endpoint.ask_securely("POST", pods, "{}")
+        assert "NotLeader" in refused.json["message"]
+        PROMISES.check_reply("http.endpoint", pods, refused, 503)
+        for method, path in (("GET", pods), ("POST", secrets), ("POST", "/api/v1/namespaces/shop/events")):
+            # No API server listens, so a request that passes the gate gets no answer.
+            with pytest.raises((ConnectionError, ssl.SSLError)):
+                endpoint.ask_securely(method, path)
+
+        report = endpoint.report()
+        assert report["endpoint"]["refused_write"]["request"] == f"POST {pods}"
+        PROMISES.check_shape("http.endpoint after a refused write", report["endpoint"]["refused_write"])
+        scrape = ask(endpoint.pod_port, "GET", "/metrics").body.decode()
+        of_gate = {name: one for name, one in metrics.describe(scrape).items() if "refused_writes" in name}
+        assert of_gate
+        PROMISES.check("metrics", "endpoint with a gate", of_gate, metrics.lost)
 
 
 @pytest.mark.parametrize("release", RELEASES[RELEASES.index(V0_10_0) :], ids=str)

@@ -88,6 +88,28 @@ def test_key_is_locked_refreshed_and_released_as_in_earlier_releases(sidecar: Si
     assert post(sidecar, "/v1/locks", 200, {"name": "jobs/report-42"})["term"] == 2
 
 
+def test_text_is_locked_and_verified_under_its_stored_name(sidecar: Sidecar, quorum: LocalQuorum) -> None:
+    stored = "shop/jobs/var_data_a.csv-b1263cd88ca7b8fe71245d776b3bb10bfe9522ff0fa73ffc20fbbc5becaad391"
+    lock = post(sidecar, "/v1/locks", 200, {"name": "jobs//var/data/a.csv", "wait": "5s"})
+    post(sidecar, "/v1/locks", 423, {"name": stored})
+    for name in ("jobs/%2Fvar%2Fdata%2Fa.csv", "shop/jobs/%2Fvar%2Fdata%2Fa.csv", stored):
+        for term, status in ((lock["term"], 200), (99, 409)):
+            reply = sidecar.ask("GET", f"/v1/leases/{name}/verify?term={term}")
+            PROMISES.check_reply("http.sidecar", "verify of a key", reply, status)
+            assert reply.json["lease"] == stored
+    reply = ask(quorum.nodes[0].http_port, "GET", "/v1/leases/shop/jobs/%2Fvar%2Fdata%2Fa.csv")
+    PROMISES.check_reply("http.node with sets", "a key", reply, 200)
+    assert stored in reply.body.decode()
+
+
+@pytest.mark.parametrize(
+    ("path", "status"),
+    [("queues/1/verify?term=1", 200), ("queues/1/verify?term=9", 409), ("queues/2/verify?term=1", 400)],
+)
+def test_sidecar_verifies_the_term_of_a_shard(sidecar: Sidecar, path: str, status: int) -> None:
+    PROMISES.check_reply("http.sidecar", f"/v1/leases/{path}", sidecar.ask("GET", f"/v1/leases/{path}"), status)
+
+
 @pytest.mark.parametrize("path", ["/v1/shards/queues", "/v1/shards/shop/queues"])
 def test_sidecar_reports_its_shards_and_all_owners(sidecar: Sidecar, path: str) -> None:
     reply = sidecar.ask("GET", path)

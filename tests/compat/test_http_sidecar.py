@@ -36,6 +36,9 @@ ROUTES = [
     ("leader", "GET", "/nothing", 404),
     ("leader", "POST", "/leader", 405),
     ("leader", "POST", "/v1/leases/web/transfer", 400),
+    ("leader", "POST", "/v1/leases/web/release?term=9", 409),
+    ("leader", "POST", "/v1/leases/web/step-down?term=9", 409),
+    ("leader", "POST", "/v1/leases/web/transfer?term=9&successor=web-1", 409),
     ("pod", "GET", "/leader", 200),
     ("pod", "POST", "/v1/leases/web/release", 403),
     ("standby", "GET", "/", 200),
@@ -181,6 +184,23 @@ def test_transfer_events_are_streamed_and_replayed_after_reconnect(quorum: Local
         check_post(leader, "/v1/leases/web/step-down", 202)
         leader.until_leader()
         check_post(leader, "/v1/leases/web/release", 200)
+
+
+@pytest.mark.parametrize(("action", "status"), [("release", 200), ("step-down", 202), ("transfer", 202)])
+def test_request_with_a_term_in_its_body_ends_only_that_term(shell: Shell, action: str, status: int) -> None:
+    flags = ("--namespace", f"term-{action}", "--lease", "web", "--duration", "1h", "--step-down-grace", "0.1")
+    first = shell.sidecar("web-0", *flags)
+    first.until_leader()
+    second = shell.sidecar("web-1", *flags)
+    until("web-1 waits", lambda: shell.json("get", f"term-{action}/web")["candidates"] == ["web-1"])
+    path = f"/v1/leases/web/{action}"
+    check_post(first, path, 409, json.dumps({"successor": "web-1", "term": 2}))
+    assert first.document()["is_leader"]
+    check_post(first, path, status, json.dumps({"successor": "web-1", "term": 1}))
+    if action != "release":
+        until("web-0 is told to stop", lambda: not first.document()["is_leader"])
+        check_post(first, "/v1/leases/web/release", 200, json.dumps({"term": 1}))
+    second.until_leader()
 
 
 def test_release_that_no_majority_confirms_gets_202_or_504_for_a_permanent_lock(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 import itertools
 import json
 import re
+import shlex
 from pathlib import Path
 from typing import Any
 
@@ -43,18 +44,20 @@ ANNOTATIONS = (
     "lease-endpoint=kube-system/my.controller",
     "lease-endpoint=shop/lock pass-through=false",
     "lease-endpoint=shop/lock port=5050 step-down-grace-seconds=1",
+    "lease-endpoint=shop/lock gate-writes=all",
+    "lease-endpoint=shop/lock gate-writes='except /api/v1/namespaces/shop/secrets /apis/apps'",
     "locks=jobs,billing",
     "shards=queues,billing",
     "lease=reports locks=jobs shards=queues",
 )
-"""One entry per pod. Together, the entries cover every parameter in docs/inject.md but ``sidecar``
-and ``gate-writes``, which have their own tests.
+"""One entry per pod. Together, the entries cover every parameter in docs/inject.md but ``sidecar``, which has its own
+test.
 """
 
 
 def manifest(annotations: str) -> str:
     """Return a pod that asks for a sidecar."""
-    pairs = (annotation.split("=") for annotation in annotations.split())
+    pairs = (annotation.split("=") for annotation in shlex.split(annotations))
     metadata = {
         "name": "a",
         "labels": {"leaderlease.dev/inject": "billing"},

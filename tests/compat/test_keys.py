@@ -7,6 +7,7 @@ import json
 from pathlib import Path
 
 from compat.mixed import mixed_quorum
+from compat.promises import PROMISES, changed
 from leaderlease import blocking
 from leaderlease.parsing.names import stored_name
 from support.durations import LONG_LEASE
@@ -19,6 +20,8 @@ STORED = json.loads((Path(__file__).parent / "samples" / "keys.json").read_text(
 def test_p1_stored_name_of_a_key_never_changes() -> None:
     for key, stored in STORED.items():
         assert stored_name(f"shop/jobs/{key}") == stored_name(f"shop/jobs/{stored}") == f"shop/jobs/{stored}"
+    found = {key: stored_name(f"shop/jobs/{key}") for key in STORED}
+    PROMISES.check("keys", "stored names", found, changed("stored name of "))
 
 
 def test_p1_first_release_with_keys_grants_any_text(tmp_path: Path) -> None:
