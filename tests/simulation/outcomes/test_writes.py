@@ -80,6 +80,21 @@ def test_s7_order_to_stop_renewing_is_forgotten_when_its_term_has_expired() -> N
     assert (remaining_s > 0, orders) == (True, [])
 
 
+def test_h23_repeated_revocation_does_not_end_a_later_term_of_the_same_nonce() -> None:
+    async def scenario(cluster: ServedCluster) -> tuple[int, bool]:
+        holder, administrator = await _client(cluster, "23"), await _client(cluster, "123")
+        first = await holder.acquire(NAME, "alice", duration="never")
+        _hang_before_done(cluster, "1")
+        revocation = asyncio.create_task(administrator.revoke(NAME, first.term))
+        await asyncio.sleep(0.02)
+        second = await (await _client(cluster, "32")).acquire(NAME, "alice", duration="never", nonce=first.nonce)
+        assert not revocation.done()
+        await revocation
+        return second.term, bool(await holder.verify(NAME, second.term))
+
+    assert simulate(scenario) == (2, True)
+
+
 def test_s19_withdrawal_that_has_acted_is_not_refused_when_it_is_repeated() -> None:
     async def scenario(cluster: ServedCluster) -> None:
         first, second = await _client(cluster, "123"), await _client(cluster, "231")

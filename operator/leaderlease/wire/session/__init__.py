@@ -21,6 +21,7 @@ from leaderlease.wire.session.admin import (
 from leaderlease.wire.session.base import Done, Failed
 from leaderlease.wire.session.handshake import (
     DETAILS_LEVEL,
+    END_OF_LOCK_LEVEL,
     LEVEL,
     LOCKS_LEVEL,
     MAJORITY_LEVEL,
@@ -78,6 +79,7 @@ from leaderlease.wire.spec import Spec
 __all__ = [
     "CANDIDATES_SHOWN",
     "DETAILS_LEVEL",
+    "END_OF_LOCK_LEVEL",
     "LEVEL",
     "LOCKS_LEVEL",
     "MAJORITY_LEVEL",

@@ -28,6 +28,8 @@ MAJORITY_LEVEL = 8
 """The first protocol level at which a client asks whether its node reaches a majority, and leaves it otherwise."""
 SETS_LEVEL = 9
 """The first protocol level that keeps ``Spec.keys`` and ``Spec.shards``, and grants the parts of a set."""
+END_OF_LOCK_LEVEL = 10
+"""The first protocol level at which a node reports the end of a permanent lock only when it is chosen."""
 UNAUTHENTICATED = "unauthenticated"
 """The code with which a node refuses a client for its token. Up to 0.10.0, it is ``refused``, as for other reasons."""
 DISKS_LOST = "disks_lost"

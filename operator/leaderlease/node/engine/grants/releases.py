@@ -43,6 +43,10 @@ class Releases:
         The holder is always identified by its nonce, never by its name (H19).
         """
         key = LEASE + message.name
+        if not message.nonce:
+            # A vacant lease has this nonce, and an order without a nonce asks any holder to step down.
+            on_end(0, "not_holder", f"{message.name}: the nonce is empty; a release needs the nonce of the holder")
+            return
         if not message.is_holder:
             on_end = partial(self._end_renewals, message, on_end)
         # Probe the successor now: if it waits at the holder's node, it gets the lease in the same ballot, without the
@@ -138,9 +142,8 @@ class Releases:
                 )
                 on_end(0, "refused", text)
             else:
-                self.leases.take(
-                    key, ReleaseQueued(PendingRelease(value.nonce, ReleaseKind.REVOKED, self.leases.caller(on_end)))
-                )
+                revocation = PendingRelease(value.nonce, ReleaseKind.REVOKED, self.leases.caller(on_end), term=term)
+                self.leases.take(key, ReleaseQueued(revocation))
 
         # The end of a lock that only one member has would not last.
         settling.read_lease(self.driver, self.reads, key, on_read, lambda reading: _is_held(reading.value))

@@ -309,9 +309,10 @@ def _handle_abandoned_grant(
     elif attempt.cancel is Cancel.FINAL:
         # Release only after a final cancel: nodes treat the release of one ballot as the end of the nonce.
         releases.release_value(step, value, frozenset({ballot}))
-    elif is_new and (attempt.cancel or value.is_permanent):
-        # The request has ended, or its client may never return and the lock never expires. If another node has granted
-        # the same value since, that node's ballot is higher than ``at_most``.
+    elif is_new and value.is_permanent:
+        # The client may never return, and the lock never expires. If another node has granted the same value since,
+        # that node's ballot is higher than ``at_most``. That is no proof for a lease with a duration, which must
+        # expire: its holder may go on renewing under this ballot, at a member that gets the tombstone late (S5).
         releases.queue_release(step, PendingRelease(value.nonce, ReleaseKind.REVOKED, at_most=ballot))
 
 

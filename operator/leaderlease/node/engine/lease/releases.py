@@ -147,7 +147,7 @@ def next_due(step: Step) -> PendingRelease | None:
 def start_vacating(step: Step, release: PendingRelease) -> None:
     """Start a Paxos ballot to durably record that the lease has been released."""
     step.lease.pending_releases = tuple(other for other in step.lease.pending_releases if other is not release)
-    intent = Vacate(release.nonce, release.at_most, release.is_holder)
+    intent = Vacate(release.nonce, at_most=release.at_most, is_holder=release.is_holder, term=release.term)
     start_ballot(step, Vacating(release), StartBallot(release.nonce, intent))
 
 

@@ -237,10 +237,11 @@ def test_lease_won_after_cancellation_is_released_only_if_the_final_flag_was_set
     assert on(lease(attempt=Acquiring(ALICE, is_disconnected=True)), WON) == gives(ANNOUNCE, attempt=None)
 
 
-def test_s5_term_won_for_a_request_that_has_ended_is_revoked_only_if_it_is_new_and_only_under_its_ballot() -> None:
-    before = lease(attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY))
-    assert stepped(before, WON)[0].attempt == Vacating(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED, at_most=BALLOT))
-    assert on(before, replace(WON, seen=HELD)) == gives(ANNOUNCE, attempt=None)
+def test_s5_term_won_for_a_request_that_has_ended_is_revoked_only_if_it_is_a_new_permanent_lock() -> None:
+    before, won = lease(attempt=Acquiring(ALICE, Cancel.REQUEST_ONLY)), replace(WON, value=LOCKED)
+    assert on(before, WON) == gives(ANNOUNCE, attempt=None)
+    assert stepped(before, won)[0].attempt == Vacating(PendingRelease(ALICE.nonce, ReleaseKind.REVOKED, at_most=BALLOT))
+    assert on(before, replace(won, seen=LOCKED)) == gives(AnnounceChosen(BALLOT, LOCKED, "acquired"), attempt=None)
 
 
 def test_newly_granted_lock_is_revoked_if_the_client_has_already_disconnected() -> None:
