@@ -10,6 +10,8 @@ from functools import partial
 from itertools import permutations
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from leaderlease.client.core.campaign import Campaign, Phase
 from leaderlease.paxos.register import LEASE
 from leaderlease.wire import session as wire
@@ -172,6 +174,29 @@ class Deeds:
         self.world.declare(campaign.owner, self._another(campaign.owner, chance))
         if chance.random() < 0.6:
             actor.process.later(chance.choice([0.0, 5.0, 50.0, 500.0]), lambda: self._move(actor))
+
+    def _redeclare_in_ballot(self, chance: random.Random) -> None:
+        """End a term, and admit nobody while the next ballot runs. Its candidate does not hear that, and moves on."""
+        world, holding = self.world, self._campaigns(Phase.HELD)
+        if not world.plan.is_declared or not holding:
+            return
+        holder, campaign = chance.choice(holding)
+        lease = campaign.owner
+        asking = [actor for actor, other in self._campaigns(Phase.WANTED) if other.name == lease.name and other.request]
+        if not asking:
+            return
+        actor = chance.choice(asking)
+        refusal = chance.choice([replace(lease.spec(lease.duration_ms), mode="Paused"), None])
+        world.declare(lease, refusal)
+        holder.process.later(self._call_ms(chance), partial(world.hand_on, holder, lease))
+        world.faults.cut([(actor.node, actor.process.host)], f"what its node says to {actor.name}", CUTS_MS[0])
+        after_ms = self._call_ms(chance)
+        for _ in range(chance.choice([1, 2, 3])):
+            after_ms += self._call_ms(chance)
+            actor.process.later(after_ms, partial(self._move, actor))
+        self.engine.later(
+            after_ms + self._call_ms(chance), partial(world.declare, lease, lease.spec(lease.duration_ms))
+        )
 
     def _another(self, lease: "Lease", chance: random.Random) -> wire.Spec | None:
         """Pick a random lease declaration.

@@ -1,11 +1,16 @@
 """Checks after every step that every majority has a member that protects a holder (protocol, "The invariant").
 
 - It needs no second believer, so it finds a fault at the step that causes it.
+- A belief lasts until its release, or else until its validity and its lock delay have ended. Neither the news of a loss
+  nor the death of the client ends it, because the work may go on.
+- The end of a lease with a duration needs a proof (protocol, "What ends a timer"). That is checked when a node sends
+  the end, because one without proof breaks the invariant only if several further faults follow.
 - The product's acceptor answers whether a member would refuse a prepare. It is asked with a copy of the register, and
   for a member that is down with the record on its disk. An observer never changes the run.
 - A check covers the whole validity. So it is repeated only for the leases whose belief or registers a step has changed.
 """
 
+import dataclasses
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -13,8 +18,9 @@ from msgspec.structs import replace
 
 from leaderlease.paxos.acceptor import Acceptor, AcceptorRequest, Effect, Respond
 from leaderlease.paxos.ballot import COUNTER_JUMP_MAX, ZERO, Ballot, first_counter
+from leaderlease.paxos.lease import digest
 from leaderlease.paxos.messages import Accept, Evidence, Guarded, Prepare, Promise, Release, Renew, Renewed
-from leaderlease.paxos.register import LEASE, NEVER, Ceiling, Record, Register
+from leaderlease.paxos.register import LEASE, NEVER, Ceiling, Record, Register, lease_name
 from leaderlease.wire.session import ReleaseRequest, RevokeRequest
 from simulation.sim.disk import Rows
 from support.checkers.history import Event, Kind, Violation
@@ -63,13 +69,15 @@ class InvariantChecker:
         self._read = 0
         """How many events of the history have been read."""
         self._beliefs: dict[str, dict[str, Event]] = {}
-        """By register and nonce: the event that last extended a belief."""
+        """By register and nonce: the event that last extended a belief, with the lock delay added to its end."""
         self._changed: dict[str, None] = {}
         self._members: list[_Member] = []
         """Empty if the members must be looked up again."""
         self._era = self._epoch = 0
         self._nonces: dict[tuple[str, Ballot], str] = {}
         """For whom each ballot has asked for promises."""
+        self._values: dict[tuple[str, bytes], str] = {}
+        """The nonce of each proposed value with a duration, by its digest."""
         self._promised: defaultdict[tuple[str, str], _Highest] = defaultdict(_Highest)
         self._proposed: defaultdict[str, _Highest] = defaultdict(_Highest)
         self._orders: defaultdict[str, list[ReleaseRequest | RevokeRequest]] = defaultdict(list)
@@ -85,8 +93,23 @@ class InvariantChecker:
     def sent(self, message: Any) -> None:
         """Record a proposal. Any member may get it at any later time."""
         if type(message) is Accept:
-            self._proposed[message.key].add(message.ballot, message.value.nonce)
-            self._changed[message.key] = None
+            key, value = message.key, message.value
+            self._proposed[key].add(message.ballot, value.nonce)
+            self._changed[key] = None
+            if value.duration_ms is not None:
+                self._values[key, digest(value)] = value.nonce
+                if (passed := self._nonces.get((key, message.ballot), "")) != value.nonce:
+                    self._check_proof(key, passed, f"{message.ballot} asks in its name and proposes another value")
+        elif type(message) is Release:
+            nonce = self._values.get((message.key, message.digest), "")
+            self._check_proof(message.key, nonce, f"its timers are stopped under {message.ballot}")
+
+    def _check_proof(self, key: str, nonce: str, ending: str) -> None:
+        """Check that the client of a nonce has given it up, or that an administrator has said so."""
+        name, referee = lease_name(key), self._world.referee
+        orders = (order for order in self._orders[name] if isinstance(order, ReleaseRequest))
+        if referee.is_wanted(nonce) and not any(order.nonce == nonce and order.is_holder for order in orders):
+            referee.violated(f"proof: {nonce[:8]} still wants or holds {name}, but {ending}")
 
     def asked(self, message: Any) -> None:
         """Record a request to end the lease of another client."""
@@ -143,15 +166,17 @@ class InvariantChecker:
         return effects
 
     def _read_beliefs(self) -> None:
-        history = self._world.referee.history
-        for event in history[self._read :]:
+        referee = self._world.referee
+        fastest = 1 + self._world.plan.rho_ppm / 1e6
+        for event in referee.history[self._read :]:
             key = LEASE + event.lease
             if event.kind in (Kind.BELIEVE, Kind.RENEWED):
-                self._beliefs.setdefault(key, {})[event.nonce] = event
+                until_ms = event.until_ms + referee.lock_delays_ms[event.nonce] / fastest
+                self._beliefs.setdefault(key, {})[event.nonce] = dataclasses.replace(event, until_ms=until_ms)
                 self._changed[key] = None
-            elif event.kind is Kind.UNBELIEVE:
-                self._beliefs.get(key, {}).pop(event.nonce, None)
-        self._read = len(history)
+            elif event.kind is Kind.UNBELIEVE and referee.outcome(event.nonce) == "released":
+                self._beliefs[key].pop(event.nonce, None)
+        self._read = len(referee.history)
 
     def _find_members(self) -> None:
         world = self._world
@@ -159,6 +184,11 @@ class InvariantChecker:
         if configuration.era != self._era:
             # Ballots start again. No promise is left, because every member has a new identity.
             self._proposed.clear()
+            # F8: the administrator has stopped the holders of permanent locks.
+            for beliefs in self._beliefs.values():
+                for belief in list(beliefs.values()):
+                    if belief.until_ms == float("inf") and not world.referee.is_believed(belief.lease, belief.nonce):
+                        del beliefs[belief.nonce]
         self._era, self._epoch = configuration.era, configuration.epoch
         disks = {disk.member: disk for disk in world.roster.disks()}
         for member in configuration.members:
@@ -176,9 +206,9 @@ class InvariantChecker:
             self._find_members()
         if self._changed:
             for key in self._changed:
-                for belief in self._beliefs.get(key, {}).values():
-                    if belief.until_ms > self._world.engine.now:
-                        self._check(key, belief)
+                for belief in list(self._beliefs.get(key, {}).values()):
+                    if belief.until_ms <= self._world.engine.now or not self._lasts(key, belief):
+                        del self._beliefs[key][belief.nonce]
             self._changed.clear()
 
     def finish(self) -> None:
@@ -186,20 +216,21 @@ class InvariantChecker:
         if not self._world.counts[CHECKED]:
             raise Violation("protection: no belief was checked against the invariant")
 
-    def _check(self, key: str, belief: Event) -> None:
+    def _lasts(self, key: str, belief: Event) -> bool:
+        """Return True if a belief is protected, and False if it was declared ended. Otherwise, fail the run."""
         self._world.counts[CHECKED] += 1
         needed, flaws = (len(self._members) + 1) // 2, []
         for member in self._members:
             if flaw := self._flaw(member, key, belief):
                 flaws.append(f"{member.name} {flaw}")
             elif not (needed := needed - 1):
-                return
-        referee = self._world.referee
-        if referee.is_believed(belief.lease, belief.nonce) and not self._is_declared_ended(belief):
-            referee.violated(
-                f"protection: {belief.nonce[:8]} believes term {belief.term} of {belief.lease} until "
+                return True
+        if not self._is_declared_ended(belief):
+            self._world.referee.violated(
+                f"protection: {belief.nonce[:8]} may use term {belief.term} of {belief.lease} until "
                 f"{belief.until_ms:.3f}, but {'; '.join(flaws)}"
             )
+        return False
 
     def _is_declared_ended(self, belief: Event) -> bool:
         """Return whether somebody has ordered the end of a belief. Only a permanent lock ends without proof (S7)."""

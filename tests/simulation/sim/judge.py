@@ -106,6 +106,8 @@ class MemberJudge:
         self._acknowledged: dict[str, int] = {}
         self._fence: dict[str, tuple[int, str]] = {}
         self.live_nonces: dict[str, Actor] = {}
+        self.lock_delays_ms: dict[str, int] = {}
+        """By nonce: the lock delay that its grant has stated."""
         self._released_nonces: set[str] = set()
         """Nonces that were released, whether by their holder or by another client."""
         self._armed: dict[tuple[str, str], dict[str, float]] = {}

@@ -72,6 +72,7 @@ DEEDS = (
     "poll",
     "poll_stale_node",
     "redeclare",
+    "redeclare_in_ballot",
     *CALLS,
     "change_members",
 )

@@ -146,6 +146,7 @@ class Referee(MemberJudge):
         self._count_win(actor, campaign)
         self.world.chronicle.won(actor, campaign)
         self._believing[name][nonce] = (actor, campaign)
+        self.lock_delays_ms[nonce] = campaign.lock_delay_ms or 0
         self._event(Kind.BELIEVE, name, nonce, campaign.term, self._until(actor, campaign))
         before = self._terms.get(name)
         if before is not None and campaign.term <= before[0]:
